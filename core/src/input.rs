@@ -387,6 +387,14 @@ pub enum EffectReport {
         /// The error, as responses show it.
         error: JobError,
     },
+    /// Driver, or server in cluster mode: a start begins or ceases to wait for the compilation of
+    /// the JVM part (E16).
+    Compiling {
+        /// The context.
+        context: ContextId,
+        /// Whether it waits now.
+        is_running: bool,
+    },
 }
 
 /// What is known of an attempt's processes.

@@ -40,7 +40,7 @@ pub(super) const CALL_OUTCOME: Shape = Object(
 );
 const PROGRESS: Shape = Object(&["state", "context", "until"], &[("outcome", CALL_OUTCOME)]);
 const CALL: Shape = Object(
-    &["id", "route", "key", "deadline_ms", "pin"],
+    &["id", "route", "key", "deadline_ms", "pin", "unreported"],
     &[
         ("user", Digest),
         ("operation", OPERATION),
@@ -90,7 +90,7 @@ const PHASE: Shape = Object(
 );
 const LEASE: Shape = Object(&["driver", "duration_ms", "declines_restart"], &[]);
 const LIFE: Shape = Object(
-    &["driver", "count", "room", "unclaimed"],
+    &["driver", "count", "room", "unclaimed", "compiling"],
     &[("phase", PHASE), ("lease", LEASE)],
 );
 
@@ -247,6 +247,7 @@ pub(super) const REPORT: Shape = Object(
             Object(&["context", "intent"], &[("error", ERROR)]),
         ),
         ("Verified", DRIVER),
+        ("Compiling", Object(&["context", "is_running"], &[])),
         ("LaunchWaiting", Object(&["context"], &[("cause", Text)])),
     ],
 );

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// The field of [`CallRecord::pin`].
 pub(super) const PIN: Extension<ContextId> = Extension::new("pin");
+/// The field of [`CallRecord::is_unreported`].
+pub(super) const UNREPORTED: Extension<bool> = Extension::new("unreported");
 
 /// The operation that a call requests of the singleton holder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,6 +113,7 @@ pub enum CallOutcome {
 
 impl CallOutcome {
     /// Whether the idempotency key is kept: successes keep it, refusals and expiry free it (C5).
+    /// A failed start frees it once a request has got the failure (C12).
     #[must_use]
     pub const fn keeps_key(&self) -> bool {
         match self {
@@ -237,6 +240,21 @@ impl CallRecord {
             }
         );
         is_refused && !matches!(self.origin(), Some(Origin::LivyBatch | Origin::LivySession))
+    }
+
+    /// Whether it is a failed creation that keeps its idempotency key until a request is answered
+    /// with the failure (C12).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_unreported(&self) -> bool {
+        UNREPORTED.is_in(&self.rest)
+    }
+
+    pub(crate) fn set_unreported(&mut self, is_unreported: bool) {
+        match is_unreported {
+            true => UNREPORTED.set(&mut self.rest, &true),
+            false => UNREPORTED.clear(&mut self.rest),
+        }
     }
 
     pub(crate) fn set_pin(&mut self, context: &ContextId) {

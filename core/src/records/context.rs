@@ -2,6 +2,7 @@
 
 use crate::identity::{ContextId, Identity, Incarnation};
 use crate::records::Rest;
+use crate::records::extension::Extension;
 use crate::records::job::JobError;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
@@ -228,6 +229,25 @@ pub struct LifeRecord {
     /// What a newer release added.
     #[serde(flatten, deserialize_with = "super::decoders::life")]
     pub rest: Rest,
+}
+
+/// The field of [`LifeRecord::is_compiling`].
+pub(super) const COMPILING: Extension<bool> = Extension::new("compiling");
+
+impl LifeRecord {
+    /// Whether its driver waits for the compilation of the JVM part (E16).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_compiling(&self) -> bool {
+        COMPILING.is_in(&self.rest) && self.phase == DriverPhase::Starting
+    }
+
+    pub(crate) fn set_compiling(&mut self, is_compiling: bool) {
+        match is_compiling {
+            true => COMPILING.set(&mut self.rest, &true),
+            false => COMPILING.clear(&mut self.rest),
+        }
+    }
 }
 
 /// Points from a name to a context: its current one, or the last that ended. An ended context is

@@ -1,8 +1,8 @@
 //! Decodes the `rest` of each record that has [extensions](super::extension), and checks them.
 
 use super::{
-    Rest, call, callback, exit_code, expired, grants, history, imported, ownership, placement,
-    restart, spare,
+    Rest, call, callback, context, exit_code, expired, grants, history, imported, ownership,
+    placement, restart, spare,
 };
 use serde::{Deserialize, Deserializer};
 
@@ -21,6 +21,7 @@ pub(super) fn data_file<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D:
 pub(super) fn call<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
     let rest = Rest::deserialize(fields)?;
     history::STOPPED_BY.check::<D::Error>(&rest)?;
+    call::UNREPORTED.check::<D::Error>(&rest)?;
     call::PIN.check(&rest).map(|()| rest)
 }
 
@@ -42,6 +43,7 @@ pub(super) fn context<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::E
 
 pub(super) fn life<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
     let rest = Rest::deserialize(fields)?;
+    context::COMPILING.check::<D::Error>(&rest)?;
     spare::UNCLAIMED.check::<D::Error>(&rest)?;
     restart::LEASE.check(&rest).map(|()| rest)
 }

@@ -31,6 +31,7 @@ mod roster;
 mod settings_limits;
 mod singleton;
 mod splits;
+mod starts;
 mod store;
 mod take_over;
 mod unknown_fields;

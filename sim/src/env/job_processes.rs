@@ -5,6 +5,7 @@ use super::Env;
 use super::events::{EngineStep, Event};
 use super::executor::Executor;
 use super::hosts::{AttemptId, EngineChild, RunningJob};
+use crate::schedule::options::compile_time;
 use crate::trace::seen::{Deed, NodeId, Sink};
 use doyen_core::identity::JobId;
 use doyen_core::input::{EffectReport, NewJob};
@@ -103,8 +104,19 @@ impl<X: Executor, S: Sink> Env<X, S> {
             driver: attempt.driver,
         };
         self.deed(node, &deed);
-        let takes = self.engine_delay(id, 50_000, 600_000);
+        let mut takes = self.engine_delay(id, 50_000, 600_000);
         if !self.clear_for_engine(id, context) {
+            if let Some(time) = compile_time(&context.settings) {
+                for (after, is_running) in [(Duration::ZERO, true), (time, false)] {
+                    let context = context.id.clone();
+                    let report = EffectReport::Compiling {
+                        context,
+                        is_running,
+                    };
+                    self.report_to_driver(id, after, report);
+                }
+                takes = takes.saturating_add(time);
+            }
             self.plan_engine(id, takes, EngineStep::Ready);
         }
     }

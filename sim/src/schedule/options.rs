@@ -232,6 +232,12 @@ pub(crate) fn has_executors(settings: &str) -> bool {
     master.is_some() || is_cluster_mode(settings)
 }
 
+/// How long each driver of a context with these settings (JSON) compiles before its engine starts.
+pub(crate) fn compile_time(settings: &str) -> Option<Duration> {
+    let parsed: Value = settings.parse().ok()?;
+    parsed["compile-seconds"].as_u64().map(Duration::from_secs)
+}
+
 fn option<T: DeserializeOwned>(
     rest: &Rest,
     name: &'static str,

@@ -4,6 +4,7 @@
 use super::env::Env;
 use super::queue::{Queue, QueueCredits};
 use crate::input::Ticket;
+use crate::jobs::compilation::Compilation;
 use crate::planted::planted;
 use crate::records::context::{DriverPhase, LifeRecord};
 use crate::records::restart::Lease;
@@ -49,6 +50,7 @@ pub(super) struct DriverStatus {
     /// When a spare got its lease: no write with that lease was sent before.
     leased_at: Time,
     is_unclaimed: bool,
+    pub(super) compilation: Compilation,
 }
 
 impl DriverStatus {
@@ -59,6 +61,7 @@ impl DriverStatus {
             lease: record.lease(),
             leased_at: Time::ZERO,
             is_unclaimed: record.is_unclaimed(),
+            compilation: Compilation::NotNeeded,
             record,
             version,
             write: None,
@@ -132,7 +135,10 @@ impl DriverStatus {
         env: &mut Env,
     ) {
         let places = queue.map_or(0, |queue| QueueCredits::places(queue, env));
+        let is_compiling =
+            self.compilation == Compilation::Running && self.wanted == DriverPhase::Starting;
         let news = self.record.phase != self.wanted
+            || self.record.is_compiling() != is_compiling
             || self.record.is_unclaimed() != self.is_unclaimed
             || env.now >= self.heartbeat_at
             || (queue.is_none() && self.record.room > 0)
@@ -146,6 +152,7 @@ impl DriverStatus {
         record.count = record.count.saturating_add(1);
         record.room = places;
         record.set_unclaimed(self.is_unclaimed);
+        record.set_compiling(is_compiling);
         if let Some(lease) = &self.lease {
             record.set_lease(lease);
         }

@@ -19,6 +19,9 @@ impl Attempt {
             } => self.engine_ready(application_id, url, env),
             EffectReport::EngineEnded { error, .. } => self.engine_ended(error, env),
             EffectReport::ClientsChanged { has_clients } => self.has_clients = has_clients,
+            EffectReport::Compiling { is_running, .. } => {
+                self.life.compilation.note(is_running, env.now);
+            }
             EffectReport::JobRunning { job } => {
                 if let Some(job) = self.jobs.table.get_mut(&job)
                     && job.stage == Stage::Started

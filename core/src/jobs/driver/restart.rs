@@ -10,7 +10,7 @@ use crate::identity::JobId;
 use crate::output::{Effect, Output};
 use crate::planted::planted;
 use crate::records::context::ContextState;
-use crate::records::job::{JobError, JobRecord, JobState};
+use crate::records::job::{JobRecord, JobState};
 use crate::records::restart::RestartWhen;
 use crate::time::Time;
 
@@ -66,15 +66,15 @@ impl Attempt {
     /// for which a client waits.
     pub(super) fn restart_deadline(&self, env: &Env) -> Option<Time> {
         let restarts = env.context()?.state == ContextState::Restarting;
+        let since = self.life.compilation.timed_from(self.began);
         (restarts && self.engine == Engine::Starting)
-            .then(|| self.began.after(env.config.times().context_init))
+            .then(|| since.after(env.config.times().context_init))
     }
 
     /// Ends an attempt whose restart takes too long.
     pub(super) fn time_out_restart(&mut self, env: &mut Env) {
         if self.restart_deadline(env).is_some_and(|at| env.now >= at) {
-            let text = "Context failed to initialize within context-init-timeout";
-            let error = JobError::new("java.lang.RuntimeException", text);
+            let error = self.life.compilation.start_timeout();
             self.stop(Reason::Terminated(error), env);
         }
     }

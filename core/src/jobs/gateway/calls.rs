@@ -22,6 +22,15 @@ enum Stage {
     Expiring,
 }
 
+/// Why the idempotency key of a failed creation is being freed (C12).
+#[derive(Clone, Debug)]
+enum Release {
+    /// Our client gets this failure.
+    ToAnswer(CallOutcome),
+    /// Our request is a different one, and takes the key.
+    ToWrite,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct CallRequest {
     call: NewCall,
@@ -40,6 +49,8 @@ pub(super) struct CallRequest {
     progress: Option<CallState>,
     /// A write of our call had an unknown outcome, and may still arrive (W4).
     in_doubt: bool,
+    release: Option<Release>,
+    has_client: bool,
 }
 
 impl CallRequest {
@@ -54,6 +65,8 @@ impl CallRequest {
             deadline,
             progress: None,
             in_doubt: false,
+            release: None,
+            has_client: true,
         }
     }
 
@@ -64,6 +77,11 @@ impl CallRequest {
             unless: taken,
             ..Self::new(call, deadline, None)
         }
+    }
+
+    /// Its client is gone, so a failure is left for that client's next request (C12).
+    pub(super) const fn abandon(&mut self) {
+        self.has_client = false;
     }
 
     pub(super) fn user(&self) -> &str {
@@ -96,6 +114,12 @@ impl CallRequest {
         withdrawn: bool,
         outcome: &CommitOutcome,
     ) -> Next {
+        // A key that was not freed is found again by the next write.
+        match self.release.take() {
+            Some(Release::ToAnswer(failure)) => return Next::Answer(Answer::Call(failure)),
+            Some(Release::ToWrite) => return Next::Again,
+            None => {}
+        }
         let Some(layout) = node.layout() else {
             return Next::Again;
         };
@@ -155,10 +179,7 @@ impl CallRequest {
         }
         let settled = layout.settled(&self.watched);
         if let Some(record) = node.decode::<CallRecord>(found, &settled, "a settled call") {
-            return match record.value.progress {
-                CallState::Settled { outcome } => self.answer(outcome),
-                CallState::Open | CallState::Accepted { .. } => Next::Answer(Answer::Unknown),
-            };
+            return self.settled(node, &layout, record);
         }
         let open = node.decode::<CallRecord>(found, &layout.call(&self.watched), "a call");
         match (open, &self.stage) {
@@ -173,6 +194,26 @@ impl CallRequest {
             (None, Stage::Writing) => Next::Again,
             // The call was cleaned up, and its idempotency key outlived it.
             (None, Stage::Waiting | Stage::Expiring) => Next::Answer(Answer::Unknown),
+        }
+    }
+
+    /// Answers from the settled record. The first answer with a failed start frees its key (C12).
+    fn settled(
+        &mut self,
+        node: &mut NodeHandle<'_>,
+        layout: &Layout,
+        record: Versioned<CallRecord>,
+    ) -> Next {
+        let CallState::Settled { outcome } = record.value.progress.clone() else {
+            return Next::Answer(Answer::Unknown);
+        };
+        let frees_key = self.has_client && record.value.is_unreported();
+        match self.answer(outcome) {
+            Next::Answer(Answer::Call(failure)) if frees_key => {
+                self.release = Some(Release::ToAnswer(failure));
+                Next::Withdraw(free_key(node.transaction(), layout, record))
+            }
+            next => next,
         }
     }
 
@@ -195,7 +236,7 @@ impl CallRequest {
 
     /// Handles an idempotency key that belongs to another request. An ad-hoc context holds its key
     /// until it ends, even if its job was refused and the job's key, which our caller checks, is
-    /// free. In that case we wait for the context to end (C5).
+    /// free. In that case we wait for the context to end (C5). A failed creation yields its key (C12).
     fn taken(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -203,18 +244,23 @@ impl CallRequest {
         found: &Snapshot,
         object: KeyObject,
     ) -> Next {
-        let (Some(_), KeyObject::Call(call)) = (&self.unless, object) else {
+        let KeyObject::Call(call) = object else {
             return self.refuse_for_key(Answer::KeyMismatch);
         };
         let settled = layout.settled(&call);
         let was_asked_for = self.others.replace(call.clone()) == Some(call);
         match node.decode::<CallRecord>(found, &settled, "a settled call") {
+            Some(failed) if failed.value.is_unreported() => {
+                self.release = Some(Release::ToWrite);
+                Next::Withdraw(free_key(node.transaction(), layout, failed))
+            }
+            Some(_) if self.unless.is_none() => self.refuse_for_key(Answer::KeyMismatch),
             // This is the last read before the deadline, and the context has not ended in time.
             Some(_) if node.now().after(LOOK_AGAIN) >= self.deadline => {
                 Next::Answer(Answer::KeyMismatch)
             }
             Some(_) => Next::Watch(self.records_and_keys(layout)),
-            None if was_asked_for => Next::Answer(Answer::KeyMismatch),
+            None if was_asked_for => self.refuse_for_key(Answer::KeyMismatch),
             None => Next::Look(self.records_and_keys(layout)),
         }
     }
@@ -318,6 +364,18 @@ impl CallRequest {
     }
 }
 
+/// Frees the idempotency key of a failed creation. Every key has version 0, so the write of the
+/// call's record keeps a late transaction from deleting the key of a later request.
+fn free_key(transaction: Transaction, layout: &Layout, call: Versioned<CallRecord>) -> Transaction {
+    let mut record = call.value;
+    record.set_unreported(false);
+    let transaction = transaction.put(layout.settled(&record.id), encode(&record), call.version);
+    match &record.key {
+        Some(digest) => transaction.delete(layout.idempotency(digest), Version(0)),
+        None => transaction,
+    }
+}
+
 /// Adds the settling of a call to a transaction: the record moves to `settled/`, and a refusal or
 /// an expiry frees its idempotency key (C1, C5).
 pub(crate) fn settle(
@@ -327,7 +385,7 @@ pub(crate) fn settle(
     version: Version,
     outcome: CallOutcome,
 ) -> Transaction {
-    let keeps = outcome.keeps_key();
+    let keeps = outcome.keeps_key() || record.is_unreported();
     let mut settled = record.clone();
     settled.progress = CallState::Settled { outcome };
     let transaction = transaction

@@ -207,7 +207,8 @@ impl Gateway {
             Request::Job(job) => job.into_creation().map(Creation::into_call),
             Request::Kill(_) => None,
         };
-        if let Some(call) = call.filter(|_| held.wrote && held.settings_bytes > 0) {
+        if let Some(mut call) = call.filter(|_| held.wrote && held.settings_bytes > 0) {
+            call.abandon();
             let (asked, abandoned) = (Request::Call(call), true);
             self.held.insert(
                 request,

@@ -239,6 +239,22 @@ impl Supervisor {
         settle(transaction, layout, &record, call.version, outcome)
     }
 
+    /// Adds the settling of an accepted call whose context ends. A failed creation keeps its
+    /// idempotency key, since its client may be between two requests (C12).
+    pub(super) fn settle_ended(
+        &self,
+        transaction: Transaction,
+        layout: &Layout,
+        call: &Versioned<CallRecord>,
+        context: &ContextRecord,
+    ) -> Transaction {
+        let outcome = ended_with(&call.value.operation, &context.id, context.error.as_ref());
+        let mut call = call.clone();
+        let has_key = call.value.key.is_some() && !self.keyless.contains(&call.value.id);
+        call.value.set_unreported(has_key && !outcome.keeps_key());
+        self.settle_call(transaction, layout, &call, outcome)
+    }
+
     /// Accepts a stop, or answers 202 when one is under way.
     fn stop(
         &mut self,
@@ -300,7 +316,7 @@ impl Supervisor {
 }
 
 /// The outcome of an accepted call whose context has ended.
-pub(super) fn ended_with(
+fn ended_with(
     operation: &CallOperation,
     context: &ContextId,
     error: Option<&JobError>,

@@ -3,7 +3,7 @@
 //! | owner record | driver status | the holder |
 //! |---|---|---|
 //! | not taken | – | launches, or supersedes a launch whose server is gone; fails on timeout |
-//! | taken | starting | waits, at most `context-init-timeout` |
+//! | taken | starting | waits, at most `context-init-timeout` after a compilation |
 //! | taken | ready | STARTED → RUNNING, settles the creation |
 //! | taken | ready and unclaimed | does nothing: see `spares` |
 //! | taken | ended | ends the attempt |
@@ -12,11 +12,12 @@
 //! | ended, to restart | – | see `restart` |
 //! | ended | – | ends its jobs, then the context: see `ending` |
 
-use super::calls::{ended_with, next_intent};
+use super::calls::next_intent;
 use super::checks::Checks;
 use super::restart::note_ready;
 use super::{Contacts, Progress, Supervisor, SupervisorOp, VERIFY_EVERY};
 use crate::identity::{ContextId, Identity};
+use crate::jobs::compilation::Compilation;
 use crate::jobs::purpose::{NodeHandle, Purpose};
 use crate::output::{Effect, Output};
 use crate::planted::planted;
@@ -26,10 +27,11 @@ use crate::records::context::{
     OwnerRecord,
 };
 use crate::records::job::JobError;
+use crate::records::layout::Layout;
 use crate::records::restart::Lease;
 use crate::store::transaction::Transaction;
 use crate::store::{Versioned, encode};
-use crate::time::Time;
+use crate::time::{Stamp, Time};
 use std::sync::Arc;
 
 /// A context with the records that belong to it.
@@ -173,6 +175,17 @@ impl Supervisor {
             local.kill_at = None;
             local.over = None;
             local.waiting = None;
+            local.compilation = Compilation::NotNeeded;
+        }
+        if let Some(status) = records.status() {
+            local.compilation.note(status.is_compiling(), now);
+        }
+    }
+
+    /// Handles the report of a launch in cluster mode, where the server compiles (E16).
+    pub(super) fn note_compilation(&mut self, now: Time, id: &ContextId, is_running: bool) {
+        if self.locals.contains_key(id) {
+            self.local(id).compilation.note(is_running, now);
         }
     }
 
@@ -189,9 +202,10 @@ impl Supervisor {
             launched,
             over,
             verify_at,
+            compilation,
             ..
         } = self.local(id).clone();
-        let late = since.after(node.times().driver_take);
+        let late = (compilation.timed_from(since)).after(node.times().driver_take);
         if let Some(error) = over {
             self.end_attempt(node, id, records, ContextState::Error, Some(error));
         } else if node.now() >= late {
@@ -414,7 +428,8 @@ impl Supervisor {
             // A driver cannot report readiness during a store outage, so it gets some time after
             // the store is back.
             let back = node.store_reachable_since().unwrap_or(now);
-            let timeout = local.since.after(node.times().context_init);
+            let since = local.compilation.timed_from(local.since);
+            let timeout = since.after(node.times().context_init);
             let late = timeout.max(back.after(VERIFY_EVERY));
             planted!(StartCountsOutage => let late = timeout);
             if now < late {
@@ -426,10 +441,7 @@ impl Supervisor {
             };
             let mut context = records.context.value.clone();
             context.state = ContextState::Stopping;
-            context.error = Some(JobError::new(
-                "java.lang.RuntimeException",
-                "Context failed to initialize within context-init-timeout",
-            ));
+            context.error = Some(local.compilation.start_timeout());
             context.intent = Some(Intent {
                 number: next_intent(&records.context.value, &records.owner.value),
                 since: node.store_time(),
@@ -455,20 +467,23 @@ impl Supervisor {
             if call.value.is_forced() {
                 continue;
             }
-            if stamp >= *until {
+            let until = settle_at(node, &records.context.value, &call.value.operation, *until);
+            if stamp >= until {
                 let Some(transaction) = node.fenced() else {
                     return false;
                 };
-                let outcome = match &call.value.operation {
-                    CallOperation::DeleteContext { .. } => CallOutcome::StopInProgress {
-                        context: id.clone(),
-                    },
+                let transaction = match &call.value.operation {
+                    CallOperation::DeleteContext { .. } => {
+                        let context = id.clone();
+                        let outcome = CallOutcome::StopInProgress { context };
+                        self.settle_call(transaction, &layout, &call, outcome)
+                    }
                     // The start has failed, and the driver neither stops nor can be killed.
-                    creation @ CallOperation::CreateContext { .. } => {
-                        ended_with(creation, id, records.context.value.error.as_ref())
+                    CallOperation::CreateContext { .. } => {
+                        let transaction = forget_key(transaction, &layout, &records.context);
+                        self.settle_ended(transaction, &layout, &call, &records.context.value)
                     }
                 };
-                let transaction = self.settle_call(transaction, &layout, &call, outcome);
                 self.commit_context(node, id, transaction);
                 return true;
             }
@@ -518,6 +533,35 @@ impl Supervisor {
         assert!(!was_busy, "a context has one transaction at a time");
         let op = SupervisorOp::Context(self.epoch, id.clone());
         node.commit(transaction, Purpose::Supervisor(op));
+    }
+}
+
+/// When an accepted call is settled although its context lives. A compilation may have used up the
+/// time of a creation (E16). Its driver still gets the time to stop, which frees the context's name.
+fn settle_at(
+    node: &NodeHandle<'_>,
+    context: &ContextRecord,
+    operation: &CallOperation,
+    until: Stamp,
+) -> Stamp {
+    match (operation, &context.intent) {
+        (CallOperation::CreateContext { .. }, Some(stop)) => {
+            until.max(stop.since.after(node.times().context_stop))
+        }
+        _ => until,
+    }
+}
+
+/// Keeps the end of an ad-hoc context from freeing the key that its failed creation holds (C12).
+fn forget_key(
+    transaction: Transaction,
+    layout: &Layout,
+    context: &Versioned<ContextRecord>,
+) -> Transaction {
+    let mut record = context.value.clone();
+    match record.key.take() {
+        Some(_) => transaction.put(layout.context(&record.id), encode(&record), context.version),
+        None => transaction,
     }
 }
 

@@ -1,7 +1,6 @@
 //! Ends an attempt and its context, in steps that any later holder can resume (rules J5, S9): clear
 //! the owner, end the jobs, move the context to the history.
 
-use super::calls::ended_with;
 use super::contexts::ContextRecords;
 use super::restart::conclude_attempt;
 use super::{Supervisor, SupervisorOp};
@@ -243,10 +242,9 @@ impl Supervisor {
         for call in self.accepted_calls(id) {
             let operation = &call.value.operation;
             created &= !matches!(operation, CallOperation::CreateContext { .. });
-            let outcome = ended_with(operation, id, context.error.as_ref());
-            transaction = self.settle_call(transaction, layout, &call, outcome);
+            transaction = self.settle_ended(transaction, layout, &call, &context);
         }
-        // Settling a creation as failed, above, already frees its idempotency key.
+        // The idempotency key of a creation that has failed is freed by a gateway (C12).
         if created {
             free_key(node, transaction, layout, records, found)
         } else {

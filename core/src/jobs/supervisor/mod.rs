@@ -207,6 +207,10 @@ impl Supervisor {
                 let next = node.now().after(self.verify_interval(context));
                 self.local(context).verify_at = Some(next);
             }
+            EffectReport::Compiling {
+                context,
+                is_running,
+            } => self.note_compilation(node.now(), context, *is_running),
             EffectReport::EngineReady { .. }
             | EffectReport::EngineEnded { .. }
             | EffectReport::JobRunning { .. }

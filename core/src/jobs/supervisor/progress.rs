@@ -3,6 +3,7 @@
 use super::ending::Ending;
 use super::placement::Delegation;
 use crate::identity::Incarnation;
+use crate::jobs::compilation::Compilation;
 use crate::output::ClusterEvent;
 use crate::records::context::IntentNumber;
 use crate::records::job::JobError;
@@ -37,6 +38,8 @@ pub(super) struct Progress {
     pub(super) over: Option<JobError>,
     /// What the launch is waiting for, as last reported by the launcher (M1).
     pub(super) waiting: Option<String>,
+    /// That of the launch until a driver takes the context, and then that of the driver (E16).
+    pub(super) compilation: Compilation,
     pub(super) busy: bool,
     pub(super) retry_at: Option<Time>,
     pub(super) ending: Option<Ending>,

@@ -2,10 +2,10 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
-//! | a start is aborted no sooner than `context-init-timeout` after a driver took the context | accurate clocks |
+//! | a start is aborted no sooner than `context-init-timeout` after a driver took the context and compiled | accurate clocks |
 //! | nor during or just after a store outage, when the driver could not report that it is ready | nothing |
 //!
-//! Rules W1, E2.
+//! Rules W1, E2, E16.
 
 use crate::oracle::support::facts::{Facts, percent};
 use crate::oracle::support::kinds;
@@ -13,8 +13,10 @@ use crate::oracle::support::records::Kind;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::shape::Shape;
 use crate::oracle::{Oracle, Violation};
+use crate::schedule::options::compile_time;
 use crate::trace::seen::{NodeId, Seen};
 use doyen_core::identity::ContextId;
+use doyen_core::jobs::compilation;
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::records::context::{ContextRecord, ContextState};
 use doyen_core::store::transaction::Operation;
@@ -85,6 +87,7 @@ impl FullStartTimeout {
         facts: &Facts,
     ) -> Result<(), Violation> {
         let starts = facts.records.contexts.get(id);
+        let compiles = starts.and_then(|context| compile_time(&context.value.settings));
         // A deposed holder may not know that the attempt has ended. The store refuses its write.
         let starts = starts.is_some_and(|one| {
             one.value.state == ContextState::Started && one.value.ending.is_none()
@@ -105,7 +108,9 @@ impl FullStartTimeout {
              driver could report that it is ready",
             life.name
         );
-        let (waited, due) = (at.since(owner.at), percent(facts.times.context_init, 95));
+        let compiles = compiles.unwrap_or_default().min(compilation::TIMEOUT);
+        let due = percent(facts.times.context_init.saturating_add(compiles), 95);
+        let waited = at.since(owner.at);
         ensure!(
             NAME,
             at,

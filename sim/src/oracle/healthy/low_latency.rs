@@ -3,7 +3,7 @@
 //! | each takes only a few round trips | assumes |
 //! | --- | --- |
 //! | the decision about a context operation (C2) | a healthy site |
-//! | each step of a context's start or stop (E1, E2, J5) | the same; no cluster manager |
+//! | each step of a context's start or stop (E1, E2, J5) | the same; no cluster manager, no compilation |
 //! | a driver's decision about a new job, its kill, and the storing of its end (J2, J4) | the same; the context runs |
 //! | the answer to a client, once the store has its outcome (B1) | a healthy site |
 
@@ -140,6 +140,7 @@ fn check_context(
     };
     let waited = at.since(stored.at.max(status.at));
     let is_waiting = || match context.state {
+        ContextState::Started if status.value.is_compiling() => false,
         ContextState::Started => {
             !context.is_ready_spare(&status.value) && !has_executors(&context.settings)
         }

@@ -1,12 +1,13 @@
 //! `idempotency`: an idempotency key belongs to one request and always gives the same answer.
 //!
 //! - A successful, open or accepted operation keeps its key. A refusal or an expiry frees it.
-//! - The key that created an ad-hoc context is freed with that context.
+//! - A creation that fails with its context keeps its key until a gateway notes it as reported.
+//! - Otherwise the key that created an ad-hoc context is freed with that context.
 //! - The same key on the same route names the same object, at any server.
 //! - Two keys never give the same job.
 //! - A different request with a key in use gets no object.
 //!
-//! Assumes nothing. Rule C5.
+//! Assumes nothing. Rules C5, C12.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
@@ -16,6 +17,7 @@ use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
 use crate::trace::describe;
 use crate::trace::seen::Seen;
+use doyen_core::identity::CallId;
 use doyen_core::input::RequestId;
 use doyen_core::output::Answer;
 use doyen_core::records::call::{CallOutcome, CallState, KeyObject};
@@ -125,12 +127,7 @@ fn stored(at: Time, change: &Change, facts: &Facts) -> Result<(), Violation> {
                 return Ok(());
             };
             let kept = belongs(digest, &KeyObject::Call(id.clone()), facts);
-            let keeps = matches!(
-                outcome,
-                CallOutcome::ContextCreated { .. }
-                    | CallOutcome::ContextStopped { .. }
-                    | CallOutcome::StopInProgress { .. }
-            );
+            let keeps = !step.only_reports() && keeps_key(outcome, facts);
             ensure!(
                 NAME,
                 at,
@@ -170,7 +167,9 @@ fn stored(at: Time, change: &Change, facts: &Facts) -> Result<(), Violation> {
             let digest = step.now().and_then(|context| context.key.as_ref());
             let creation = step
                 .now()
-                .map(|context| KeyObject::Call(context.creation()));
+                .map(|context| context.creation())
+                .filter(|call| !is_unreported(call, facts))
+                .map(KeyObject::Call);
             ensure!(
                 NAME,
                 at,
@@ -183,6 +182,28 @@ fn stored(at: Time, change: &Change, facts: &Facts) -> Result<(), Violation> {
         _ => {}
     }
     Ok(())
+}
+
+/// Whether an operation that has just been settled so must keep its key.
+fn keeps_key(outcome: &CallOutcome, facts: &Facts) -> bool {
+    match outcome {
+        CallOutcome::ContextCreated { .. }
+        | CallOutcome::ContextStopped { .. }
+        | CallOutcome::StopInProgress { .. } => true,
+        CallOutcome::ContextFailed { context, .. } => {
+            let ends = |change: &Change| matches!(change, Change::Ended(id, _) if id == context);
+            facts.records.contexts.contains_key(context) || facts.changes.iter().any(ends)
+        }
+        CallOutcome::ContextExists
+        | CallOutcome::ContextNotFound
+        | CallOutcome::TooMany { .. }
+        | CallOutcome::Expired => false,
+    }
+}
+
+fn is_unreported(call: &CallId, facts: &Facts) -> bool {
+    let settled = facts.records.settled.get(call);
+    settled.is_some_and(|call| call.value.is_unreported())
 }
 
 /// Whether the key with this digest exists and belongs to `to`.
@@ -230,7 +251,7 @@ mod tests {
     use super::*;
     use crate::oracle::support::history::{History, call_record, context_record, layout, server};
     use crate::trace::seen::NodeId;
-    use doyen_core::identity::{CallId, ContextId};
+    use doyen_core::identity::ContextId;
     use doyen_core::records::context::ContextState;
     use doyen_core::store::encode;
 

@@ -56,6 +56,7 @@ pub(crate) fn authority(change: &Change) -> Authority {
         Change::Call(_, step) => step
             .now()
             .is_some_and(|call| matches!(call.progress, CallState::Accepted { .. })),
+        Change::Settled(_, step) if step.only_reports() => false,
         Change::Settled(_, step) => step.now().is_none_or(|call| {
             !matches!(
                 call.progress,

@@ -53,6 +53,16 @@ impl<T> Transition<T> {
     }
 }
 
+impl Transition<CallRecord> {
+    /// Whether it notes that a failed creation was reported, and changes nothing else (C12).
+    pub(crate) fn only_reports(&self) -> bool {
+        self.was().zip(self.now()).is_some_and(|(old, new)| {
+            let mut expected = old.clone();
+            expected.rest.remove("unreported").is_some() && expected == *new
+        })
+    }
+}
+
 /// One change of a commit, by kind of record.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "each names its record")]

@@ -22,7 +22,7 @@ fn text(servers: usize, contexts: usize, faults: &str, measures: &str) -> String
     let create = r#"at = "6s", server = "s1", request = "create-context""#;
     let contexts = (1..=contexts).map(|n| format!(r#"{{ {create}, context = "c{n}" }},"#));
     format!(
-        "format = 1\nrules = 23\nseed = 1\nbaseline = \"classic\"\nmeasures = {{ {measures} }}\n\
+        "format = 1\nrules = 24\nseed = 1\nbaseline = \"classic\"\nmeasures = {{ {measures} }}\n\
          phases = {{ heal = \"90s\", end = \"300s\" }}\n\
          servers = [{}]\nworkload = [{}]\nfaults = [{faults}]\n",
         servers.collect::<String>(),

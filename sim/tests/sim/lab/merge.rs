@@ -11,7 +11,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_doyen-sim");
 /// Schedules that cost next to nothing.
 const PROFILE: &str = "[profile]\nservers = { min = 1, max = 1 }\ncontexts = { min = 0, max = 0 }\n\
     requests = { min = 0, max = 0 }\nfaults = { min = 0, max = 0 }\n";
-const PASSES: &str = "format = 1\nrules = 23\nseed = 1\nservers = [{ name = \"s1\" }]\n";
+const PASSES: &str = "format = 1\nrules = 24\nseed = 1\nservers = [{ name = \"s1\" }]\n";
 
 /// A folder in which commands run.
 struct Machine(TempDir);

@@ -42,7 +42,7 @@ fn schedule(settings: &str, sides: &str) -> Result<Schedule, String> {
     let servers = servers.map(|(age, name)| format!("{{ name = {name:?}, start = \"{age}s\" }}"));
     let text = format!(
         r#"format = 1
-        rules = 23
+        rules = 24
         seed = 1
         settings = {{ unreachable-after = "2s", stable-after = "5s", {settings} }}
         phases = {{ heal = "25s", end = "600s" }}

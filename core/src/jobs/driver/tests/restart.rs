@@ -120,3 +120,21 @@ fn an_attempt_ends_only_when_its_results_are_known_to_be_stored() {
     world.release();
     assert!(matches!(world.life().phase, DriverPhase::Ended { .. }));
 }
+
+#[test]
+fn a_compilation_is_in_the_status_and_does_not_count_against_a_restart() {
+    let mut world = World::launched(&supervised(ContextState::Restarting));
+    world.run();
+    for (is_running, seconds) in [(true, 200), (false, 59)] {
+        world.report(EffectReport::Compiling {
+            context: context().id,
+            is_running,
+        });
+        world.run();
+        assert_eq!(world.life().is_compiling(), is_running);
+        world.pass(Duration::from_secs(seconds));
+        assert_eq!(world.count(&Effect::StopEngine), 0);
+    }
+    world.pass(Duration::from_secs(2));
+    assert_eq!(world.count(&Effect::StopEngine), 1);
+}

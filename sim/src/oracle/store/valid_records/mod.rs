@@ -93,6 +93,7 @@ impl ValidRecords {
                     rises("split", "its generation", both)?;
                 }
                 Change::Call(id, step) => call(id, step, records)?,
+                Change::Settled(_, step) if step.only_reports() => {}
                 Change::Settled(id, step) => self.settled(id, step, records)?,
                 Change::Key(digest, step) => {
                     if let (Some(old), Some(new)) = (step.was(), step.now()) {
