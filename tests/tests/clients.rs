@@ -15,4 +15,6 @@ mod overload;
 mod python;
 mod rerun;
 mod sql;
+mod starts;
 mod support;
+mod wrong_url;

@@ -5,6 +5,7 @@ use super::error::Error;
 use super::failover::{Failure, Retries, Verdict, verdict};
 use super::message::{Body, Request, Response};
 use super::progress::Progress;
+use super::starts::AwaitedStart;
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 use std::cell::Cell;
 use std::time::Duration;
@@ -17,7 +18,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A server answers every request within its `request-timeout`, 40 s by default.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
-const IN_PROGRESS_PAUSE: Duration = Duration::from_millis(500);
+/// From one request to the next. In a pause, an older server would forget a start that fails.
+const IN_PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// Far above the largest result of a job.
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
 const UPLOAD_CHUNK_BYTES: usize = 256 * 1024;
@@ -70,8 +72,9 @@ impl Client {
     /// Sends a request until a server gives a final response, which may be a refusal.
     pub(crate) async fn send(&self, request: &Request) -> Result<Response, Error> {
         let mut retries = Retries::new(self);
-        let mut stale = None;
+        let (mut stale, mut start) = (None, AwaitedStart::default());
         loop {
+            let sent = tokio::time::Instant::now();
             let attempt = match self.open(request).await? {
                 Ok(opened) => self.read(opened).await?,
                 Err(failure) => Err(failure),
@@ -81,11 +84,12 @@ impl Client {
                 Ok(response) => match verdict(&response, request.idempotency_key.is_some()) {
                     Verdict::Retry(failure) => failure,
                     Verdict::InProgress => {
+                        start.check(&response.message())?;
                         let note =
                             format!("still waiting; the server says: {}", response.message());
                         self.progress.note(&note);
                         retries.reset();
-                        tokio::time::sleep(IN_PROGRESS_PAUSE).await;
+                        tokio::time::sleep_until(sent + IN_PROGRESS_INTERVAL).await;
                         continue;
                     }
                     Verdict::Final if response.header("doyen-stale").is_some() => {
@@ -127,7 +131,9 @@ impl Client {
             builder = builder.header(AUTHORIZATION, login.clone());
         }
         if let Some(key) = &request.idempotency_key {
-            builder = builder.header("idempotency-key", key);
+            builder = builder
+                .header("idempotency-key", key)
+                .header("prefer", "progress");
         }
         let builder = match &request.body {
             Body::Empty => builder,

@@ -9,6 +9,7 @@ pub(crate) mod failover;
 pub(crate) mod http;
 pub(crate) mod message;
 pub(crate) mod progress;
+mod starts;
 
 use connection::ConnectionArgs;
 use error::Error;

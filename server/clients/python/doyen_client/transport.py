@@ -8,6 +8,7 @@ import json
 import logging
 import os
 import random
+import re
 import ssl
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -36,11 +37,16 @@ PAUSE_MIN = 0.1
 PAUSE_MAX = 2.0
 OVERLOAD_PAUSE_MIN = 1.0
 OVERLOAD_PAUSE_MAX = 8.0
-IN_PROGRESS_PAUSE = 0.5
+# From one request to the next. In a pause, an older server would forget a start that fails.
+IN_PROGRESS_INTERVAL = 0.5
 
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
 # OpenSSL's codes for a certificate that is self-signed, or whose authority is unknown.
 _UNTRUSTED = (2, 18, 19, 20, 21)
+# Only the request that has created an ad-hoc context gets its name instead of its id.
+_STARTING = re.compile(
+    r"in progress: (?:ad-hoc context (?:([0-9a-f-]{36}) )?|context .*?\(([0-9a-f-]{36})\))"
+)
 _BEGINNINGS = (
     ("in progress", "in-progress"),
     ("Ask timed out", "wait-timeout"),
@@ -167,8 +173,9 @@ class Transport:
     def send(self, request: Request) -> Response:
         """Repeats a request until a server gives a final response, which may be a refusal."""
         retries = Retries(self, request.idempotency_key)
-        stale = None
+        stale, start = None, _AwaitedStart()
         while True:
+            sent = time.monotonic()
             failure: Exception | Response
             try:
                 with self.open(retries.server, request) as opened:
@@ -177,8 +184,9 @@ class Transport:
                 failure = error
             else:
                 if request.idempotency_key and response.is_pending():
+                    start.check(response)
                     retries.reset()
-                    time.sleep(IN_PROGRESS_PAUSE)
+                    time.sleep(max(0.0, sent + IN_PROGRESS_INTERVAL - time.monotonic()))
                     continue
                 if "Doyen-Stale" in response.headers:
                     stale = response
@@ -235,6 +243,33 @@ class Transport:
                 ) from error
             raise ConnectError(error) from error
         return connection
+
+
+class _AwaitedStart:
+    """Notices that the repeat of a request has started a second context.
+
+    An older server frees the idempotency key of a failed start at once, and names the context only
+    in the text of its responses `in progress`.
+    """
+
+    def __init__(self) -> None:
+        self._has_begun = False
+        self._context: str | None = None
+
+    def check(self, response: Response) -> None:
+        message, body = response._reason()
+        log.info("still waiting; the server says: %s", message)
+        found = _STARTING.match(message)
+        if not found:
+            return
+        context = found[1] or found[2]
+        if self._has_begun and (not context or self._context not in (None, context)):
+            message = (
+                "the context failed to start; the server's log has the cause. The server has begun "
+                f"another start, which is not awaited ({message})"
+            )
+            raise RequestError(message, response.status, body, "other")
+        self._has_begun, self._context = True, context
 
 
 class ConnectError(OSError):

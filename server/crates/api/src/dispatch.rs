@@ -16,6 +16,7 @@ use axum::http::header::{ACCEPT, CONTENT_LENGTH, ORIGIN};
 use axum::http::{HeaderMap, Method, Request, StatusCode};
 use axum::response::Response;
 use doyen_auth::caller::Caller;
+use doyen_service::contexts::progress;
 use doyen_service::limits::deadline;
 use doyen_service::{Error, NAME_BYTES_MAX};
 use futures_util::FutureExt;
@@ -270,6 +271,8 @@ async fn perform(
         body,
         connection.peer,
     ));
+    let wants_progress = (request.headers.get("prefer")).is_some_and(|value| value == "progress");
+    let handler = progress::with_preference(wants_progress, handler);
     let outcome = deadline::after_wait(arrival.elapsed(), handler).await;
     let response = outcome.unwrap_or_else(Failure::into_response);
     // A suggestion reads the store too, so it needs the seat.

@@ -7,9 +7,11 @@ use super::managers::executors::Succession;
 use super::paths::DriverFolder;
 use super::settings::Settings;
 use super::spark_view::SparkView;
+use doyen_core::input::EffectReport;
 use doyen_core::records::context::ContextRecord;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use tokio::sync::mpsc;
 
 /// The surroundings of one context's engine.
 pub(super) struct EngineBase {
@@ -21,6 +23,7 @@ pub(super) struct EngineBase {
     pub(super) keeper: Arc<Keeper>,
     pub(super) view: Arc<SparkView>,
     pub(super) copies: Arc<Copies>,
+    pub(super) reports: mpsc::Sender<EffectReport>,
     pub(super) succession: Option<Succession>,
     /// The settings of its owner, if the context began as a spare.
     pub(super) adopted: OnceLock<Settings>,

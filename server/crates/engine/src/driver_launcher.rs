@@ -216,7 +216,7 @@ impl Launcher for DriverLauncher {
 impl Shared {
     /// One engine, from its start to its end.
     async fn run_engine(&self, context: ContextRecord, reports: mpsc::Sender<EffectReport>) {
-        let (orderly, error) = match self.prepare(context) {
+        let (orderly, error) = match self.prepare(context, reports.clone()) {
             Ok(base) => {
                 let keeper = Arc::clone(&base.keeper);
                 let end = self.run_prepared(base, &reports).await;
@@ -237,7 +237,11 @@ impl Shared {
             .await;
     }
 
-    fn prepare(&self, context: ContextRecord) -> Result<EngineBase, JobError> {
+    fn prepare(
+        &self,
+        context: ContextRecord,
+        reports: mpsc::Sender<EffectReport>,
+    ) -> Result<EngineBase, JobError> {
         let refuse = |message: String| JobError::new("doyen.EngineFailed", message);
         let settings = Settings::parse(&context.settings).map_err(refuse)?;
         let setup = Arc::clone(&self.setup);
@@ -263,6 +267,7 @@ impl Shared {
             settings,
             environment,
             keeper,
+            reports,
         })
     }
 

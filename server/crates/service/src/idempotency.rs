@@ -3,7 +3,9 @@
 use super::{Error, Service};
 use doyen_auth::caller::Caller;
 use doyen_core::input::RequestKey;
+use doyen_core::records::call::{KeyObject, KeyRecord};
 use doyen_core::store::transaction::Query;
+use doyen_stores::records::record;
 use doyen_support::hex::hex;
 use sha2::{Digest, Sha256};
 
@@ -40,9 +42,16 @@ pub(super) async fn unless_known<T: Default>(
     let Some(key) = key.filter(|_| is_refused) else {
         return checked;
     };
-    let record = service.layout()?.idempotency(&key.digest);
-    let found = service.read(Query::keys([record.clone()])).await?;
-    match found.records.contains_key(&record) {
+    let place = service.layout()?.idempotency(&key.digest);
+    let found = service.read(Query::keys([place.clone()])).await?;
+    // A failed creation would yield its key to this request, which has not passed its checks (C12).
+    if let Some(known) = record::<KeyRecord>(&found, &place, "a key")
+        && matches!(known.value.object, KeyObject::Call(_))
+        && known.value.request != key.request
+    {
+        return Err(Error::KeyMismatch);
+    }
+    match found.records.contains_key(&place) {
         true => Ok(T::default()),
         false => checked,
     }

@@ -159,8 +159,14 @@ impl Trial {
 
     pub(crate) async fn next(&self) -> EffectReport {
         let mut reports = self.reports.lock().await;
-        let next = tokio::time::timeout(PATIENCE, reports.recv()).await;
-        next.expect("no report within its time").unwrap()
+        loop {
+            let next = tokio::time::timeout(PATIENCE, reports.recv()).await;
+            match next.expect("no report within its time").unwrap() {
+                // Only the first test on a machine gets these.
+                EffectReport::Compiling { .. } => {}
+                report => return report,
+            }
+        }
     }
 
     pub(crate) async fn expect_ready(&self) -> Option<String> {

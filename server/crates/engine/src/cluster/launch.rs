@@ -27,6 +27,7 @@ use doyen_core::jobs::application::executors::Earlier;
 use doyen_core::jobs::application::{
     Launch as LaunchTask, LaunchError, ManagerRequest, ManagerResponse,
 };
+use doyen_core::jobs::compilation;
 use doyen_core::jobs::relay::AttemptId;
 use doyen_core::records::context::{ContextRecord, IntentNumber};
 use doyen_core::records::job::JobError;
@@ -42,6 +43,8 @@ const PYTHON_OVERHEAD: (&str, &str) = ("spark.kubernetes.memoryOverheadFactor", 
 
 /// YARN's application master otherwise fails an application that starts Spark after 100 s.
 const YARN_WAIT: (&str, &str) = ("spark.yarn.am.waitTime", "365d");
+
+const PREPARATION: &str = "the server to prepare its launch";
 
 /// See the module.
 pub(super) struct Launch {
@@ -140,12 +143,12 @@ impl Launch {
             intent,
             settings,
         };
-        launch.waits_for("the server to build Doyen's JVM part".to_owned());
+        launch.waits_for(PREPARATION.to_owned());
         launch
     }
 
     pub(super) async fn run(self, reports: mpsc::Sender<EffectReport>) {
-        let error = self.submit().await.err().map(|error| {
+        let error = self.submit(&reports).await.err().map(|error| {
             let why = format!("{error:#}");
             let (why, output) = why.split_once('\n').unwrap_or((&why, ""));
             let what = format!("the driver of `{}` was not started: {why}", self.name);
@@ -172,7 +175,7 @@ impl Launch {
         waiting.insert(key, what);
     }
 
-    async fn submit(&self) -> anyhow::Result<()> {
+    async fn submit(&self, reports: &mpsc::Sender<EffectReport>) -> anyhow::Result<()> {
         let setup = &self.mode.setup;
         let id = setup.surroundings.borrow().cluster.clone();
         let id = id.context("this server knows no cluster yet")?;
@@ -190,8 +193,10 @@ impl Launch {
         needs.check_master(&target.master).await?;
         let (cluster, manager) = self.mode.clusters.of(&target)?;
         let folders = JvmFolders::new(&self.settings, &setup.data_dir, &spark, &target.environment);
-        let part = folders.prepare(&|step| tracing::info!("{step}")).await;
-        let part = part.map_err(|e| anyhow!("Doyen's JVM part cannot be built: {e}"))?;
+        let progress = |_: &str| self.waits_for(compilation::WAITING_FOR.to_owned());
+        let part = folders.prepare_for(&self.context, reports, &progress);
+        let part = part.await?;
+        self.waits_for(PREPARATION.to_owned());
         let split = self.split(&id, &target).await;
         let programs = program_checksums(setup.own.programs_dir.clone()).await;
         let is_standalone = target.master.starts_with("spark://");

@@ -178,7 +178,7 @@ impl ClusterMode {
         }
     }
 
-    /// Compiles the JVM part at the server's start, so that it does not count against a launch.
+    /// Compiles the JVM part at the server's start, so that no launch has to wait for it.
     pub(super) async fn build_ahead(&self) {
         let Some(defaults) = self.default_settings() else {
             return;

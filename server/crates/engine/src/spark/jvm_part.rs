@@ -4,20 +4,22 @@
 //! the job API has in its signatures. Packages carry those, or [`JvmFolders::install`] fetches them.
 //! Without them the host alone is built, which runs Python jobs.
 
+use super::compiler::{self, Compiler, scratch_in};
 use super::connect;
 use super::installation::Installation;
 use crate::settings::Settings;
-use doyen_support::errors::named;
+use doyen_core::identity::ContextId;
+use doyen_core::input::EffectReport;
+use doyen_core::jobs::compilation::TIMEOUT;
 use doyen_support::hex::hex;
 use doyen_support::net::download::{download, without_login};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use tokio::process::Command;
+use tokio::sync::mpsc;
 
 /// Where libraries are fetched from; `DOYEN_MAVEN_CENTRAL` names a mirror.
 const CENTRAL: &str = "https://repo1.maven.org/maven2";
@@ -237,24 +239,51 @@ impl<'a> JvmFolders<'a> {
     /// # Errors
     /// The build fails.
     pub(crate) async fn prepare(&self, progress: &(dyn Fn(&str) + Sync)) -> io::Result<JvmPart> {
+        compiler::remove_old_scratch(self.first());
         let (name, sources, libraries) = self.plan();
         if let Some(jar) = self.existing(&name) {
             return Ok(self.part(jar, libraries));
         }
-        let _lock = self.lock().await?;
+        let Installation { scala, version, .. } = self.spark;
+        let what = format!("compiling Doyen's JVM part for Spark {version} and Scala {scala}");
+        progress(&format!("{what}, which takes 20 s to a few minutes"));
         let jar = self.first().join(name);
-        if !jar.is_file() {
-            let Installation { scala, version, .. } = self.spark;
-            progress(&format!(
-                "compiling for Spark {version} and Scala {scala}, which takes some 20 s"
-            ));
-            self.compile(&sources, &libraries, &jar).await?;
-        }
-        Ok(self.part(jar, libraries))
+        let compiled = tokio::time::timeout(TIMEOUT, self.compile(&sources, &libraries, &jar));
+        let why = match compiled.await {
+            Ok(Ok(())) => return Ok(self.part(jar, libraries)),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("It did not end within {} s", TIMEOUT.as_secs()),
+        };
+        Err(io::Error::other(format!(
+            "{what} failed; the compiler's log is {}, and `doyen jvm install` on that host tries \
+             again. {why}",
+            compiler::log_of(&jar).display()
+        )))
     }
 
-    /// What [`Self::prepare`] would return, if it has nothing to build.
+    /// The same for the start of a context, whose timeout does not run during a compilation (E16).
+    pub(crate) async fn prepare_for(
+        &self,
+        context: &ContextId,
+        reports: &mpsc::Sender<EffectReport>,
+        progress: &(dyn Fn(&str) + Sync),
+    ) -> io::Result<JvmPart> {
+        if let Some(part) = self.built() {
+            return Ok(part);
+        }
+        let report = |is_running| EffectReport::Compiling {
+            context: context.clone(),
+            is_running,
+        };
+        let _ = reports.send(report(true)).await;
+        let part = self.prepare(progress).await;
+        let _ = reports.send(report(false)).await;
+        part
+    }
+
+    /// What [`Self::prepare`] would return, if it has nothing to build. It tidies up likewise.
     pub(super) fn built(&self) -> Option<JvmPart> {
+        compiler::remove_old_scratch(self.first());
         let (name, _, libraries) = self.plan();
         Some(self.part(self.existing(&name)?, libraries))
     }
@@ -329,57 +358,52 @@ impl<'a> JvmFolders<'a> {
         files.find(|file| file.is_file())
     }
 
-    /// Contexts that start together build once.
-    async fn lock(&self) -> io::Result<File> {
-        let path = created(self.first())?.join(".lock");
-        let file = File::create(&path).map_err(|e| named(&e, "cannot write", &path))?;
-        tokio::task::spawn_blocking(move || file.lock().map(|()| file)).await?
-    }
-
+    /// Makes `jar`, unless the compiler that it has to wait for does.
     async fn compile(
         &self,
         sources: &[&(&str, &str)],
         libraries: &[PathBuf],
         jar: &Path,
     ) -> io::Result<()> {
-        let scratch = scratch_in(self.first())?;
         let hadoop = self.spark.provided_jars(self.environment).await;
-        let libraries = [libraries, hadoop.as_deref().unwrap_or_default()].concat();
-        let mut scalac = self.java(&libraries, "scala.tools.nsc.Main")?;
-        scalac.args(["-usejavacp", "-encoding", "UTF-8", "-d", "built.jar"]);
-        scalac.args(["-deprecation", "-feature", "-unchecked", SILENCED]);
-        // A later Spark may deprecate what these sources use, and still run them.
-        if self.spark.is_tested() {
-            scalac.arg("-Xfatal-warnings");
+        let lock = compiler::lock(self.first()).await?;
+        if jar.is_file() {
+            return Ok(());
         }
+        let scratch = scratch_in(self.first())?;
+        let libraries = [libraries, hadoop.as_deref().unwrap_or_default()].concat();
+        let mut command = self.scalac(&libraries)?;
         for (path, text) in sources {
             let name = path.rsplit('/').next().unwrap_or(path);
             fs::write(scratch.path().join(name), text)?;
-            scalac.arg(name);
+            command.push(name.into());
         }
-        run(scalac.current_dir(scratch.path())).await.map_err(|e| {
-            let version = &self.spark.version;
-            let why = hadoop
-                .err()
-                .map_or_else(|| e.to_string(), |it| it.to_string());
-            io::Error::other(format!(
-                "it does not compile against Spark {version}: {why}"
-            ))
-        })?;
-        fs::rename(scratch.path().join("built.jar"), jar)
+        let compiler = Compiler {
+            lock,
+            scratch,
+            command,
+            environment: self.environment,
+            timeout: TIMEOUT,
+        };
+        let compiled = compiler.run(jar).await;
+        compiled.map_err(|error| hadoop.err().map_or(error, io::Error::other))
     }
 
-    /// A short-lived JVM with Spark's jars on its class path.
-    fn java(&self, libraries: &[PathBuf], class: &str) -> io::Result<Command> {
+    /// The command line of Spark's Scala compiler, without the sources.
+    fn scalac(&self, libraries: &[PathBuf]) -> io::Result<Vec<OsString>> {
         let spark = self.spark.home.join("jars/*");
         let entries = std::iter::once(&spark).chain(libraries);
         let entries: Vec<PathBuf> = entries.map(std::path::absolute).collect::<Result<_, _>>()?;
-        let class_path: OsString = std::env::join_paths(entries).map_err(io::Error::other)?;
-        let mut java = Command::new(&self.spark.java);
-        java.env_clear().envs(self.environment);
-        java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xss4m"]);
-        java.arg("-cp").arg(class_path).arg(class);
-        Ok(java)
+        let class_path = std::env::join_paths(entries).map_err(io::Error::other)?;
+        let mut options = vec!["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xss4m"];
+        options.extend(["scala.tools.nsc.Main", "-usejavacp", "-encoding", "UTF-8"]);
+        options.extend(["-deprecation", "-feature", "-unchecked", SILENCED]);
+        options.extend(["-d", compiler::OUTPUT]);
+        // A later Spark may deprecate what these sources use, and still run them.
+        options.extend(self.spark.is_tested().then_some("-Xfatal-warnings"));
+        let mut command = vec![self.spark.java.clone().into(), "-cp".into(), class_path];
+        command.extend(options.into_iter().map(OsString::from));
+        Ok(command)
     }
 }
 
@@ -440,30 +464,6 @@ pub async fn fetch_libraries(folder: &Path, progress: &(dyn Fn(&str) + Sync)) ->
 fn packaged_folder() -> Option<PathBuf> {
     let program = std::env::current_exe().ok()?;
     Some(program.parent()?.parent()?.join("share/doyen/jvm"))
-}
-
-fn created(folder: &Path) -> io::Result<&Path> {
-    fs::create_dir_all(folder).map_err(|e| named(&e, "cannot make the folder", folder))?;
-    Ok(folder)
-}
-
-fn scratch_in(folder: &Path) -> io::Result<tempfile::TempDir> {
-    let made = tempfile::Builder::new()
-        .prefix(".build-")
-        .tempdir_in(created(folder)?);
-    made.map_err(|e| named(&e, "cannot write into", folder))
-}
-
-/// Runs a command to its end. An error contains all that it printed.
-async fn run(command: &mut Command) -> io::Result<()> {
-    let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
-    let output = output.await?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let printed = [output.stderr, output.stdout].concat();
-    let printed = String::from_utf8_lossy(&printed);
-    Err(io::Error::other(printed.trim().to_owned()))
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ mod application;
 mod application_files;
 pub mod class_archive;
 mod command;
+mod compiler;
 mod conf;
 mod connect;
 mod context_config;
@@ -350,8 +351,9 @@ async fn installed(
         &spark,
         &base.environment,
     );
-    let part = folders.prepare(&|step| tracing::info!("{step}")).await;
-    let part = part.map_err(|e| failed(format!("Doyen's JVM part cannot be built: {e}")))?;
+    let progress = |step: &str| tracing::info!("{step}");
+    let part = folders.prepare_for(&base.context.id, &base.reports, &progress);
+    let part = part.await.map_err(failed)?;
     Ok((spark, part))
 }
 

@@ -6,6 +6,7 @@ pub mod ended;
 pub mod history;
 pub(super) mod names;
 pub mod objects;
+pub mod progress;
 pub mod reset;
 pub mod settings;
 pub mod spares;
@@ -73,7 +74,7 @@ pub struct Context {
     pub application_id: Option<String>,
     /// Spark's web UI.
     pub url: Option<String>,
-    /// In cluster mode, what the start of its driver waits for.
+    /// What its start waits for.
     pub waiting_for: Option<String>,
 }
 
@@ -132,6 +133,7 @@ pub(super) async fn all_live(service: &Service) -> Result<Vec<ContextRecord>, Er
 pub async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Context, Error> {
     caller.require(Permission::ContextsRead)?;
     let (record, status) = names::find(service, caller, name, Usage::Read).await?;
+    let waiting_for = progress::waiting_for(service, &record, status.as_ref()).await;
     // During a restart the status may still be that of the previous driver.
     let status = status.filter(|_| record.state != ContextState::Restarting);
     let (reported_id, reported_url) = match status.map(|status| status.phase) {
@@ -149,7 +151,7 @@ pub async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Conte
         owner: owners.of(&record),
         url: url.filter(|_| application_id.is_some()),
         application_id,
-        waiting_for: service.gateway.waiting_for(&record).await,
+        waiting_for,
         record,
     })
 }
@@ -224,18 +226,16 @@ pub async fn create(
     idempotency::unless_known(service, key.as_ref(), service.check_space()).await?;
     let has_pools = !service.extras.spares.pools.get().is_empty();
     let call = creation(service, caller.owner(), &name, settings.text, key);
+    let repeatable = call.key.is_some().then(|| call.id.clone());
     let answer = match quotas::account(service, caller).await? {
-        Some(account) => service.gateway.call_charged(call, account).await,
-        None => service.gateway.call(call).await,
+        Some(account) => service.gateway.call_charged(call, account),
+        None => service.gateway.call(call),
     };
-    if let Answer::CallInProgress { context: id } = &answer
-        && let Ok(Some((context, _))) = find(service, &name).await
-        && context.id == *id
-        && let Some(what) = service.gateway.waiting_for(&context).await
+    let answer = progress::unless_compiling(service, repeatable.as_ref(), answer).await?;
+    if let Answer::CallInProgress { context } = &answer
+        && let Some(in_progress) = progress::describe(service, context).await
     {
-        return Err(Error::InProgress(format!(
-            "in progress: context {name} ({id}) waits for {what}; ask GET /contexts/<name>"
-        )));
+        return Err(in_progress);
     }
     match answer {
         Answer::Call(CallOutcome::ContextCreated { context: id }) => {

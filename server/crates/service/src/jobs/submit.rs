@@ -2,6 +2,7 @@
 
 use super::{callback, query};
 use crate::contexts::names::{self, Usage};
+use crate::contexts::progress;
 use crate::contexts::settings::{self, Layer, fit};
 use crate::limits::{Share, deadline};
 use crate::{
@@ -82,6 +83,17 @@ pub struct Submitted {
     /// Why its ad-hoc context got no spare, on a site with pools.
     pub cold_start: Option<String>,
     pub outcome: Result<Taken, Error>,
+}
+
+impl Submitted {
+    fn without_job(context: &str, error: Error) -> Self {
+        Self {
+            context: context.to_owned(),
+            job: None,
+            cold_start: None,
+            outcome: Err(error),
+        }
+    }
 }
 
 pub enum Taken {
@@ -172,6 +184,7 @@ pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitte
         wait,
     };
     let mut task = submission::Submission::new(&new, callback.transpose()?);
+    let repeatable = request.adhoc.as_ref().filter(|_| new.key.is_some());
     let mut unsent = Some((new, pin, job.account, job.memory));
     let submit = |_| {
         let Some((new, pin, account, memory)) = unsent.take() else {
@@ -183,9 +196,11 @@ pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitte
             None => service.gateway.submit_pinned(new, pin),
         }
     };
-    let answered = run_task(&mut task, service, submit)
-        .await
-        .map_err(Error::StoreUnavailable)?;
+    let answered = Box::pin(run_task(&mut task, service, submit));
+    let answered = match progress::unless_compiling(service, repeatable, answered).await {
+        Ok(answered) => answered.map_err(Error::StoreUnavailable)?,
+        Err(in_progress) => return Ok(Submitted::without_job(&context_name, in_progress)),
+    };
     if let Some(name) = answered.released {
         delete_config(service, name);
     }

@@ -92,7 +92,7 @@ pub(super) struct ContextReport<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     restart_cause: Option<String>,
-    /// In cluster mode, what its driver's start waits for.
+    /// What its start waits for: the compilation of the JVM part, or the cluster manager.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     waiting_for: Option<String>,

@@ -1,0 +1,169 @@
+//! Runs Scala's compiler so that it outlives the process that waits for it (rule E16).
+//!
+//! A shell holds the folder's lock, limits the compiler's time and puts the jar in place. It has a
+//! session of its own and no mark of an attempt, so the end of a driver does not end it.
+
+use crate::environment::ATTEMPT;
+use doyen_support::errors::named;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tempfile::TempDir;
+use tokio::process::Command;
+
+/// What the compiler must write, in its working directory.
+pub(super) const OUTPUT: &str = "built.jar";
+
+/// Its standard input is the lock.
+const SCRIPT: &str = r#"seconds=$1 output=$2 jar=$3 log=$4 scratch=$5
+shift 5
+timeout -s KILL "$seconds" "$@" </dev/null && mv "$output" "$jar" && rm -f "$log"
+status=$?
+cd / && rm -rf "$scratch"
+exit $status"#;
+
+const SCRATCH_PREFIX: &str = ".build-";
+/// Far longer than any compilation may take.
+const SCRATCH_AGE_MAX: Duration = Duration::from_secs(3_600);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How much of the compiler's output goes into an error.
+const OUTPUT_BYTES_MAX: u64 = 16 * 1024;
+
+/// One run of the compiler.
+pub(super) struct Compiler<'a> {
+    /// From [`lock`].
+    pub(super) lock: File,
+    /// Its working directory, with the sources.
+    pub(super) scratch: TempDir,
+    pub(super) command: Vec<OsString>,
+    pub(super) environment: &'a BTreeMap<String, String>,
+    pub(super) timeout: Duration,
+}
+
+impl Compiler<'_> {
+    /// Makes `jar`, even if this future is dropped. An error has the compiler's output.
+    pub(super) async fn run(self, jar: &Path) -> io::Result<()> {
+        let jar = std::path::absolute(jar)?;
+        let log = log_of(&jar);
+        // The process that waited for the last run may still read that run's file.
+        let _ = fs::remove_file(&log);
+        let written = File::create(&log).map_err(|e| named(&e, "cannot write", &log))?;
+        let output = File::open(&log)?;
+        let (program, scratch) = (Path::new("/bin/sh"), self.scratch.path());
+        let mut shell = in_own_session(program)
+            .args(["-c", SCRIPT, "doyen-compiler"])
+            .arg(self.timeout.as_secs().to_string())
+            .args([Path::new(OUTPUT), &jar, &log, scratch])
+            .args(self.command)
+            .env_clear()
+            .envs(self.environment)
+            .env_remove(ATTEMPT)
+            .env("TMPDIR", scratch)
+            .current_dir(scratch)
+            .stdin(self.lock)
+            .stdout(written.try_clone()?)
+            .stderr(written)
+            .spawn()
+            .map_err(|e| named(&e, "cannot start", program))?;
+        let _ = self.scratch.keep();
+        let status = shell.wait().await?;
+        if status.success() {
+            return Ok(());
+        }
+        let mut printed = Vec::new();
+        output.take(OUTPUT_BYTES_MAX).read_to_end(&mut printed)?;
+        let printed = String::from_utf8_lossy(&printed);
+        let why = format!("The compiler ended with {status}\n{printed}");
+        Err(io::Error::other(why.trim_end()))
+    }
+}
+
+/// What is in a driver's session counts as part of its attempt (E3).
+#[expect(unsafe_code, reason = "`Command` has no stable way to start a session")]
+fn in_own_session(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    // SAFETY: between fork and exec this makes one system call, and neither allocates nor locks.
+    unsafe { command.pre_exec(crate::launcher::own_session) };
+    command
+}
+
+/// The compiler's output, which stays if it fails.
+pub(super) fn log_of(jar: &Path) -> PathBuf {
+    jar.with_extension("log")
+}
+
+/// Waits until no other compiler works in this folder, so contexts that start together build once.
+pub(super) async fn lock(folder: &Path) -> io::Result<File> {
+    let path = created(folder)?.join(".lock");
+    let file = File::create(&path).map_err(|e| named(&e, "cannot write", &path))?;
+    // A blocking wait could not be cancelled.
+    loop {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(TryLockError::WouldBlock) => tokio::time::sleep(LOCK_POLL_INTERVAL).await,
+            Err(TryLockError::Error(e)) => return Err(named(&e, "cannot lock", &path)),
+        }
+    }
+}
+
+pub(super) fn scratch_in(folder: &Path) -> io::Result<TempDir> {
+    let made = tempfile::Builder::new()
+        .prefix(SCRATCH_PREFIX)
+        .tempdir_in(created(folder)?);
+    made.map_err(|e| named(&e, "cannot write into", folder))
+}
+
+/// Removes the scratch folders that a crash of the host has left.
+pub(super) fn remove_old_scratch(folder: &Path) {
+    let age = |entry: &fs::DirEntry| entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let is_scratch = (entry.file_name().to_string_lossy()).starts_with(SCRATCH_PREFIX);
+        if is_scratch && age(&entry) > Some(SCRATCH_AGE_MAX) {
+            let _ = fs::remove_dir_all(entry.path());
+        }
+    }
+}
+
+fn created(folder: &Path) -> io::Result<&Path> {
+    fs::create_dir_all(folder).map_err(|e| named(&e, "cannot make the folder", folder))?;
+    Ok(folder)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::SystemTime;
+
+    #[tokio::test]
+    async fn a_compiler_that_hangs_is_killed_and_leaves_only_its_log() {
+        let folder = tempfile::tempdir().unwrap();
+        let (folder, environment) = (folder.path(), crate::environment::allowed());
+        let compiler = Compiler {
+            lock: lock(folder).await.unwrap(),
+            scratch: scratch_in(folder).unwrap(),
+            command: vec!["sleep".into(), "60".into()],
+            environment: &environment,
+            timeout: Duration::from_secs(1),
+        };
+        let scratch = compiler.scratch.path().to_owned();
+        let error = compiler.run(&folder.join("a.jar")).await.unwrap_err();
+        assert!(error.to_string().contains("status: 137"), "{error}");
+        assert!(folder.join("a.log").exists() && !scratch.exists());
+    }
+
+    #[test]
+    fn only_old_scratch_folders_are_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        let paths = [".build-old", "other", ".build-new"].map(|name| folder.path().join(name));
+        for (path, ages) in paths.iter().zip([2, 2, 0]) {
+            fs::create_dir(path).unwrap();
+            let modified = SystemTime::now() - SCRATCH_AGE_MAX * ages;
+            File::open(path).unwrap().set_modified(modified).unwrap();
+        }
+        remove_old_scratch(folder.path());
+        assert_eq!(paths.map(|path| path.exists()), [false, true, true]);
+    }
+}
