@@ -143,12 +143,10 @@ impl Visitor {
 async fn a_job_is_uploaded_run_and_followed_with_hostile_names_on_every_page() {
     let cluster = cluster(1).await;
     let visitor = Visitor::of(cluster.api(0)).await;
-    let (api, folder) = (&visitor.api, visitor.folder.path());
+    let folder = visitor.folder.path();
     visitor.open("/").await;
     visitor.sees("#overview", "No problems found").await;
-    visitor.open("/console/contexts").await;
-    api.create_process_context(HOSTILE).await.unwrap();
-    visitor.sees("#contexts", HOSTILE).await;
+    create_context_with_two_submits(&visitor).await;
 
     let (program, gate) = (folder.join("program"), folder.join("gate"));
     std::fs::write(&program, SCRIPT).unwrap();
@@ -202,6 +200,28 @@ async fn a_job_is_uploaded_run_and_followed_with_hostile_names_on_every_page() {
     visitor.inspect("missing").await;
     visitor.browser.close().await.unwrap();
     stop_clean(cluster, &[]).await;
+}
+
+/// If the second request were another creation, the browser would log its refusal.
+async fn create_context_with_two_submits(visitor: &Visitor) {
+    visitor.open("/console/contexts").await;
+    visitor.click("#new-context summary").await;
+    visitor.fill("[name=context]", HOSTILE).await;
+    visitor
+        .fill("[name=settings]", "doyen.engine = process # no Spark")
+        .await;
+    visitor.fill("[name=num-cpu-cores]", "3").await;
+    visitor.inspect("new-context").await;
+    let twice = "[1, 2].map(() => document.querySelector('#create').requestSubmit()).length";
+    visitor.browser.eval(twice).await.unwrap();
+    visitor.sees("#toast", "Created").await;
+    visitor.sees("#contexts", HOSTILE).await;
+    visitor.wait_for_rows(1).await;
+    let config = visitor
+        .api
+        .get(format!("/contexts/{}/config", encode(HOSTILE)))
+        .await;
+    assert_eq!(config.unwrap().json()["settings"]["num-cpu-cores"], "3");
 }
 
 async fn inspect_lists_and_context(visitor: &Visitor) {
@@ -439,6 +459,10 @@ async fn a_context_shows_its_sessions_and_their_statements() {
         ("pyspark", "import time\nprices = [3, 4, 5]\nsum(prices)"),
         ("sql", "SELECT 1"),
         ("pyspark", "prices[7]"),
+        (
+            "pyspark",
+            "class Large(Exception): pass\nraise Large('é' * 200000)",
+        ),
         ("pyspark", &format!("print({HOSTILE:?})")),
     ] {
         session.run(kind, code).await.unwrap();
@@ -448,10 +472,23 @@ async fn a_context_shows_its_sessions_and_their_statements() {
     }
     let visitor = Visitor::of(api).await;
     visitor.open("/console/contexts/sales").await;
-    for text in ["forecast", "IndexError", HOSTILE, "running", "waiting"] {
+    for text in [
+        "forecast",
+        "IndexError",
+        "Error: (too large",
+        HOSTILE,
+        "running",
+        "waiting",
+    ] {
         visitor.sees(".notebook", text).await;
     }
     visitor.inspect("sessions").await;
+    visitor.open("/console/jobs?name=prices[7]").await;
+    visitor.sees("#jobs .badge.bad", "RAISED").await;
+    visitor.click("a.job").await;
+    visitor.sees("#outcome .error", "IndexError").await;
+    visitor.inspect("raised").await;
+    visitor.open("/console/contexts/sales").await;
     let end = visitor.browser.click_and_confirm(".notebook [data-delete]");
     end.await.unwrap();
     let is_gone = "document.querySelector('.notebook') == null";

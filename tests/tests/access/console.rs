@@ -5,6 +5,7 @@ use doyen_tests::api::Api;
 use doyen_tests::browser::Browser;
 use doyen_tests::fixtures::{SOON, executable};
 use doyen_tests::http::Call;
+use doyen_tests::program::find_doyen;
 use doyen_tests::wait;
 use serde_json::json;
 
@@ -77,6 +78,7 @@ async fn every_page_checks_the_login_the_permission_and_the_owner() {
         );
         let reader = server.bearer(&tokens.add("alice", &[permission]));
         let reply = reader.get(page).await.unwrap();
+        assert!(!reply.text().contains(r#"id="create""#), "{page}");
         assert!(
             reply.status == 200 && !reply.text().contains("data-delete="),
             "{page}"
@@ -191,13 +193,84 @@ async fn the_cause_of_a_contexts_end_is_told_only_to_those_who_may_see_it() {
     assert_history_and_charts_keep_to_owners([&admin, &alice, &bob]).await;
 }
 
-/// Bob takes the name of alice's contexts.
+#[tokio::test]
+async fn a_former_owner_reads_their_context_after_another_user_has_taken_its_name() {
+    let tokens = TokenFile::new();
+    let server = Server::start(&tokens.settings()).await;
+    let users = ["alice", "bob", "carol"];
+    let [alice, bob, carol] = users.map(|user| server.bearer(&tokens.add(user, &["contexts"])));
+    let get = async |api: &Api, path: String| api.get(path).await.unwrap();
+    let create = async |api: &Api| {
+        api.create_process_context("etl").await.unwrap();
+        let context = api.get("/contexts/etl").await.unwrap().json();
+        context["id"].as_str().unwrap().to_owned()
+    };
+    let end = async |api: &Api| {
+        api.delete_context("etl").await.unwrap();
+        api.wait_context("etl", &["FINISHED"], SOON).await.unwrap();
+    };
+    let hers = create(&alice).await;
+    end(&alice).await;
+    let log = alice
+        .get("/contexts/etl/log?follow=true")
+        .await
+        .unwrap()
+        .text();
+    assert!(!log.is_empty());
+    let (his, token) = (create(&bob).await, tokens.add("alice", &["contexts"]));
+    for has_ended in [false, true] {
+        if has_ended {
+            end(&bob).await;
+        }
+        for name in ["etl", &hers] {
+            let printed = server.client_output(&token, find_doyen(), &["logs", "--context", name]);
+            assert_eq!(printed, log);
+            assert_eq!(
+                get(&alice, format!("/contexts/{name}/log")).await.text(),
+                log
+            );
+            let page = get(&alice, format!("/console/contexts/{name}"))
+                .await
+                .text();
+            assert!(page.contains(&format!("/contexts/{hers}/log")) && !page.contains(&his));
+        }
+        assert_ne!(bob.get("/contexts/etl/log").await.unwrap().text(), log);
+        assert_eq!(alice.get("/contexts/etl").await.unwrap().status, 404);
+        assert_each_reads_their_own([&alice, &bob, &carol], &hers, &his).await;
+    }
+}
+
+async fn assert_each_reads_their_own([alice, bob, carol]: [&Api; 3], hers: &str, his: &str) {
+    for path in [
+        "/contexts/*",
+        "/contexts/*/config",
+        "/contexts/*/log",
+        "/console/contexts/*",
+    ] {
+        for (api, name, status) in [
+            (alice, hers, 200),
+            (bob, his, 200),
+            (alice, his, 404),
+            (bob, hers, 404),
+            (carol, "etl", 404),
+        ] {
+            assert_eq!(
+                api.get(path.replace('*', name)).await.unwrap().status,
+                status,
+                "{path} {name}"
+            );
+        }
+    }
+}
+
+/// Bob takes the name of alice's contexts. She gets the page of her last one.
 async fn assert_history_and_charts_keep_to_owners([admin, alice, bob]: [&Api; 3]) {
     bob.create_process_context("etl").await.unwrap();
     bob.run_job("etl", "job", "m", &json!({})).await.unwrap();
-    for (reader, sees_history, jobs) in [(admin, true, 1), (bob, false, 1), (alice, false, 0)] {
+    for (reader, sees_history, jobs) in [(admin, true, 1), (bob, false, 1), (alice, true, 0)] {
         let page = reader.get("/console/contexts/etl").await.unwrap().text();
         assert_eq!(page.contains("It was idle for 1 s"), sees_history, "{page}");
+        assert_eq!(page.contains(">bob<"), jobs == 1, "{page}");
         let counted = async || {
             let page = reader.get("/").await.unwrap().text();
             let count = format!("last hour: <strong>{jobs}<");

@@ -162,6 +162,31 @@ async fn guest(api: &Api, link: &str, bob: &str, kill: &str) {
     assert_eq!(as_bob().await.status(), 404);
 }
 
+async fn assert_stages_are_named(visitor: &Visitor) {
+    let code =
+        "spark.range(3).show()\nsc.setJobDescription('<b>Daily\\n totals')\nspark.range(3).show()";
+    let job = begin(&visitor.api, code).await;
+    let sql = json!({"sql": "select max(id) from range(9);\nselect min(id)\n  from range(9)"});
+    let query = Call::post("/contexts/etl/sql", sql.to_string());
+    let query = visitor.api.call(query).await.unwrap().json();
+    for (job, first, last) in [
+        (job.as_str(), "showString", "<b>Daily totals"),
+        (
+            query["jobId"].as_str().unwrap(),
+            "select max(id) from range(9)",
+            "select min(id) from range(9)",
+        ),
+    ] {
+        visitor.open(&format!("/console/jobs/{job}")).await;
+        for (row, name) in [("first", first), ("last", last)] {
+            let cell = format!("document.querySelector('#spark tr:{row}-child td')?.textContent");
+            let is_named = format!("{cell}.replace(/#\\d+ /, '') == {name:?}");
+            visitor.browser.wait_for(&is_named).await.unwrap();
+        }
+    }
+    visitor.inspect("query-job").await;
+}
+
 async fn owner_and_guest(python: &Path) {
     let tokens = TokenFile::new();
     let permissions = ["binaries", "contexts", "jobs", "cluster:read"];
@@ -186,6 +211,7 @@ async fn owner_and_guest(python: &Path) {
     visitor.browser.open(&login).await.unwrap();
     visitor.tour(&begin(api, SHUFFLE).await).await;
     visitor.assert_confined(&link).await;
+    assert_stages_are_named(&visitor).await;
 
     let job = begin(api, WAIT).await;
     visitor.open(&format!("/console/jobs?name={job}")).await;
@@ -258,6 +284,8 @@ async fn failed_batch(visitor: &Visitor) {
     visitor.sees("#batches .why", "no input").await;
     visitor.inspect("batches").await;
     visitor.click("#batches a.job").await;
+    visitor.sees("h1", "<b>Nightly").await;
+    visitor.sees("#source", "doyen run nightly.py --name").await;
     visitor.sees("#spark", "5 done").await;
     let batch = api.get("/batches/0").await.unwrap().json();
     let url = batch["appInfo"]["sparkUiUrl"].as_str().unwrap();

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 /// What is shown in place of a secret. It is Spark's own text.
-const MASK: &str = "*********(redacted)";
+pub const MASK: &str = "*********(redacted)";
 /// Everything below a longer path is masked.
 const MASKED_PATH_BYTES_MAX: usize = 1024;
 

@@ -16,7 +16,9 @@ use tokio::time::timeout;
 
 const PIECE_BYTES: usize = 256 * 1024;
 /// A page is shown without its payloads if the binary store takes longer.
-const RECALL_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const RECALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most that is read of a payload to describe its job.
+const EXCERPT_BYTES_MAX: usize = 128 * 1024;
 
 /// A text that may be too large for memory.
 pub type TextStream = BoxStream<'static, Result<Bytes, Error>>;
@@ -102,6 +104,27 @@ async fn recall_one(service: &Service, payload: &mut Payload) {
     {
         *payload = Payload::Inline(text);
     }
+}
+
+pub(super) enum Excerpt {
+    Whole(Vec<u8>),
+    Beginning(Vec<u8>),
+}
+
+/// Reads a payload for display; `None` if it is unavailable.
+pub(super) async fn excerpt(service: &Service, payload: &Payload) -> Option<Excerpt> {
+    let read = async {
+        let (mut content, mut bytes) = (open(service, payload).await.ok()??, Vec::new());
+        while let Some(piece) = content.try_next().await.ok()? {
+            let room = EXCERPT_BYTES_MAX - bytes.len();
+            bytes.extend_from_slice(&piece[..piece.len().min(room)]);
+            if piece.len() > room {
+                return Some(Excerpt::Beginning(bytes));
+            }
+        }
+        Some(Excerpt::Whole(bytes))
+    };
+    timeout(RECALL_TIMEOUT, read).await.ok()?
 }
 
 pub(super) fn text_of(what: &str, bytes: Vec<u8>) -> Result<String, Error> {

@@ -44,6 +44,12 @@ impl Search {
     pub fn matches(&self, name: &str) -> bool {
         self.is_empty() || name.to_lowercase().contains(&self.0)
     }
+
+    /// The same for a text whose line breaks and indentation do not count.
+    pub(super) fn matches_words(&self, text: &str) -> bool {
+        let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+        Self(words(&self.0)).matches(&words(text))
+    }
 }
 
 /// What a caller wants to see and may see.

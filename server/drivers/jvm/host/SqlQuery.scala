@@ -44,8 +44,9 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
     if (added.getURLs.nonEmpty) Thread.currentThread.setContextClassLoader(added)
     try statements.indices.foreach { index =>
       if (Thread.interrupted() || job.isCancelled) throw new InterruptedException
-      try QueryRows.within(session)(execute(session, index))
-      catch {
+      try Summaries.ofStatement(shared.context, job.id, statements(index).text) {
+        QueryRows.within(session)(execute(session, index))
+      } catch {
         case error @ (NonFatal(_) | _: StackOverflowError) => throw failed(index, index, error)
       }
     } finally Lookups.forget(session)

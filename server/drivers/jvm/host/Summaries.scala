@@ -1,5 +1,6 @@
 package doyen.host
 
+import java.nio.charset.StandardCharsets.UTF_8
 import java.util.Properties
 import java.util.concurrent.ThreadLocalRandom
 
@@ -8,6 +9,7 @@ import scala.util.Try
 
 import org.apache.spark.{SparkContext, Success, TaskFailedReason, TaskKilled}
 import org.apache.spark.scheduler._
+import org.apache.spark.sql.doyen.SharedSparkContext.JobProperty
 
 /**
  * Sums up the stages of each job, in a size that does not depend on their number.
@@ -57,7 +59,8 @@ private[doyen] final class Summaries(
     // A skipped stage has no time.
     for (start <- event.stageInfo.submissionTime) change(event.properties, start) { job =>
       jobOfStage(keyOf(event.stageInfo)) = job
-      job.begin(new StageSummary(keyOf(event.stageInfo), event.stageInfo, start))
+      val description = Option(event.properties).flatMap(Summaries.description(job.id, _))
+      job.begin(new StageSummary(keyOf(event.stageInfo), event.stageInfo, description, start))
     }
 
   override def onTaskStart(event: SparkListenerTaskStart): Unit = synchronized {
@@ -96,6 +99,35 @@ private[doyen] final class Summaries(
         jobOfStage --= job.running.keys
       }
     }
+  }
+}
+
+private[doyen] object Summaries {
+  private val DescriptionLengthMax = 80
+
+  /** Names the stages of this work. Unlike a job description, the text is not in Spark's UI. */
+  def ofStatement[T](context: SparkContext, job: String, text: String)(work: => T): T = {
+    context.setLocalProperty(statementKey(job), oneLine(text))
+    try work
+    finally context.setLocalProperty(statementKey(job), null)
+  }
+
+  /** It has the id, because a thread that inherits the property may later work for another job. */
+  private def statementKey(job: String) = s"doyen.statement.$job"
+
+  /** The description that the host sets is the job's id. */
+  private def description(job: String, properties: Properties): Option[String] = {
+    val own = Option(properties.getProperty("spark.job.description"))
+      .filter(text => text != job && text != properties.getProperty(JobProperty))
+    Option(properties.getProperty(statementKey(job))).orElse(own.map(oneLine)).filter(_.nonEmpty)
+  }
+
+  /** Without halves of surrogate pairs, which the driver's JSON parser refuses. */
+  private def oneLine(text: String): String = {
+    val line = text.trim.take(100 * DescriptionLengthMax).replaceAll(raw"\s+", " ")
+    val shown = line.take(DescriptionLengthMax)
+    val ellipsis = if (shown == line) "" else "..."
+    new String(shown.getBytes(UTF_8), UTF_8) + ellipsis
   }
 }
 
@@ -146,7 +178,11 @@ private final class JobSummary(val id: String) {
   }
 }
 
-private final class StageSummary(val key: (Int, Int), submitted: StageInfo, val start: Long) {
+private final class StageSummary(
+    val key: (Int, Int),
+    submitted: StageInfo,
+    description: Option[String],
+    val start: Long) {
   private val NameLengthMax = 60
 
   /** With more tasks, the median is that of a random sample. */
@@ -209,7 +245,7 @@ private final class StageSummary(val key: (Int, Int), submitted: StageInfo, val 
     "millis" -> millis(now),
     "median" -> median,
     "slowest" -> slowestAt(now),
-    "work" -> work.fields)
+    "work" -> work.fields) ++ description.map("description" -> _)
 
   private def slowestAt(now: Long): Long = launched.values.map(now - _).foldLeft(slowest)(_ max _)
 

@@ -1,6 +1,7 @@
 //! Why something failed, short enough for its row.
 
 use doyen_core::records::job::{JobRecord, JobState};
+use doyen_jobs::description::Outcome;
 use doyen_stores::records::error_of;
 use doyen_support::terminal::readable;
 use doyen_support::text::cut;
@@ -16,7 +17,10 @@ const WRAPPERS: [&str; 5] = [
     "java.lang.RuntimeException",
 ];
 
-pub(super) fn of_job(job: &JobRecord) -> Markup {
+pub(super) fn of_job(job: &JobRecord, outcome: Option<&Outcome>) -> Markup {
+    if let Some(Outcome::Raised { class, message, .. }) = outcome {
+        return of_text(&format!("{class}: {message}"));
+    }
     let error = error_of(job).filter(|_| job.state != JobState::Killed);
     let text = error.map(|error| format!("{}: {}", error.error_class, error.message));
     of_text(&text.unwrap_or_default())

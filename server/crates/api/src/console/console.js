@@ -379,27 +379,52 @@ onSubmit("share", async (form) => {
   return ["Shared.", ...warnings.map((warning) => `Warning: ${warning}`)];
 });
 
-// A second click cannot run the job twice: the key outlives a submission whose outcome is unknown, and
+// A second click cannot make a second job or context: the key outlives a submission whose outcome is unknown, and
 // one that has succeeded, since this page stays until the job's has loaded.
 let idempotencyKey = null;
 addEventListener("pageshow", ({ persisted }) => persisted && (idempotencyKey = null));
-for (const id of ["submit", "query"]) byId(id)?.addEventListener("input", () => (idempotencyKey = null));
+for (const id of ["submit", "query", "create"]) byId(id)?.addEventListener("input", () => (idempotencyKey = null));
 
-// Submits a job, and opens the page whose URL ends with the job's id.
-async function submit(path, body, page) {
+const queryOf = (fields) => new URLSearchParams(fields.filter(({ value }) => value).map(({ name, value }) => [name, value]));
+
+function postOnce(path, body) {
   idempotencyKey ??= crypto.getRandomValues(new Uint32Array(4)).join("-");
-  const report = await call("POST", path, { body, headers: { "Idempotency-Key": idempotencyKey } }).catch((error) => {
+  return call("POST", path, { body, headers: { "Idempotency-Key": idempotencyKey } }).catch((error) => {
     // A refused login says nothing about an earlier attempt.
     if (error.status < 500 && ![401, 429].includes(error.status)) idempotencyKey = null;
     throw error;
   });
+}
+
+onSubmit("create", async (form) => {
+  const name = form.context.value;
+  const query = queryOf([form["num-cpu-cores"], form["memory-per-node"]]);
+  // Settings may hold secrets, so they stay out of the URL.
+  const body = `spark.context-settings { ${form.settings.value}\n}`;
+  show("starting", `Starting ${name}…`);
+  try {
+    const { warnings = [] } = JSON.parse(await postOnce(`/contexts/${encodeURIComponent(name)}?${query}`, body));
+    form.reset();
+    return [`Created ${name}.`, ...warnings.map((warning) => `Warning: ${warning}`)];
+  } catch (error) {
+    // Another click asks for another start, which is refused while this context has the name.
+    if (error.status === 500 || error.code === "in-progress") idempotencyKey = null;
+    if (error.code === "in-progress") return [`${name} is still starting.`, "The list shows when it runs, or why it failed."];
+    throw error;
+  } finally {
+    show("starting", "");
+  }
+});
+
+// Submits a job, and opens the page whose URL ends with the job's id.
+async function submit(path, body, page) {
+  const report = await postOnce(path, body);
   location.assign(page + encodeURIComponent(JSON.parse(report).jobId));
   return "Submitted.";
 }
 
 onSubmit("submit", (form) => {
-  const fields = [form.appName, form.classPath, form.context].filter((field) => field.value);
-  const query = new URLSearchParams(fields.map((field) => [field.name, field.value]));
+  const query = queryOf([form.appName, form.classPath, form.context]);
   return submit(`/jobs?${query}`, form.config.value, "/console/jobs/");
 });
 

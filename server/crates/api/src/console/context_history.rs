@@ -28,7 +28,12 @@ pub(super) async fn card(
             badge(earlier.state.name()),
             html! { span class="clamp" { (describe_end(&earlier).unwrap_or_default()) } },
             text(&owner_name(&listed.owner)),
-            html! { @if caller.has(Permission::JobsRead) { div class="actions" { a href=(jobs) { "Jobs" } } } },
+            html! {
+                div class="actions" {
+                    @if caller.has(Permission::JobsRead) { a href=(jobs) { "Jobs" } }
+                    a href=(url("/console/contexts/", earlier.id.as_str())) { "Details" }
+                }
+            },
         ]);
         rows.extend(restarts(&earlier, &listed.owner));
     }

@@ -20,7 +20,16 @@ use doyen_service::selection::Search;
 use maud::{Markup, html};
 
 pub(super) fn link(context: &Listed) -> Markup {
-    html! { a href=(url("/console/contexts/", &context.name)) { (context.name) } }
+    let address = address(&context.record, &context.name);
+    html! { a href=(url("/console/contexts/", address)) { (context.name) } }
+}
+
+/// What stands for a context in a path. The name of an ended one can pass to another.
+fn address<'a>(context: &'a ContextRecord, name: &'a str) -> &'a str {
+    match context.state.is_final() {
+        true => context.id.as_str(),
+        false => name,
+    }
 }
 
 /// The live contexts for another page; none if the caller may not read contexts.
@@ -87,12 +96,31 @@ pub(super) async fn list_page(
     let spares = super::spares::section(app, caller).await?;
     Ok(html! {
         (widgets::title_with_search("Contexts", name))
+        @if caller.has(Permission::ContextsStart) { (creation_form()) }
         div id="contexts" data-live { (card("Active", &live)) (spares) (card("Recently ended", &recent)) }
     })
 }
 
+fn creation_form() -> Markup {
+    html! {
+        details id="new-context" class="card" {
+            summary { "New context" }
+            form id="create" class="fields" method="dialog" {
+                label { "Name" input name="context" required pattern=r"\p{Alphabetic}.*" title="A name starts with a letter"; }
+                label { "Cores" input name="num-cpu-cores" type="number" min="1" placeholder="Default"; }
+                label { "Memory per executor" input name="memory-per-node" placeholder="Such as 2g"; }
+                label class="wide" {
+                    "Other settings (HOCON)"
+                    textarea name="settings" rows="3" spellcheck="false" placeholder="doyen.idle-timeout = 1h" {}
+                }
+                div class="wide" { button class="primary" { "Create" } " " span id="starting" class="muted" role="status" hidden {} }
+            }
+        }
+    }
+}
+
 pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Markup, Error> {
-    let get = || contexts::get(&app.service, caller, name);
+    let get = || contexts::last_visible(&app.service, caller, name);
     let found = app
         .service
         .patiently(app.settings.short_timeout, get)
@@ -100,7 +128,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
     let record = &found.record;
     let name = caller
         .visible_name(&record.name, &record.user, &found.owner)
-        .unwrap_or(name);
+        .unwrap_or(&record.name);
     let loads = loads(&app.service, caller).await?;
     // This bounds the search of the history, with room for clocks that differ.
     let since = Some(Stamp(record.started.0.saturating_sub(60_000)));
@@ -112,9 +140,14 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
     let recent = jobs::recent(app, caller, query).await?;
     let sessions = sessions::cards(app, caller, &record.id).await?;
     let history = context_history::card(app, caller, record, &found.owner).await?;
-    let objects = named_objects(app, caller, name).await?;
-    let path = url("/contexts/", name);
-    let sharing = sharing::card(app, caller, (Kind::Context, name), &path).await?;
+    let path = url("/contexts/", address(record, name));
+    let (objects, sharing) = match record.state.is_final() {
+        true => (html! {}, html! {}),
+        false => (
+            named_objects(app, caller, name).await?,
+            sharing::card(app, caller, (Kind::Context, name), &path).await?,
+        ),
+    };
     Ok(html! {
         div id="context" data-live {
             div class="title" {

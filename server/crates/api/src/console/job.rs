@@ -1,15 +1,18 @@
 //! The page of one job: state, timeline, result, configuration and log.
 
 use super::jobs::{context_link, kill};
+use super::outcome::{self, Verdict};
 use super::timeline;
 use super::widgets::{self, badge, card, checksum, code, facts, table, text, time, url};
 use crate::App;
 use crate::rest::jobs::indented;
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
+use doyen_config::spark_settings::masked;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, Payload};
-use doyen_core::records::job_kind::JobKind;
+use doyen_jobs::description::{Description, file_name};
 use doyen_service::binaries::{self, Version};
+use doyen_service::jobs::content::{self, Content, has_description};
 use doyen_service::jobs::{self, rerun};
 use doyen_service::owners::{is_site, owner_name};
 use doyen_service::{Error, contexts, logs};
@@ -24,31 +27,18 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
         .service
         .patiently(app.settings.short_timeout, record)
         .await?;
-    let is_live = !job.state.is_final();
     let progress = jobs::progress(&app.service, std::slice::from_ref(&job)).await?;
     let callback = jobs::callback_of(&app.service, caller, &job).await?;
-    let timeline = timeline::card(&job, progress.get(&job.id), callback.as_ref());
-    let end = job.ended.or_else(|| is_live.then(widgets::now));
-    let duration = end.map(|end| widgets::duration(end.0.saturating_sub(job.started.0)));
-    let summary = facts(&[
-        ("Context", context_link(&job.context_name, caller)),
-        ("Owner", text(&job.user)),
-        (
-            "Killed by",
-            text(doyen_service::jobs::killed_by(&job).unwrap_or_default()),
-        ),
-        ("Duration", text(&duration.unwrap_or_default())),
-        (
-            "Binary",
-            job.class_path
-                .first()
-                .map(|entry| binary(entry, caller))
-                .unwrap_or_default(),
-        ),
-        ("Id", code(id)),
-    ]);
+    let (content, outcome) = tokio::join!(
+        Content::read(&app.service, caller, &job),
+        content::outcome(&app.service, &job)
+    );
+    let shared_context = content::shared_context(&app.service, &job).await?;
+    let description = content.describe(&job, shared_context.as_deref());
+    let verdict = Verdict::of(&job, outcome.as_ref());
+    let timeline = timeline::card(&job, verdict, progress.get(&job.id), callback.as_ref());
     let class_path = class_path(app, caller, &job).await?;
-    let stages = super::stages::card(app, caller, &job).await?;
+    let stages = super::stages::card(app, caller, &job, &description).await?;
     let run_again = run_again(app, caller, &job).await;
     let kill = kill(app, caller, &job).await;
     let warnings = warnings(app, &job).await?;
@@ -56,30 +46,78 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
     Ok(html! {
         div id="job" data-live {
             div class="title" {
-                h1 { (jobs::title(&job)) }
-                (badge(job.status()))
+                h1 { (description.title) }
+                (outcome::badge(&job, outcome.as_ref()))
                 div class="actions" { (kill) (run_again) }
             }
-            (summary)
+            (summary(caller, &job))
             (timeline)
         }
+        div id="source" data-live { (source(&job, &content, &description)) }
         div id="outcome" data-live {
             @if let Some(error) = shown_error(&job) { (widgets::error("Error", &error)) }
             (warnings)
-            @if let Some(result) = &job.result {
-                @if job.kind() == JobKind::Query && caller.has(Permission::JobsStart) {
-                    (card("Result", &html! { p { a href=(url("/console/sql?job=", id)) { "Show the rows" } } }))
-                } @else {
-                    (card("Result", &json(result, &path)))
-                }
+            @if let Some(outcome) = &outcome {
+                (outcome::section(caller, &job, outcome))
+            } @else if let Some(result) = &job.result {
+                (card("Result", &json(result, &path)))
             }
         }
         div id="spark" data-live { (stages) }
         @if caller.has(Permission::JobsLog) { (widgets::log(&path, id)) }
         div id="class-path" data-live { (class_path) }
         // As in the API, the configuration of a synchronous job is not shown.
-        @if !job.sync { (card("Configuration", &json(&job.config, &format!("{path}/config")))) }
+        @if !job.sync && !has_description(description.kind) {
+            (card("Configuration", &json(&job.config, &format!("{path}/config"))))
+        }
     })
+}
+
+fn summary(caller: &Caller, job: &JobRecord) -> Markup {
+    let end = job
+        .ended
+        .or_else(|| (!job.state.is_final()).then(widgets::now));
+    let duration = end.map(|end| widgets::duration(end.0.saturating_sub(job.started.0)));
+    // The first stored file of an application need not be its main one.
+    let main = job.class_path.first().filter(|_| !is_application(job));
+    facts(&[
+        (
+            "Context",
+            context_link(&job.context_name, &job.context, caller),
+        ),
+        ("Owner", text(&job.user)),
+        ("Killed by", text(jobs::killed_by(job).unwrap_or_default())),
+        ("Duration", text(&duration.unwrap_or_default())),
+        (
+            "Binary",
+            main.map(|entry| binary(entry, caller)).unwrap_or_default(),
+        ),
+        ("Id", code(job.id.as_str())),
+    ])
+}
+
+fn is_application(job: &JobRecord) -> bool {
+    jobs::shown_kind(job).is_application()
+}
+
+/// The code and the command line of a query, an application or a statement.
+fn source(job: &JobRecord, content: &Content, description: &Description<'_>) -> Markup {
+    let block = |title: &str, text: &str| card(title, &html! { pre tabindex="0" { (text) } });
+    let config = (!job.sync).then(|| url("/jobs/", job.id.as_str()) + "/config");
+    html! {
+        @if let Some(code) = description.code { (block(code.label(), code.text)) }
+        @if let Some(line) = description.command_line(masked) { (block("Command line", &line)) }
+        @if matches!(content, Content::Unavailable) { (card("Source", &not_shown(config.as_deref()))) }
+    }
+}
+
+fn not_shown(path: Option<&str>) -> Markup {
+    html! {
+        p class="empty" {
+            "Too large to show here, or not available now. "
+            @if let Some(path) = path { a href=(path) { "Open as JSON" } }
+        }
+    }
 }
 
 async fn warnings(app: &App, job: &JobRecord) -> Result<Markup, Error> {
@@ -94,7 +132,7 @@ fn binary(entry: &ClassPathEntry, caller: &Caller) -> Markup {
         @if entry.binary_type != BinaryType::Uri && caller.has(Permission::BinariesRead) {
             a href=(url("/console/binaries/", &entry.name)) { (entry.name) }
         } @else {
-            (entry.name)
+            (file_name(&entry.name))
         }
         @if let Some(sha256) = &entry.hash { " " (checksum(sha256)) }
     }
@@ -131,9 +169,13 @@ async fn class_path(app: &App, caller: &Caller, job: &JobRecord) -> Result<Marku
                 .unwrap_or_default(),
         ]
     });
+    let (title, noun) = match is_application(job) {
+        true => ("Files", "File"),
+        false => ("Class path", "Binary"),
+    };
     Ok(card(
-        "Class path",
-        &table(["Binary", "Uploader", "Uploaded"], rows, ""),
+        title,
+        &table([noun, "Uploader", "Uploaded"], rows, ""),
     ))
 }
 
@@ -174,7 +216,7 @@ async fn run_again(app: &App, caller: &Caller, job: &JobRecord) -> Markup {
 /// Small JSON is shown, and large JSON is linked.
 fn json(payload: &Payload, path: &str) -> Markup {
     let Payload::Inline(raw) = payload else {
-        return html! { p class="empty" { "Too large to show here, or not available now. " a href=(path) { "Open as JSON" } } };
+        return not_shown(Some(path));
     };
     // Parsing a `Value` limits the depth, which `indented` does not.
     let pretty = serde_json::from_str::<Value>(raw).and_then(|_| indented(raw));

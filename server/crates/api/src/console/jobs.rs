@@ -1,15 +1,18 @@
 //! The list of jobs, with the filters and the cursor of `GET /jobs`.
 
-use super::widgets::{self, badge, card, table, text, url};
-use super::{cause, frame};
+use super::widgets::{self, card, table, text, url};
+use super::{cause, frame, outcome};
 use crate::App;
 use crate::http::reply::Failure;
 use crate::http::request::{ApiRequest, Params};
 use crate::rest::jobs::list::parse;
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
+use doyen_core::identity::ContextId;
 use doyen_core::records::job::JobRecord;
+use doyen_service::jobs::content::{self, Headline};
 use doyen_service::jobs::list::JobQuery;
+use doyen_service::jobs::list::search::{self, Gaps};
 use doyen_service::{Error, jobs};
 use doyen_stores::logs::status::Progress;
 use doyen_support::time::instant;
@@ -51,7 +54,7 @@ pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Fail
         }
     };
     let list = || list(app, &request.caller, &query);
-    let (rows, next) = app
+    let (rows, next, gaps) = app
         .service
         .patiently(app.settings.short_timeout, list)
         .await?;
@@ -60,6 +63,7 @@ pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Fail
         h1 { "Jobs" }
         (filter_form(&request.query))
         div id="jobs" data-live {
+            (unsearched(&gaps, &first_page))
             section class="card" { (rows) }
             div class="actions" {
                 @if cursor.is_some() { a id="newest" class="button" href=(first_page) { "Newest" } }
@@ -71,6 +75,20 @@ pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Fail
     })
 }
 
+fn unsearched(gaps: &Gaps, first_page: &str) -> Markup {
+    html! {
+        @if let Some(cursor) = &gaps.stopped_at {
+            p class="notice warn" {
+                "SQL, code and application names were searched only in the newer jobs. "
+                a id="search-older" href={ (first_page) (url("cursor=", cursor)) } { "Search older jobs" }
+            }
+        }
+        @if gaps.unread > 0 {
+            p class="notice warn" { "Jobs whose text is too large to search, or not available now: " (gaps.unread) }
+        }
+    }
+}
+
 fn filter_form(query: &Params) -> Markup {
     let status = query.get("status").unwrap_or_default();
     let times =
@@ -79,7 +97,7 @@ fn filter_form(query: &Params) -> Markup {
         form id="filter" class="card fields" role="search" method="get" action="/console/jobs" {
             label {
                 "Name"
-                input type="search" name="name" placeholder="Title, binary or id" value=[query.get("name")];
+                input type="search" name="name" placeholder="Name, SQL or id" value=[query.get("name")];
             }
             label {
                 "Status"
@@ -109,7 +127,7 @@ pub(super) async fn recent(
         return Ok(html! {});
     }
     query.limit = RECENT_JOBS;
-    let (rows, next) = list(app, caller, &query).await?;
+    let (rows, next, _) = list(app, caller, &query).await?;
     let context = query
         .criteria
         .context
@@ -123,18 +141,20 @@ pub(super) async fn recent(
     Ok(card("Recent jobs", &content))
 }
 
-/// The table of one page, and the cursor of the next.
+/// The table of one page, the cursor of the next, and what a search has left out.
 async fn list(
     app: &App,
     caller: &Caller,
     query: &JobQuery,
-) -> Result<(Markup, Option<String>), Error> {
-    let page = jobs::list::list(&app.service, caller, query).await?;
+) -> Result<(Markup, Option<String>, Gaps), Error> {
+    let (page, gaps) = search::list(&app.service, caller, query).await?;
+    let headlines = content::headlines_with_outcomes(&app.service, caller, &page.jobs).await?;
     let progress = jobs::progress(&app.service, &page.jobs).await?;
     let mut rows = Vec::new();
     for job in &page.jobs {
         let kill = kill(app, caller, job).await;
-        rows.push(row(job, progress.get(&job.id), caller, &kill));
+        let headline = headlines.get(&job.id);
+        rows.push(row(job, headline, progress.get(&job.id), caller, &kill));
     }
     let columns = [
         "Job",
@@ -145,11 +165,12 @@ async fn list(
         "Duration",
         "",
     ];
-    Ok((table(columns, rows, "No jobs."), page.next))
+    Ok((table(columns, rows, "No jobs."), page.next, gaps))
 }
 
 fn row(
     job: &JobRecord,
+    headline: Option<&Headline>,
     progress: Option<&Progress>,
     caller: &Caller,
     kill: &Markup,
@@ -158,6 +179,8 @@ fn row(
         job.id.as_str(),
         matches!(job.status(), "RUNNING" | "QUEUED"),
     );
+    let title = headline.map_or_else(|| jobs::title(job), |found| found.title.as_str().into());
+    let outcome = headline.and_then(|found| found.outcome.as_ref());
     let duration = match is_live {
         true => html! {
             div { (widgets::duration(widgets::now().0.saturating_sub(job.started.0))) }
@@ -169,11 +192,11 @@ fn row(
     };
     [
         html! {
-            a class="job" href=(url("/console/jobs/", id)) { span { (jobs::title(job)) } small { (id) } }
-            (cause::of_job(job))
+            a class="job" href=(url("/console/jobs/", id)) { span { (title) } small { (id) } }
+            (cause::of_job(job, outcome))
         },
-        badge(job.status()),
-        context_link(&job.context_name, caller),
+        outcome::badge(job, outcome),
+        context_link(&job.context_name, &job.context, caller),
         text(&job.user),
         widgets::time(job.started),
         duration,
@@ -181,11 +204,12 @@ fn row(
     ]
 }
 
-pub(super) fn context_link(name: &str, caller: &Caller) -> Markup {
+/// It goes by the id, since the name may have passed to another context.
+pub(super) fn context_link(name: &str, id: &ContextId, caller: &Caller) -> Markup {
     match name {
         "" => text("ad hoc"),
         _ if !caller.has(Permission::ContextsRead) => text(name),
-        _ => html! { a href=(url("/console/contexts/", name)) { (name) } },
+        _ => html! { a href=(url("/console/contexts/", id.as_str())) { (name) } },
     }
 }
 

@@ -65,7 +65,7 @@ fn row(app: &App, caller: &Caller, report: &Report, resource: &str) -> [Markup; 
     let sees_contexts = caller.has(Permission::ContextsRead);
     let target = match (record.id.kind, &record.job) {
         (Kind::Batch, Some(job)) => Some(url("/console/jobs/", job.as_str())),
-        _ => sees_contexts.then(|| url("/console/contexts/", &record.context_name)),
+        _ => sees_contexts.then(|| url("/console/contexts/", record.context.as_str())),
     };
     let end = match &report.state {
         State::Ended(end) => Some(end),
@@ -78,7 +78,7 @@ fn row(app: &App, caller: &Caller, report: &Report, resource: &str) -> [Markup; 
             @if let Some(end) = end { (super::cause::of_text(&end.cause)) }
         },
         badge(objects::state_name(report, true)),
-        context_link(&record.context_name, caller),
+        context_link(&record.context_name, &record.context, caller),
         text(&record.owner),
         time(record.created),
         html! {

@@ -18,6 +18,7 @@ mod journal;
 mod livy;
 pub(crate) mod notice;
 mod notices;
+mod outcome;
 mod overview;
 mod query;
 mod quotas;

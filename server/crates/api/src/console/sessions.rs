@@ -5,6 +5,8 @@ use crate::App;
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::identity::ContextId;
+use doyen_core::records::job_kind::JobKind;
+use doyen_jobs::description::Outcome;
 use doyen_jobs::statement::Kind;
 use doyen_service::Error;
 use doyen_service::livy::Client;
@@ -67,17 +69,16 @@ fn card(session: &Overview, caller: &Caller) -> Markup {
     }
 }
 
-fn row(statement: &Statement) -> [Markup; 7] {
+fn row((statement, outcome): &(Statement, Option<Outcome>)) -> [Markup; 7] {
+    // A statement whose job has failed has an output too.
     let output = (statement.output.as_ref()).and_then(|json| serde_json::from_str(json.get()).ok());
-    let output: Value = output.unwrap_or_default();
-    let word = |name: &str| output[name].as_str().unwrap_or_default();
-    let (state, shown) = match (word("status"), output["data"].as_object()) {
-        ("error", _) => ("error", format!("{}: {}", word("ename"), word("evalue"))),
-        (_, Some(data)) => match data.get("text/plain").and_then(Value::as_str) {
-            Some(printed) => (statement.state, printed.to_owned()),
-            None => (statement.state, data.keys().cloned().collect()),
-        },
-        _ => (statement.state, String::new()),
+    let output = output.and_then(|output: Value| Outcome::of(JobKind::Statement, &output));
+    let (state, shown) = match output.as_ref().or(outcome.as_ref()) {
+        Some(Outcome::Raised { class, message, .. }) => ("error", format!("{class}: {message}")),
+        Some(Outcome::Output(text)) => (statement.state, text.clone()),
+        Some(other) => (statement.state, other.to_string()),
+        None if statement.state == "available" => ("ended", String::new()),
+        None => (statement.state, String::new()),
     };
     let end = statement.completed.unwrap_or_else(widgets::now);
     let duration =

@@ -6,6 +6,8 @@ use crate::ui_link::{Link, is_offered};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::records::job::JobRecord;
+use doyen_core::records::job_kind::JobKind;
+use doyen_jobs::description::Description;
 use doyen_service::{Error, spark_ui};
 use doyen_stores::logs::summary::{Latest, Stage, StageState, Summary, Work};
 use indicatif::HumanBytes;
@@ -18,7 +20,12 @@ const SKEW_FACTOR: u64 = 3;
 const SKEW_MILLIS: u64 = 1_000;
 
 /// Nothing for a job that has not used Spark.
-pub(super) async fn card(app: &App, caller: &Caller, job: &JobRecord) -> Result<Markup, Error> {
+pub(super) async fn card(
+    app: &App,
+    caller: &Caller,
+    job: &JobRecord,
+    description: &Description<'_>,
+) -> Result<Markup, Error> {
     let Some(record) = spark_ui::summary(&app.service, job).await? else {
         return Ok(html! {});
     };
@@ -40,10 +47,14 @@ pub(super) async fn card(app: &App, caller: &Caller, job: &JobRecord) -> Result<
     let summary = &record.summary;
     let rows = summary.stages.iter().map(|stage| {
         let page = format!("stages/stage/?id={}&attempt={}", stage.id, stage.attempt);
+        let (name, call_site) = names(stage, description);
         let label = html! {
-            "#" (stage.id) @if stage.attempt > 0 { " (retry " (stage.attempt) ")" } " " (stage.name)
+            "#" (stage.id) @if stage.attempt > 0 { " (retry " (stage.attempt) ")" } " " (name)
         };
-        row(link(page, label), stage, summary, job.state.is_final())
+        let label = html! {
+            (link(page, label)) @if let Some(place) = call_site { div class="muted" { (place) } }
+        };
+        row(label, stage, summary, job.state.is_final())
     });
     let columns = [
         "Stage",
@@ -78,6 +89,23 @@ pub(super) async fn card(app: &App, caller: &Caller, job: &JobRecord) -> Result<
             }
         }
     })
+}
+
+/// What a stage is called, and Spark's own name for it if that adds a place in the user's code.
+fn names<'a>(stage: &'a Stage, job: &'a Description<'_>) -> (&'a str, Option<&'a str>) {
+    let description = stage.description.as_deref();
+    // Py4J calls Spark by reflection, which has no line.
+    let call_site = Some(stage.name.as_str()).filter(|name| !name.ends_with(":0"));
+    match (job.kind, description) {
+        // Here the description is a part of the SQL, which not every reader may see.
+        (JobKind::Query, Some(statement)) if job.code.is_some() => (statement, None),
+        (JobKind::Query, _) | (JobKind::Statement, None) => (&job.title, None),
+        (_, Some(description)) => (description, call_site),
+        (_, None) => {
+            let action = stage.name.split(" at ").next();
+            (call_site.or(action).unwrap_or_default(), None)
+        }
+    }
 }
 
 fn row(name: Markup, stage: &Stage, summary: &Summary, has_ended: bool) -> [Markup; 7] {

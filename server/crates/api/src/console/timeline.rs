@@ -1,5 +1,6 @@
 //! What happened to a job, from its submission to its callback.
 
+use super::outcome::Verdict;
 use super::widgets::{self, code, duration, time};
 use doyen_core::records::callback::{CallbackReport, CallbackStatus};
 use doyen_core::records::job::{JobRecord, JobState};
@@ -28,13 +29,14 @@ fn step(at: Option<Stamp>, tone: &'static str, what: &str, detail: Markup) -> St
 
 pub(super) fn card(
     job: &JobRecord,
+    verdict: Verdict,
     progress: Option<&Progress>,
     callback: Option<&CallbackReport>,
 ) -> Markup {
     let mut steps = vec![step(Some(job.started), "", "Submitted", html! {})];
     steps.extend(job.queued.then(|| queue(job)));
     steps.extend(attempts(job));
-    steps.push(state(job, progress));
+    steps.push(state(job, verdict, progress));
     steps.extend(callback.map(delivery));
     html! {
         section id="timeline" class="card" {
@@ -82,7 +84,7 @@ fn attempts(job: &JobRecord) -> Vec<Step> {
     steps.collect()
 }
 
-fn state(job: &JobRecord, progress: Option<&Progress>) -> Step {
+fn state(job: &JobRecord, verdict: Verdict, progress: Option<&Progress>) -> Step {
     let start = job.starts().last().map(|(_, at)| *at);
     let ran = start.map(|start| between(start, job.ended.unwrap_or_else(widgets::now)));
     let after = html! {
@@ -98,7 +100,11 @@ fn state(job: &JobRecord, progress: Option<&Progress>) -> Step {
         }
     };
     match job.state {
-        JobState::Finished => step(job.ended, "good", "Finished", after),
+        JobState::Finished => match verdict {
+            Verdict::Success => step(job.ended, "good", "Finished", after),
+            Verdict::Raised => step(job.ended, "bad", "Raised an error", after),
+            Verdict::Unknown => step(job.ended, "", "Ended", after),
+        },
         JobState::Error => step(job.ended, "bad", "Failed", after),
         JobState::Killed => step(job.ended, "warn", "Killed", after),
         JobState::Refused { .. } => step(job.ended, "bad", "Refused", html! {}),

@@ -37,7 +37,8 @@ pub(super) fn badge(state: &str) -> Markup {
     let tone = match state {
         "FINISHED" | "Up" | "reachable" | "idle" | "available" | "success" => "good",
         "RUNNING" | "singleton" | "busy" | "running" => "busy",
-        "ERROR" | "Down" | "unreachable" | "absent" | "dead" | "error" | "failed" => "bad",
+        "ERROR" | "RAISED" => "bad",
+        "Down" | "unreachable" | "absent" | "dead" | "error" | "failed" => "bad",
         "killed" | "skewed" | "unfinished" => "warn",
         "KILLED" | "RESTARTING" | "STOPPING" | "Leaving" | "Exiting" => "warn",
         "replaced" | "restarted" | "cancelling" | "cancelled" | "shutting_down" => "warn",

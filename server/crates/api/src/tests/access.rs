@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A server with logins, and the headers of two users.
-fn with_logins(folder: &Path) -> (World, [String; 2]) {
+pub(super) fn with_logins(folder: &Path) -> (World, [String; 2]) {
     let file = folder.join("tokens");
     let [alice, bob] = ["alice", "bob"].map(|user| {
         let permissions = ["jobs", "contexts"].map(String::from);

@@ -3,6 +3,7 @@
 mod access;
 mod batches;
 mod binaries;
+mod console;
 mod contexts;
 mod doubles;
 mod events;

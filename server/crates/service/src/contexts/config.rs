@@ -1,6 +1,6 @@
 //! The settings that a context really got.
 
-use super::names::{self, Usage};
+use super::lookup;
 use crate::{Error, Service, payload};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
@@ -42,7 +42,7 @@ pub struct Reported {
 
 pub async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Config, Error> {
     caller.require(Permission::ContextsRead)?;
-    let (context, _) = names::find(service, caller, name, Usage::Read).await?;
+    let (context, _) = lookup::by_name_or_id(service, caller, name).await?;
     let mut reported = reported(service, &context.id).await?;
     let mut settings: Value = serde_json::from_str(&context.settings).unwrap_or_default();
     let mut own = Vec::new();

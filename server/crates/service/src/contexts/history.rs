@@ -4,6 +4,7 @@ use super::Listed;
 use crate::{Error, Service};
 use doyen_auth::caller::Caller;
 use doyen_auth::{ANONYMOUS, Permission};
+use doyen_core::identity::ContextId;
 use doyen_core::jobs::end_cause::EndCause;
 use doyen_core::records::context::{ContextRecord, NameRecord};
 use doyen_core::store::transaction::Query;
@@ -66,13 +67,29 @@ pub async fn earlier(
     context: &ContextRecord,
 ) -> Result<Vec<Listed>, Error> {
     caller.require(Permission::ContextsRead)?;
-    let (layout, mut next) = (service.layout()?, context.previous());
-    if !context.state.is_final() {
-        let key = layout.last_context(&context.name);
-        let found = service.read(Query::keys([key.clone()])).await?;
-        next =
-            record::<NameRecord>(&found, &key, "a context's name").map(|last| last.value.context);
-    }
+    let newest = match context.state.is_final() {
+        true => context.previous(),
+        false => last_ended(service, &context.name).await?,
+    };
+    let mut earlier = back_from(service, caller, newest).await?;
+    // The context itself may have ended since it was read.
+    earlier.retain(|other| other.record.id != context.id);
+    Ok(earlier)
+}
+
+pub(super) async fn last_ended(service: &Service, name: &str) -> Result<Option<ContextId>, Error> {
+    let key = service.layout()?.last_context(name);
+    let found = service.read(Query::keys([key.clone()])).await?;
+    Ok(record::<NameRecord>(&found, &key, "a context's name").map(|last| last.value.context))
+}
+
+/// An ended context and those that had its name before, as far as the caller may see them.
+pub(super) async fn back_from(
+    service: &Service,
+    caller: &Caller,
+    mut next: Option<ContextId>,
+) -> Result<Vec<Listed>, Error> {
+    let layout = service.layout()?;
     let mut earlier: Vec<ContextRecord> = Vec::new();
     while earlier.len() < EARLIER_MAX
         && let Some(id) = next.take()
@@ -84,7 +101,5 @@ pub async fn earlier(
             earlier.push(found.value);
         }
     }
-    // The context itself may have ended since it was read.
-    earlier.retain(|other| other.id != context.id);
     Listed::of_ended(service, caller, earlier).await
 }

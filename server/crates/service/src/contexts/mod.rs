@@ -4,6 +4,7 @@ pub mod config;
 pub(super) mod configured;
 pub mod ended;
 pub mod history;
+pub(super) mod lookup;
 pub(super) mod names;
 pub mod objects;
 pub mod progress;
@@ -129,10 +130,26 @@ pub(super) async fn all_live(service: &Service) -> Result<Vec<ContextRecord>, Er
     Ok(contexts)
 }
 
-/// The context that was started last under this name, in whatever state.
+/// The context that was started last under this name, or that has this id, in whatever state.
 pub async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Context, Error> {
     caller.require(Permission::ContextsRead)?;
-    let (record, status) = names::find(service, caller, name, Usage::Read).await?;
+    describe(service, lookup::by_name_or_id(service, caller, name).await?).await
+}
+
+/// The same, but if another user has taken the name, the caller's last context that had it.
+pub async fn last_visible(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<Context, Error> {
+    caller.require(Permission::ContextsRead)?;
+    describe(service, lookup::last_visible(service, caller, name).await?).await
+}
+
+async fn describe(
+    service: &Service,
+    (record, status): lookup::ContextWithStatus,
+) -> Result<Context, Error> {
     let waiting_for = progress::waiting_for(service, &record, status.as_ref()).await;
     // During a restart the status may still be that of the previous driver.
     let status = status.filter(|_| record.state != ContextState::Restarting);

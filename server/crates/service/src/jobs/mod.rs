@@ -2,6 +2,7 @@
 
 pub mod application;
 mod callback;
+pub mod content;
 pub mod list;
 mod locate;
 pub mod query;

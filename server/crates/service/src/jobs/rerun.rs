@@ -4,7 +4,7 @@
 //! it, because the new job could print the secrets in the configuration or in the context's settings.
 
 use super::submit::{self, Callback, Checked, Submitted};
-use crate::contexts::{names, settings};
+use crate::contexts::{lookup, names, settings};
 use crate::limits::Share;
 use crate::{Error, Service, class_path, grants, idempotency, payload, private_uploads, quotas};
 use doyen_auth::Permission;
@@ -148,7 +148,7 @@ async fn plan(
 ) -> Result<Plan, Error> {
     let job = super::find_own(service, caller, id).await?;
     check(caller, &job)?;
-    let old = context_of(service, &job).await?;
+    let old = lookup::read(service, &job.context).await?;
     let place = match context {
         Some(name) => other_place(service, caller, &job, old.as_ref(), name).await?,
         None => same_place(service, caller, &job, old).await?,
@@ -184,22 +184,6 @@ pub fn has_uris(kind: JobKind<'_>, class_path: &[ClassPathEntry], config: &str) 
         Some(Ok(spec)) => spec.resources().any(|file| !is_stored(&file.from)),
         _ => class_path.iter().any(|entry| entry.hash.is_none()),
     }
-}
-
-/// The job's context, unless its record is no longer kept.
-pub(super) async fn context_of(
-    service: &Service,
-    job: &JobRecord,
-) -> Result<Option<ContextRecord>, Error> {
-    let layout = service.layout()?;
-    // A read is no snapshot, and a record moves from the first key to the second.
-    for key in [layout.context(&job.context), layout.ended(&job.context)] {
-        let found = service.read(Query::keys([key.clone()])).await?;
-        if let Some(context) = record::<ContextRecord>(&found, &key, "a context") {
-            return Ok(Some(context.value));
-        }
-    }
-    Ok(None)
 }
 
 async fn same_place(

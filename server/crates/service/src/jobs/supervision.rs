@@ -56,5 +56,8 @@ pub(super) async fn hasten_kill(service: &Service, user: &str, job: &JobRecord) 
 }
 
 async fn context_of(service: &Service, job: &JobRecord) -> Option<ContextRecord> {
-    super::rerun::context_of(service, job).await.ok().flatten()
+    contexts::lookup::read(service, &job.context)
+        .await
+        .ok()
+        .flatten()
 }

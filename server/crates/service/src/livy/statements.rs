@@ -14,9 +14,11 @@ use doyen_core::records::job::{JobError, JobRecord, JobState, Payload};
 use doyen_core::records::job_kind::JobKind;
 use doyen_core::records::livy::{Kind, ObjectRecord, PlannedJob, SESSION_LOST};
 use doyen_core::time::Stamp;
+use doyen_jobs::description::Outcome;
 use doyen_jobs::statement::{self, Kind as Language};
 use doyen_stores::records::error_of;
 use doyen_support::gather::{Gathered, gather};
+use futures_util::future::{OptionFuture, join_all};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Deserialize;
 use serde_json::json;
@@ -63,11 +65,12 @@ pub struct StatementList {
     report: Report,
 }
 
-/// A session of a context, with its last statements, newest first and without large outputs.
+/// A session of a context, with its last statements, newest first. Each has the outcome of its job,
+/// if that can be read.
 pub struct Overview {
     pub record: ObjectRecord,
     pub state: SessionState,
-    pub statements: Vec<Statement>,
+    pub statements: Vec<(Statement, Option<Outcome>)>,
 }
 
 /// Returns once it is stored. It runs after those before it.
@@ -276,15 +279,16 @@ pub async fn overview(
             Err(Error::NotFound(_)) => continue,
             report => report?,
         };
-        let mut payloads = Vec::new();
+        let (mut configs, mut outcomes) = (Vec::new(), Vec::new());
         for found in &mut report.statements {
-            payloads.push(&mut found.planned.config);
-            payloads.extend(found.job.as_mut().and_then(|job| job.result.as_mut()));
+            configs.push(&mut found.planned.config);
+            let outcome = (found.job.as_ref()).map(|job| jobs::content::outcome(service, job));
+            outcomes.push(OptionFuture::from(outcome));
         }
-        payload::recall(service, payloads).await;
+        let ((), outcomes) = tokio::join!(payload::recall(service, configs), join_all(outcomes));
         let mut statements = Vec::new();
-        for found in report.statements.iter().rev() {
-            statements.push(describe(service, &report, found).await?);
+        for (found, outcome) in report.statements.iter().zip(outcomes).rev() {
+            statements.push((describe(service, &report, found).await?, outcome.flatten()));
         }
         items.push(Overview {
             state: SessionState::of(&report.state, true),

@@ -13,7 +13,7 @@ pub use report::{OutputReport, output_report};
 pub(super) use view::LogCache;
 pub use view::{LogState, Owner};
 
-use super::contexts::names::{self, Usage};
+use super::contexts::lookup;
 use super::followers::Follower;
 use super::grants::GrantWatch;
 use super::{Error, Service, jobs};
@@ -82,7 +82,7 @@ pub async fn of_context(
     range: Range,
 ) -> Result<Log, Error> {
     caller.require(Permission::ContextsLog)?;
-    let find = || names::find(service, caller, name, Usage::Read);
+    let find = || lookup::last_visible(service, caller, name);
     let (context, _) = service
         .patiently(service.settings.short_timeout, find)
         .await?;

@@ -38,6 +38,9 @@ pub struct Stage {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub attempt: u64,
     pub name: String,
+    /// The beginning of its Spark job's description, or of its statement in a query.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
     pub state: StageState,
     /// Milliseconds after the first stage's start.
     pub start: u64,

@@ -12,6 +12,12 @@ fn of_existing(summary: &str) -> Description {
         .error(404, "There is no such context.")
 }
 
+fn of_any(summary: &str) -> Description {
+    Description::new(TAG, summary)
+        .path("name", &name(), "The context's name or id.")
+        .error(404, "There is no such context.")
+}
+
 pub(crate) fn list() -> Description {
     let contexts = array(&json!({"oneOf": [string(), schema("ListedContext")]}));
     let text = "Their names, newest first. With `details` objects, also of those that still start.";
@@ -31,7 +37,7 @@ pub(crate) fn reset() -> Description {
 
 pub(crate) fn get() -> Description {
     let text = "The live context of that name, or else the last one.";
-    of_existing("Get a context").json(200, &schema("Context"), text)
+    of_any("Get a context").json(200, &schema("Context"), text)
 }
 
 pub(crate) fn create() -> Description {
@@ -108,11 +114,11 @@ pub(crate) fn delete() -> Description {
 }
 
 pub(crate) fn config() -> Description {
-    of_existing("Get a context's settings").json(200, &schema("ContextConfig"), "Its settings.")
+    of_any("Get a context's settings").json(200, &schema("ContextConfig"), "Its settings.")
 }
 
 pub(crate) fn log() -> Description {
-    of_existing("Read or follow a context's log").log()
+    of_any("Read or follow a context's log").log()
 }
 
 pub(crate) fn list_objects() -> Description {

@@ -5,6 +5,7 @@
 
 use super::{IdPrefix, JobQuery};
 use crate::grants::SharedContexts;
+use crate::jobs::content::has_description;
 use crate::selection::{Search, Selection};
 use doyen_auth::caller::Caller;
 use doyen_core::identity::ContextId;
@@ -77,6 +78,7 @@ struct StateName {
 pub(super) struct JobFilter {
     pub(super) selection: Selection,
     name: Search,
+    needs_description: bool,
     started: Range<Stamp>,
     id: Option<IdPrefix>,
     /// Where wanted jobs can lie.
@@ -98,6 +100,7 @@ impl JobFilter {
                 shared: SharedContexts::default(),
             },
             name: query.name.clone(),
+            needs_description: false,
             started,
             id: query.id.clone(),
             positions: start.max(of_id.start)..end.unwrap_or(Uuid::max()).min(of_id.end),
@@ -112,14 +115,24 @@ impl JobFilter {
         filter
     }
 
+    /// In place of the jobs with a name, it admits all that have a text to search.
+    pub(super) fn for_descriptions(self) -> Self {
+        Self {
+            name: Search::default(),
+            needs_description: true,
+            ..self
+        }
+    }
+
     /// Whether it may pass over whole classes of jobs.
     pub(super) fn is_selective(&self) -> bool {
-        self.selection.is_selective() || !self.name.is_empty()
+        self.selection.is_selective() || !self.name.is_empty() || self.needs_description
     }
 
     pub(super) fn admits(&self, job: &JobRecord) -> bool {
         (self.id.as_ref()).map_or(job.is_listed(), |prefix| prefix.matches(job.id.as_str()))
             && !job.is_expired()
+            && self.admits_kind(job.kind())
             && self.started.contains(&job.started)
             && (self.name.is_empty() || JobClass::of(job).matches(&self.name))
             && (self.selection).admits(job.status(), &job.context, &job.context_name, &job.user)
@@ -129,6 +142,11 @@ impl JobFilter {
         let status = &class.state.state;
         (self.selection).admits(status, &class.context, &class.context_name, &class.user)
             && class.matches(&self.name)
+            && self.admits_kind(JobKind::decode(&class.main_class))
+    }
+
+    const fn admits_kind(&self, kind: JobKind<'_>) -> bool {
+        !self.needs_description || has_description(kind)
     }
 
     pub(super) fn admits_position(&self, name: &str) -> bool {

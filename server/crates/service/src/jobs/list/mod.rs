@@ -6,6 +6,7 @@ mod history;
 mod index;
 mod live;
 mod prefix;
+pub mod search;
 
 pub(crate) use index::HistoryIndex;
 pub(crate) use live::all_live;
@@ -70,53 +71,8 @@ pub struct Load {
 
 /// Lists the jobs that were submitted last, newest start first.
 pub async fn list(service: &Service, caller: &Caller, query: &JobQuery) -> Result<JobList, Error> {
-    caller.require(Permission::JobsRead)?;
-    let mut page = JobPage {
-        filter: JobFilter::new(caller, query),
-        limit: query.limit.min(LIMIT_MAX),
-        jobs: BTreeMap::new(),
-        finals: 0,
-        census: None,
-        memory: service.limits.memory.empty_share(caller.name()),
-        uncharged: 0,
-        is_out_of_memory: false,
-    };
-    page.filter.selection.shared = SharedContexts::of(service, caller).await?;
-    let reads_history = page.filter.admits_final_jobs();
-    if reads_history && page.filter.is_selective() {
-        service.history.touch(service, &service.layout()?);
-    }
-    let mut live = BTreeSet::new();
-    // Live ones first: a job that becomes final between the two reads is seen twice, never missed.
-    for job in all_live(service).await? {
-        live.extend(Uuid::try_parse(job.id.as_str()));
-        if page.filter.admits_position(job.id.as_str()) && page.filter.admits(&job) {
-            page.jobs.insert(job.id.to_string(), job);
-        }
-    }
-    // Otherwise a job that was live a moment ago is shown as it was then.
-    if reads_history {
-        history::add_final(service, &mut page, &live).await?;
-    }
-    if page.is_out_of_memory {
-        // The next charge, and what the door has reserved.
-        if page.memory.could_ever_grow(4 * UNCHARGED_BYTES_MAX) {
-            return Err(Overload::Memory.retry_after(1));
-        }
-        let text =
-            "these jobs do not fit doyen.request-memory: lower `limit`, and follow the cursor";
-        return Err(Error::Invalid(text.to_owned()));
-    }
-    let mut jobs: Vec<_> = page.jobs.into_iter().rev().take(page.limit).collect();
-    let last = jobs.last().filter(|_| jobs.len() == page.limit);
-    let next = last.map(|(position, _)| position.clone());
-    jobs.sort_by(|(_, a), (_, b)| (b.started, &b.id).cmp(&(a.started, &a.id)));
-    let jobs = jobs.into_iter().map(|(_, job)| job).collect();
-    Ok(JobList {
-        jobs,
-        next,
-        memory: page.memory,
-    })
+    let page = JobPage::read(service, JobFilter::new(caller, query), query.limit).await?;
+    Ok(page.into_list())
 }
 
 /// The load of the jobs that the caller's list has.
@@ -163,6 +119,65 @@ struct JobPage {
 }
 
 impl JobPage {
+    async fn read(service: &Service, filter: JobFilter, limit: usize) -> Result<Self, Error> {
+        let caller = &filter.selection.caller.clone();
+        caller.require(Permission::JobsRead)?;
+        let mut page = Self {
+            filter,
+            limit: limit.min(LIMIT_MAX),
+            jobs: BTreeMap::new(),
+            finals: 0,
+            census: None,
+            memory: service.limits.memory.empty_share(caller.name()),
+            uncharged: 0,
+            is_out_of_memory: false,
+        };
+        page.filter.selection.shared = SharedContexts::of(service, caller).await?;
+        let reads_history = page.filter.admits_final_jobs();
+        if reads_history && page.filter.is_selective() {
+            service.history.touch(service, &service.layout()?);
+        }
+        let mut live = BTreeSet::new();
+        // Live ones first: a job that becomes final between the two reads is seen twice, never missed.
+        for job in all_live(service).await? {
+            live.extend(Uuid::try_parse(job.id.as_str()));
+            if page.filter.admits_position(job.id.as_str()) && page.filter.admits(&job) {
+                page.jobs.insert(job.id.to_string(), job);
+            }
+        }
+        // Otherwise a job that was live a moment ago is shown as it was then.
+        if reads_history {
+            history::add_final(service, &mut page, &live).await?;
+        }
+        if page.is_out_of_memory {
+            // The next charge, and what the door has reserved.
+            if page.memory.could_ever_grow(4 * UNCHARGED_BYTES_MAX) {
+                return Err(Overload::Memory.retry_after(1));
+            }
+            let text =
+                "these jobs do not fit doyen.request-memory: lower `limit`, and follow the cursor";
+            return Err(Error::Invalid(text.to_owned()));
+        }
+        Ok(page)
+    }
+
+    fn into_list(self) -> JobList {
+        let next = self.last_position().map(str::to_owned);
+        let mut jobs: Vec<_> = self.jobs.into_values().rev().take(self.limit).collect();
+        jobs.sort_by(|a, b| (b.started, &b.id).cmp(&(a.started, &a.id)));
+        JobList {
+            jobs,
+            next,
+            memory: self.memory,
+        }
+    }
+
+    /// The position of the oldest job on the page, if that is full.
+    fn last_position(&self) -> Option<&str> {
+        let last = self.jobs.keys().nth_back(self.limit.checked_sub(1)?);
+        last.map(String::as_str)
+    }
+
     /// History is read backwards, so no job that is unread now can be on the page.
     const fn is_full(&self) -> bool {
         self.finals >= self.limit || self.is_out_of_memory
