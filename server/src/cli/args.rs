@@ -12,12 +12,11 @@ use std::path::PathBuf;
 const EXAMPLES: &str = "\
 Examples:
   doyen server                            start a single server
-  doyen server --config site.conf         start a server with this file
-  doyen config check --config site.conf   validate a configuration file
+  doyen run pi.py -- 100                  run a Spark application
+  doyen contexts create etl               start a Spark context that stays
+  doyen sql --context etl 'select 1'      run a query in it
+  doyen jobs                              list what has run
   doyen doctor --config site.conf         check this host and what it depends on
-  doyen members                           list the members of the cluster
-  doyen upload wordcount.jar              upload a binary
-  doyen submit wordcount Main --wait      run a job and print its result
 
 Exit codes:
   0   success, or stopped gracefully

@@ -1,7 +1,6 @@
 //! `doyen completions` and `doyen man-pages`, generated from the command line's definition.
 
-use super::args::Cli;
-use clap::{Command, CommandFactory};
+use clap::Command;
 use clap_complete::Shell;
 use clap_mangen::Man;
 use doyen_support::exit;
@@ -66,7 +65,7 @@ pub(super) fn run(verb: &ManualVerb) -> ExitCode {
 /// The command line without the commands that only Doyen's own processes run. clap_complete would
 /// offer those although they are hidden, and clap cannot remove a subcommand.
 fn public_command() -> Command {
-    let all = Cli::command();
+    let all = super::help::command();
     let public = all.get_subcommands().filter(|verb| !verb.is_hide_set());
     Command::new("doyen")
         .version(env!("CARGO_PKG_VERSION"))

@@ -6,6 +6,7 @@ mod client;
 mod cluster_verbs;
 mod config_verbs;
 mod data_file;
+mod help;
 mod import;
 mod jvm_verbs;
 pub mod logging;
@@ -18,7 +19,7 @@ pub use crate::compat::cli::*;
 use crate::admin::doctor;
 use crate::app;
 use args::{Cli, ConfigVerb, JsonArgs, Verb};
-use clap::{CommandFactory, Parser};
+use clap::FromArgMatches;
 use doyen_config::{Configuration, Input, Scope, Settings, Snapshot};
 use doyen_engine::variables;
 use doyen_support::exit;
@@ -32,7 +33,7 @@ use std::process::ExitCode;
 /// Reads the command line and does what it says. Wrong usage exits with 2.
 #[must_use]
 pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = parse();
     let _log = match logging::start(cli.log_format, log_of(&cli.verb)) {
         Ok(log) => log,
         Err(error) => return fail(exit::USAGE, &error),
@@ -71,7 +72,7 @@ pub fn main() -> ExitCode {
         } => app::stand_in(&socket, &address_file),
         Verb::DataFile(args) => data_file::run(args),
         Verb::Store(args) => app::store(args),
-        Verb::Client(verb) => client::run(&verb, Cli::command),
+        Verb::Client(verb) => client::run(&verb, help::command),
         Verb::Members(args) => cluster_verbs::members(&args),
         Verb::Leave(args) => cluster_verbs::leave(&args),
         Verb::Config(ConfigVerb::Check(args)) => config_verbs::check(&args),
@@ -88,6 +89,18 @@ pub fn main() -> ExitCode {
         Verb::Manuals(verb) => manuals::run(&verb),
         Verb::Version(args) => version(&args),
     }
+}
+
+/// Exits after printing the help, or what is wrong.
+fn parse() -> Cli {
+    let matches = help::command().try_get_matches();
+    let parsed = matches.and_then(|matches| Cli::from_arg_matches(&matches));
+    parsed.unwrap_or_else(|problem| {
+        if let Some(hint) = client::run_or_submit::for_usage_error() {
+            error(&format!("doyen: {hint}"));
+        }
+        problem.exit()
+    })
 }
 
 /// Standard error. Nobody looks after that of drivers and keepers: they bound it.

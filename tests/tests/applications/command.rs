@@ -188,6 +188,14 @@ async fn settings_reach_spark_and_neither_secrets_nor_the_ui_are_exposed() {
         is_shown.then(|| report.clone()).ok_or(report.to_string())
     });
     let context = shown.await.unwrap()["context"].as_str().unwrap().to_owned();
+    let mut describe = Command::new(find_doyen());
+    describe
+        .env_clear()
+        .args(["jobs", job, "--url", &user.urls]);
+    let described = String::from_utf8(describe.output().unwrap().stdout).unwrap();
+    let is_exposed = described.contains("hunter2") || described.contains("127.0.0.1");
+    let line = "doyen run ui.py --name n --conf spark.a=file";
+    assert!(described.contains(line) && !is_exposed, "{described}");
     let config = site.api.get(format!("/contexts/{context}/config")).await;
     let config = config.unwrap().text();
     assert!(

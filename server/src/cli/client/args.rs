@@ -91,6 +91,9 @@ Examples:
   job=$(doyen submit wordcount examples.WordCount --context etl)
   doyen wait \"$job\" --timeout 1h > result.json
 
+A file or a pipe gets the result as JSON. A terminal gets that of a query, an
+application or a statement in words. `doyen sql --job JOB` prints rows.
+
 Exit codes: 0 the job finished, 3 it failed or was killed, 4 --timeout expired.";
 
 const JOBS_EXAMPLES: &str = "\
@@ -151,7 +154,7 @@ pub(crate) enum ClientVerb {
     /// List or delete the files that you uploaded for applications
     #[command(after_help = super::application_files::EXAMPLES)]
     ApplicationFiles(Remote<super::application_files::ApplicationFilesArgs>),
-    /// Run a job
+    /// Run a job class or an executable that is uploaded
     #[command(after_help = SUBMIT_EXAMPLES)]
     Submit(Remote<SubmitArgs>),
     /// Run a job again, exactly as it ran

@@ -6,6 +6,7 @@ use super::settings;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
+use doyen_support::net::host::has_loopback_host;
 use doyen_support::text;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
@@ -75,13 +76,20 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), Error> {
         ("ended", time(&context["endTime"])),
         ("cause", cell(&context["endMessage"])),
         ("application", cell(&context["applicationId"])),
-        (
-            "web UI",
-            cell(context.get("sparkUiUrl").unwrap_or(&context["url"])),
-        ),
+        ("web UI", spark_ui(&context, context["url"].as_str())),
         ("error", output::error_object(&context["error"])),
     ]);
     Ok(())
+}
+
+/// The servers' link to the UI of a context, or else the driver's address if other hosts can use it.
+pub(super) fn spark_ui(context: &Value, of_driver: Option<&str>) -> String {
+    match (context["sparkUiUrl"].as_str(), of_driver) {
+        (None, Some(url)) if url.parse().is_ok_and(|url| has_loopback_host(&url)) => {
+            "only on the driver's host; servers relay it if doyen.spark-ui.port is set".to_owned()
+        }
+        (link, url) => link.or(url).unwrap_or_default().to_owned(),
+    }
 }
 
 async fn create(client: &Client, args: &CreateContextArgs, json: bool) -> Result<(), Error> {
@@ -131,4 +139,18 @@ async fn delete(client: &Client, name: &str, force: bool, json: bool) -> Result<
     }
     text::line(&format!("Stopped context {name}"));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_loopback_address_of_a_driver_is_never_shown() {
+        let (local, remote) = ("http://127.0.0.1:4040", "http://worker:4040");
+        let relayed = serde_json::json!({"sparkUiUrl": "link"});
+        assert_eq!(spark_ui(&relayed, Some(local)), "link");
+        assert_eq!(spark_ui(&Value::Null, Some(remote)), remote);
+        assert!(spark_ui(&Value::Null, Some(local)).starts_with("only on the driver's host"));
+    }
 }

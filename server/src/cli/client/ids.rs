@@ -25,6 +25,7 @@ pub(super) async fn resolve(client: &Client, text: &str) -> Result<String, Error
     };
     let request = Request::get(&["jobs"])
         .query("idPrefix", Some(text))
+        .query("describe", Some(true))
         .query("limit", Some(CANDIDATES_SHOWN + 1));
     let jobs: Vec<Value> = client.call(&request).await?.json()?;
     if !jobs.iter().all(|job| prefix.matches(&cell(&job["jobId"]))) {

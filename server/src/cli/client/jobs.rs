@@ -1,12 +1,13 @@
 //! `doyen jobs` and `doyen kill`.
 
 use super::args::{JobsArgs, JobsVerb, KillArgs};
-use super::ids;
 use super::output::{self, cell, time};
+use super::{ids, job_details};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
 use doyen_core::records::job_kind::JobKind;
+use doyen_jobs::description::file_name;
 use doyen_service::selection::status_named;
 use doyen_stores::records::how_killed;
 use doyen_support::text;
@@ -18,8 +19,6 @@ use serde_json::{Value, json};
 use std::io::IsTerminal;
 
 const PAGE_JOBS: usize = 1_000;
-/// How much of a result `doyen jobs JOB` shows.
-const RESULT_CHARACTERS: usize = 2_000;
 
 /// What the commands need to know of a job.
 #[derive(Debug, Deserialize)]
@@ -29,6 +28,8 @@ pub(super) struct Job {
     /// Absent if a job has finished before its submission was answered.
     #[serde(default)]
     pub(super) status: String,
+    #[serde(default, rename = "classPath")]
+    pub(super) class: String,
     pub(super) result: Option<Box<RawValue>>,
     #[serde(default)]
     pub(super) progress: Value,
@@ -55,12 +56,17 @@ impl Job {
         }
     }
 
-    fn error(&self) -> String {
-        output::error_object(&self.error_fields())
+    pub(super) fn error(&self) -> String {
+        let error = self.error_fields();
+        match error["errorClass"].as_str() {
+            // The stack is Spark's, and says nothing about the query.
+            Some("doyen.QueryFailed") => cell(&error["message"]),
+            _ => output::error_object(&error),
+        }
     }
 
     /// Without the class and the stack, which are the same for every kill.
-    fn how_killed(&self) -> String {
+    pub(super) fn how_killed(&self) -> String {
         let error = self.error_fields();
         let how = how_killed(&cell(&error["stack"]));
         how.map_or_else(|| cell(&error["message"]), str::to_owned)
@@ -103,9 +109,9 @@ pub(super) async fn list_or_show(
                 "filters are for the list, not for one job".to_owned(),
             ));
         }
-        return show(client, &ids::resolve(client, job).await?, json).await;
+        return job_details::show(client, &ids::resolve(client, job).await?, json).await;
     }
-    let jobs = list(client, args).await?;
+    let jobs = list(client, args, json).await?;
     client.progress.clear();
     if json {
         return output::json(Value::from(jobs).to_string().as_bytes());
@@ -121,7 +127,8 @@ fn print_table(jobs: &[Value]) {
     let is_terminal = std::io::stdout().is_terminal();
     let rows = jobs.iter().map(|job| {
         let id = cell(&job["jobId"]);
-        let names: Vec<String> = binaries(job).map(|binary| cell(&binary["name"])).collect();
+        let names = binaries(job).filter_map(|binary| binary["name"].as_str());
+        let names: Vec<&str> = names.map(file_name).collect();
         vec![
             match is_terminal {
                 true => ids::short(&id, &sorted_ids).to_owned(),
@@ -130,7 +137,7 @@ fn print_table(jobs: &[Value]) {
             cell(&job["status"]),
             time(&job["startTime"]),
             duration(job),
-            context(job),
+            shared_context(job).unwrap_or("(ad-hoc)").to_owned(),
             title(job),
             names.join(","),
             cell(&job["user"]),
@@ -141,22 +148,23 @@ fn print_table(jobs: &[Value]) {
     output::table_with(&headings, &["binary", "owner"], &wrapped, rows.collect());
 }
 
-/// Older servers send no `title`.
+/// Older servers send no `description`, and the oldest no `title`.
 pub(super) fn title(job: &Value) -> String {
-    if let Some(title) = job["title"].as_str() {
+    if let Some(title) = job.get("description").unwrap_or(job)["title"].as_str() {
         return title.to_owned();
     }
     let name = cell(job.get("name").unwrap_or(&job["classPath"]));
     JobKind::decode(&name).title().to_owned()
 }
 
-fn binaries(job: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn binaries(job: &Value) -> impl Iterator<Item = &Value> {
     job["binaries"].as_array().into_iter().flatten()
 }
 
 /// Follows the cursor until it has enough jobs.
-async fn list(client: &Client, args: &JobsArgs) -> Result<Vec<Value>, Error> {
+async fn list(client: &Client, args: &JobsArgs, json: bool) -> Result<Vec<Value>, Error> {
     let filter = Request::get(&["jobs"])
+        .query("describe", (!json).then_some(true))
         .query("status", args.status.as_deref().map(status_named))
         .query("context", args.context.as_ref())
         .query("user", args.owner.as_ref())
@@ -178,73 +186,35 @@ async fn list(client: &Client, args: &JobsArgs) -> Result<Vec<Value>, Error> {
     Ok(jobs)
 }
 
-/// The name of an ad-hoc context, `<uuid>-<class>`, would take up most of a row.
-fn context(job: &Value) -> String {
-    let name = cell(&job["context"]);
-    let class = cell(&job["classPath"]);
-    let id = name.strip_suffix(&format!("-{}", JobKind::decode(&class).context_suffix()));
-    match id.map(uuid::Uuid::try_parse) {
-        Some(Ok(_)) => "(ad-hoc)".to_owned(),
-        _ => name,
+/// The name of its context, unless that is ad-hoc: `[<user>~]<uuid>-<class>`, cut if it is long.
+pub(super) fn shared_context(job: &Value) -> Option<&str> {
+    let name = job["context"].as_str()?;
+    let suffix = JobKind::decode(job["classPath"].as_str()?).context_suffix();
+    let is_adhoc = |name: &str| {
+        name.split_at_checked(uuid::fmt::Hyphenated::LENGTH)
+            .is_some_and(|(id, rest)| {
+                let label = rest.strip_prefix('-');
+                uuid::Uuid::try_parse(id).is_ok() && label.is_some_and(|it| suffix.starts_with(it))
+            })
+    };
+    (name != "<<ad-hoc>>" && !name.split('~').any(is_adhoc)).then_some(name)
+}
+
+/// An executable's argument may look like the marker of another kind. Older servers send no `kind`.
+pub(super) fn kind(job: &Value) -> JobKind<'_> {
+    let class = job["classPath"].as_str().unwrap_or_default();
+    match job["kind"].as_str() {
+        Some("job") => JobKind::Job(class),
+        _ => JobKind::decode(class),
     }
 }
 
 /// Empty while the job runs.
-fn duration(job: &Value) -> String {
+pub(super) fn duration(job: &Value) -> String {
     let seconds = job["duration"]
         .as_str()
         .and_then(|d| d.strip_suffix(" secs"));
     seconds.map_or_else(String::new, |seconds| format!("{seconds} s"))
-}
-
-/// Its status, and the last failure of one that is not delivered.
-fn callback(callback: &Value) -> String {
-    let status = cell(&callback["status"]);
-    match callback["lastError"].as_str() {
-        Some(error) if status != "DELIVERED" => format!("{status}: {error}"),
-        _ => status,
-    }
-}
-
-async fn show(client: &Client, id: &str, json: bool) -> Result<(), Error> {
-    let response = client.call(&Request::get(&["jobs", id])).await?;
-    let job: Job = response.json()?;
-    if json {
-        return output::json(&response.body);
-    }
-    let fields: Value = response.json()?;
-    let outcome = match (job.status.as_str(), &job.result) {
-        ("FINISHED", Some(result)) => ("result", text::cut(result.get(), RESULT_CHARACTERS)),
-        ("KILLED", _) => ("killed", job.how_killed()),
-        _ => ("error", job.error()),
-    };
-    let version = |binary: &Value| {
-        let sha256 = output::checksum(&binary["sha256"]);
-        format!("{} (sha256 {sha256})", cell(&binary["name"]))
-    };
-    let versions: Vec<String> = binaries(&fields).map(version).collect();
-    let warnings = fields["application"]["warnings"].as_array();
-    let warnings: Vec<String> = warnings.into_iter().flatten().map(cell).collect();
-    output::fields(&[
-        ("job", job.id.clone()),
-        ("status", job.status.clone()),
-        ("progress", progress(&job.progress)),
-        ("attempt", cell(&fields["attempt"])),
-        ("kind", cell(&fields["kind"])),
-        ("title", title(&fields)),
-        ("binary", versions.join("\n")),
-        ("context", cell(&fields["context"])),
-        ("application", cell(&fields["application"]["applicationId"])),
-        ("Spark UI", cell(&fields["application"]["url"])),
-        ("user", cell(&fields["user"])),
-        ("killed by", cell(&fields["killedBy"])),
-        ("started", time(&fields["startTime"])),
-        ("duration", duration(&fields)),
-        ("callback", callback(&fields["callback"])),
-        ("warnings", warnings.join("\n")),
-        outcome,
-    ]);
-    Ok(())
 }
 
 pub(super) async fn kill(client: &Client, args: &KillArgs, json: bool) -> Result<(), Error> {
@@ -289,10 +259,16 @@ mod tests {
     }
 
     #[test]
-    fn a_failing_callback_shows_its_cause() {
-        let shown = |status| callback(&json!({"status": status, "lastError": "status 503"}));
-        assert_eq!(shown("RETRYING"), "RETRYING: status 503");
-        assert_eq!(shown("DELIVERED"), "DELIVERED");
-        assert_eq!(callback(&Value::Null), "");
+    fn a_context_that_was_made_for_a_job_is_not_shared() {
+        let id = "5453779a-f004-45fc-a11d-a39dae0f9bf4";
+        for (name, is_shared) in [
+            ("etl".to_owned(), true),
+            (format!("{id}-etl"), true),
+            (format!("{id}-load.py"), false),
+            (format!("ann~{id}-loa"), false),
+        ] {
+            let job = json!({"context": name, "classPath": "main:load.py"});
+            assert_eq!(shared_context(&job).is_some(), is_shared, "{name}");
+        }
     }
 }

@@ -8,12 +8,14 @@ mod data;
 mod grants;
 mod ids;
 mod interrupts;
+mod job_details;
 mod jobs;
 mod logs;
 pub(super) mod output;
 mod properties_file;
 mod quotas;
 mod run;
+pub(super) mod run_or_submit;
 mod run_output;
 mod settings;
 mod sql;
@@ -52,6 +54,10 @@ pub(super) fn run(verb: &ClientVerb, grammar: fn() -> clap::Command) -> ExitCode
             let mut code = 0;
             let done = with_client(&args.connection, RETRY_FOR, async |client| {
                 code = run::run(client, args, &grammar()).await?;
+                // After the application's output, which would bury it.
+                if let Some(hint) = run_or_submit::for_script(&args.file) {
+                    client.progress.note(&hint);
+                }
                 Ok(())
             });
             done.map_or_else(|error| exit_code(Err(error)), |()| code.into())

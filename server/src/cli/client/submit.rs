@@ -2,14 +2,16 @@
 
 use super::args::{RerunArgs, SubmissionArgs, SubmitArgs, WaitArgs};
 use super::interrupts::Interrupts;
-use super::jobs::{Job, progress};
-use super::{ids, logs, output, settings};
+use super::jobs::{Job, kind, progress};
+use super::{ids, job_details, logs, output, run_or_submit, settings};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Request, Response};
+use doyen_core::records::job_kind::JobKind;
 use doyen_support::text;
 use reqwest::Method;
 use std::cell::Cell;
+use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -27,7 +29,8 @@ pub(super) async fn submit(client: &Client, args: &SubmitArgs, json: bool) -> Re
         Some(_) => "submitting the job",
         None => "starting an ad-hoc context",
     });
-    start(client, request, &args.submission, json).await
+    let started = start(client, request, &args.submission, json).await;
+    started.map_err(|error| run_or_submit::with_hint(error, &args.class_path, &args.main_class))
 }
 
 pub(super) async fn rerun(client: &Client, args: &RerunArgs, json: bool) -> Result<(), Error> {
@@ -180,10 +183,27 @@ async fn finish(client: &Client, id: &str, timeout: Duration, json: bool) -> Res
     if json {
         output::json(&response.body)?;
     } else if job.status == "FINISHED" {
-        let result = job.result.as_ref().map_or("null", |result| result.get());
-        output::json(result.as_bytes())?;
+        print_result(client, &job, &response)?;
     }
     job.check()
+}
+
+/// Scripts parse the JSON of every kind of job, so only a terminal gets words instead.
+fn print_result(client: &Client, job: &Job, response: &Response) -> Result<(), Error> {
+    // A job's own return value may be too large or too deep for a tree.
+    if !matches!(JobKind::decode(&job.class), JobKind::Job(_))
+        && let Ok(report) = response.json()
+        && let Some(words) = job_details::result_in_words(&report)
+    {
+        if std::io::stdout().is_terminal() {
+            return output::bytes(format!("{}\n", words.trim_end()).as_bytes()).map(drop);
+        }
+        if kind(&report) == JobKind::Query {
+            client.progress.note(&words);
+        }
+    }
+    let result = job.result.as_ref().map_or("null", |result| result.get());
+    output::json(result.as_bytes())
 }
 
 /// Polls a job until it has ended.

@@ -1,6 +1,7 @@
 //! Queries on real Spark: through the REST API, `doyen sql` and the Python client.
 
 mod checks;
+mod descriptions;
 mod full_stores;
 mod large;
 mod session;
@@ -143,6 +144,8 @@ async fn check_all(python: PathBuf) -> Site {
     checks::limit_and_kill(&site).await;
     checks::stalled_readers(&site).await;
     checks::command(&site).await;
+    descriptions::of_a_query(&site).await;
+    descriptions::of_a_mixed_up_application(&site).await;
     session::variables(&site).await;
     session::refusals(&site).await;
     session::interrupts(&site).await;

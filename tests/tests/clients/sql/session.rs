@@ -1,10 +1,10 @@
 //! The variables and settings of a query, and the signals of `doyen sql`.
 
 use super::{SOON, Site, Started, refused};
+use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 use doyen_tests::wait;
 use serde_json::json;
-use std::path::Path;
 
 pub(super) const LOCKS: &str = r#"doyen.locks.default.fixed { "spark.shop.stage" = test }"#;
 
@@ -65,18 +65,23 @@ pub(super) async fn refusals(site: &Site) {
 }
 
 pub(super) async fn interrupts(site: &Site) {
+    // A child inherits an ignored SIGINT, which `doyen sql` respects and `sh` cannot undo.
+    let launcher = "import os, signal, sys\n\
+        signal.signal(signal.SIGINT, signal.SIG_DFL)\n\
+        os.dup2(os.open(sys.argv[1], os.O_RDONLY), 0)\n\
+        os.execv(sys.argv[2], sys.argv[2:])";
     let sql = "select reflect('java.lang.Thread', 'sleep', 50L) from range(100000); \
                create global temp view later as select 1";
     for (input, status) in [
         ("/dev/ptmx", "has ended as KILLED"),
         ("/dev/null", "goes on"),
     ] {
-        let mut shell = site.user.command(Path::new("sh"));
-        shell.args(["-c", "exec \"$@\" < \"$0\"", input]);
-        shell
+        let mut command = site.user.command(&Need::Clients.python());
+        command.args(["-c", launcher, input]);
+        command
             .arg(find_doyen())
             .args(["sql", "--context", "sql", sql]);
-        let started = Started::new(shell);
+        let started = Started::new(command);
         let id = wait::until("the query runs", SOON, async || {
             let jobs = site.api.get("/jobs?status=RUNNING").await.unwrap().json();
             jobs[0]["jobId"]
