@@ -257,7 +257,7 @@ async fn route_reports(read: OwnedReadHalf, routes: &Routes) {
 }
 
 /// A keeper exits with 0 only when it has no descendant. That does not cover the driver's own
-/// helpers, such as a compiler.
+/// helpers, such as the search for PySpark.
 fn is_driver_alone(keeper: ExitStatus) -> bool {
     keeper.success()
         && !IS_SWEEP_REQUIRED.load(Ordering::Relaxed)
