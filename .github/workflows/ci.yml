@@ -27,6 +27,7 @@ jobs:
         with:
           python-version: "3.13"
       - run: rustup toolchain install
+      - run: cargo fetch --locked
       - run: cargo xtask demo
       - run: cargo xtask check
       - run: cargo test --locked

@@ -4,10 +4,12 @@
 use doyen_tests::fixtures::SOON;
 use doyen_tests::leftovers;
 use doyen_tests::program::find_doyen;
+use doyen_tests::services::debian;
 use serde_json::{Map, Value};
 use std::path::Path;
 use std::process::{Command, Output};
 
+#[doyen_tests::needs(Alone, Curl)]
 #[test]
 fn what_keep_prints_can_be_played_and_ended_as_it_says() {
     let output = Command::new(env!("CARGO_BIN_EXE_doyen-demo"))
@@ -39,8 +41,15 @@ fn what_keep_prints_can_be_played_and_ended_as_it_says() {
         "",
     ];
     assert_eq!(lines.len(), answers.len(), "{lines:#?}");
+    let curl = debian::tool("curl", "curl", &mut |_| ()).unwrap();
     for (line, answer) in lines.iter().zip(answers) {
-        let output = Command::new("sh").args(["-c", line]).output().unwrap();
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("curl() {{ \"$0\" \"$@\"; }}; {line}")]);
+        let output = shell
+            .arg(curl.program())
+            .envs(curl.environment())
+            .output()
+            .unwrap();
         let said = self::told(&output);
         assert!(said.contains(answer), "`{line}` says {said}");
     }

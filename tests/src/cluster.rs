@@ -34,6 +34,17 @@ const GONE_WITHIN: Duration = Duration::from_secs(25);
 /// The variable that sets `doyen.driver-access` for every cluster that does not set it itself.
 pub const DRIVER_ACCESS: &str = "DOYEN_TEST_DRIVER_ACCESS";
 
+/// What would lead servers to the user's own Spark, or even to a real cluster.
+const OWN_SPARK: [&str; 7] = [
+    "SPARK_HOME",
+    "SPARK_CONF_DIR",
+    "SPARK_REMOTE",
+    "PYSPARK_PYTHON",
+    "PYSPARK_DRIVER_PYTHON",
+    "HADOOP_CONF_DIR",
+    "YARN_CONF_DIR",
+];
+
 /// What a cluster is made of.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -245,6 +256,9 @@ impl Cluster {
         command
             .args(["server", "--log-format", "json", "--config"])
             .arg(&server.config);
+        for name in OWN_SPARK {
+            command.env_remove(name);
+        }
         command.envs(
             self.options
                 .environment

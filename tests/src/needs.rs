@@ -101,6 +101,8 @@ define! {
     PgBouncer,
     /// MIT Kerberos.
     Kerberos,
+    /// Git.
+    Git,
     /// curl.
     Curl,
     /// Python's bindings to Kerberos.
@@ -142,13 +144,12 @@ impl Need {
             Self::ConnectClient | Self::Connect4 | Self::Connect4_3 => {
                 self.find_program().and(Self::Java.check(say))
             }
-            Self::Clients => self.find_program().map(drop),
             Self::Airflow | Self::Notebook | Self::Dbt => self.find_program().map(drop),
             Self::Release0_1_0 => Release::V0_1_0.program().map(drop),
             Self::Release0_2_0 => Release::V0_2_0.program().map(drop),
             Self::Release0_3_0 => Release::V0_3_0.program().map(drop),
             Self::Release1b809747 => Release::Commit1b809747.program().map(drop),
-            Self::Optimised => self.find_program().map(drop),
+            Self::Clients | Self::Optimised => self.find_program().map(drop),
             Self::Java => holds(
                 java().is_some(),
                 "no Java; remedy: apt-get install openjdk-17-jre-headless, or set JAVA_HOME",
@@ -191,6 +192,7 @@ impl Need {
             Self::Postgres => postgres::initdb(say).map(drop),
             Self::PgBouncer => debian::tool("pgbouncer", "pgbouncer", say).map(drop),
             Self::Kerberos => kerberos::kdc(say).map(drop),
+            Self::Git => works("git", "--version").map_err(remedy("apt-get install git")),
             Self::Curl => debian::tool("curl", "curl", say).map(drop),
             Self::KerberosPython => kerberos::python(say).map(drop),
             Self::OpenLdap => debian::tool("slapd", "slapd", say).map(drop),

@@ -39,6 +39,8 @@ async fn until_reaped(pid: u32) {
     reaped.await.unwrap();
 }
 
+// Only root may read the I/O counters of a server, which is not dumpable.
+#[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_and_contexts_end_without_a_scan_and_orphans_are_still_killed() {
     let cluster = cluster(1).await;

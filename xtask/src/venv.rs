@@ -117,6 +117,8 @@ impl Environment {
         pip.env("DIST_EXTRA_CONFIG", stored);
         // Its cache is outside `target/`. The variable also reaches the pip that fetches build tools.
         pip.env("PIP_NO_CACHE_DIR", "1");
+        // A `user = true` in pip.conf fails in an environment.
+        pip.env("PIP_USER", "0");
         // Bytecode is made when it is first used.
         pip.args(["-m", "pip", "install", "--no-input", "--no-compile"]);
         pip.args(["--disable-pip-version-check", "--progress-bar", "off", "-r"]);

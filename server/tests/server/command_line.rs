@@ -117,7 +117,10 @@ fn a_server_refuses_what_is_not_built_by_its_place_with_2() {
 #[test]
 fn a_check_in_json_has_everything_on_one_line() {
     let file = testdata("ha-complete.conf");
-    let output = doyen(&["config", "check", "--config", &file, "--json"]);
+    // Only root may create the folder that the file names.
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let own = format!("--set=spark.jobserver.daorootdir={:?}", folder.path());
+    let output = doyen(&["config", "check", "--config", &file, &own, "--json"]);
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(out(&output).lines().count(), 1);
     let json: Value = serde_json::from_str(&out(&output)).expect("JSON");

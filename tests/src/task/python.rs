@@ -3,6 +3,7 @@
 use super::say::Step;
 use crate::Outcome;
 use crate::jvm::{JobApi, SCALA_EXAMPLES};
+use crate::needs::Need;
 use crate::running::run;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -50,6 +51,7 @@ pub fn spark_python() -> Outcome<PathBuf> {
 /// # Errors
 /// As [`spark_python`].
 pub fn connect_python() -> Outcome<PathBuf> {
+    Need::Java17.check(&mut |_| ())?;
     with_spark(&CONNECT, &spark_python()?)
 }
 

@@ -24,7 +24,7 @@ fn has_own_mounts(test: &str) -> bool {
     let mut again = Command::new("unshare");
     again.arg("--mount").arg(std::env::current_exe().unwrap());
     again
-        .args(["--exact", &format!("backup::disks::{test}")])
+        .args(["--ignored", "--exact", &format!("backup::disks::{test}")])
         .env(INSIDE, "1");
     let output = String::from_utf8(again.output().unwrap().stdout).unwrap();
     assert!(output.contains("ok. 1 passed"), "{output}");

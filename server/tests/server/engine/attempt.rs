@@ -12,7 +12,6 @@ use doyen_core::output::Effect;
 use doyen_core::records::context::{IntentNumber, Owner, ProcessId};
 use doyen_runtime::launcher::Launcher;
 use std::collections::BTreeMap;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -34,8 +33,11 @@ impl Host {
     fn with(program: &str) -> Self {
         let data = tempfile::tempdir().unwrap();
         let path = data.path().join("program");
-        std::fs::write(&path, program).unwrap();
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700)).unwrap();
+        let source = path.with_extension("sh");
+        std::fs::write(&source, program).unwrap();
+        // A file that this process has written may still be open in another test's child, and not run.
+        let installed = Command::new("install").args([&source, &path]).status();
+        assert!(installed.unwrap().success());
         let surroundings = Surroundings {
             cluster: Some(ClusterId::new("cluster")),
             servers: vec![Address::new("127.0.0.1", 2552)],

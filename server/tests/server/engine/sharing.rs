@@ -16,6 +16,7 @@ fn batches(trial: &Trial, job: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Spark"]
 async fn streams_of_two_jobs_call_each_its_own_function() {
     let trial = ready().await;
     for job in ["a", "b"] {
@@ -38,6 +39,7 @@ async fn streams_of_two_jobs_call_each_its_own_function() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Spark"]
 async fn spark_keeps_nothing_of_a_job_that_is_over() {
     let trial = ready().await;
     let report = run(&trial, "untidy", "sharing.UntidyJob", json!({})).await;
@@ -49,6 +51,7 @@ async fn spark_keeps_nothing_of_a_job_that_is_over() {
 
 /// What Spark's workers have read once they know, so each task gets a new one.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Spark"]
 async fn a_view_outlives_the_job_with_all_that_its_function_needs() {
     let trial = ready_with(false).await;
     let large_files = || {
@@ -72,6 +75,7 @@ async fn a_view_outlives_the_job_with_all_that_its_function_needs() {
 
 /// A context lives for months.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Spark"]
 async fn old_versions_of_a_package_take_no_room_and_can_be_used_again() {
     let trial = ready().await;
     let whole = std::fs::metadata(wheel()).unwrap().len();
@@ -95,6 +99,7 @@ async fn old_versions_of_a_package_take_no_room_and_can_be_used_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Spark"]
 async fn an_application_that_its_cluster_ends_is_the_end_of_the_engine() {
     let trial = ready().await;
     submit(&trial, "a", "sharing.EndedApplicationJob", &json!({})).await;

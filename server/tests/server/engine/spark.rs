@@ -12,17 +12,7 @@ use std::sync::OnceLock;
 
 /// A Python that has PySpark.
 fn python() -> String {
-    let prepared = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../target/pyspark-venv/bin/python"
-    );
-    let python = std::env::var("DOYEN_TEST_PYTHON").unwrap_or_else(|_| prepared.to_owned());
-    assert!(
-        Path::new(&python).exists(),
-        "{python} is not there. Make it with `python3 -m venv target/pyspark-venv && \
-         target/pyspark-venv/bin/pip install pyspark==3.5.6`, or name one by DOYEN_TEST_PYTHON"
-    );
-    python
+    std::env::var("DOYEN_TEST_PYTHON").expect("PySpark, which `cargo xtask test` provides")
 }
 
 /// Where all tests keep Doyen's JVM part, so that it is built once.

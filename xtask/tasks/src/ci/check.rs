@@ -13,6 +13,9 @@ use doyen_tests::{Outcome, trouble};
 /// The whole-program tests that it runs.
 const MODULES: [&str; 3] = ["basics::", "doors::", "failover::"];
 
+/// The one test program of a crate that it leaves to `ci`: it runs hundreds of whole simulations.
+const SIMULATIONS: &str = "doyen-sim::sim";
+
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Options {
     /// Leave out the tests that need Spark and Java.
@@ -24,7 +27,7 @@ pub(crate) struct Options {
 pub(super) fn includes(test: &Test) -> bool {
     match test.is_whole_program() {
         true => MODULES.iter().any(|module| test.name.starts_with(module)),
-        false => test.needs.is_empty(),
+        false => test.needs.is_empty() && test.binary != SIMULATIONS,
     }
 }
 
@@ -74,7 +77,7 @@ fn left_to_ci(tests: &[Test]) -> String {
         .filter(|test| test.needs.contains(&Need::Spark));
     format!(
         "It leaves to `cargo xtask ci`: lints, docs, madsim and {} more tests, {} of them on Spark, \
-         others with ZooKeeper, HDFS, PostgreSQL or a browser.\n\
+         others with ZooKeeper, HDFS, PostgreSQL, a browser or named schedules.\n\
          It leaves to `cargo xtask ci --full`: fuzzing, long simulations and {} heavy tests.",
         quick.len(),
         on_spark.count(),

@@ -100,9 +100,8 @@ impl Provided {
         match found {
             Ok(program) => self.environment.extend(need.variable().zip(program)),
             Err(why) => {
-                _ = self
-                    .missing
-                    .insert(need, why.to_string().replace('\n', " "))
+                let why = why.to_string().replace('\n', " ");
+                self.missing.insert(need, why);
             }
         }
         Ok(())

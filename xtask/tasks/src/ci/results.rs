@@ -156,6 +156,7 @@ mod tests {
     use super::*;
     use doyen_tests::trouble;
 
+    #[doyen_tests::needs(Git)]
     #[test]
     fn a_part_has_passed_only_if_all_of_it_ran_on_this_commit() {
         let [repository, store] = [(); 2].map(|()| tempfile::tempdir().unwrap());

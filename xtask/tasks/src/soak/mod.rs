@@ -67,6 +67,12 @@ struct Run {
 /// # Errors
 /// The site does not come up.
 pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+    // Servers are not dumpable, so nobody else can count their descriptors.
+    if !rustix::process::geteuid().is_root() {
+        say::note(
+            "warning: without root, the memory, descriptors and threads of servers are not measured",
+        );
+    }
     let name = format!(
         "soak/{}-{}",
         bench::name(&options.stores),

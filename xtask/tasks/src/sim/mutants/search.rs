@@ -99,7 +99,6 @@ pub(super) async fn search(simulator: &Path, mutant: usize, baseline: &[Run]) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::PermissionsExt;
 
     /// Seed 0 fails without a mutant too, and seed 3 reaches none.
     const SIMULATOR: &str = r#"#!/bin/sh
@@ -122,8 +121,11 @@ done
     async fn a_mutant_is_found_only_by_a_failure_that_it_causes() {
         let folder = tempfile::tempdir().unwrap();
         let simulator = folder.path().join("simulator");
-        std::fs::write(&simulator, SIMULATOR).unwrap();
-        std::fs::set_permissions(&simulator, PermissionsExt::from_mode(0o700)).unwrap();
+        let source = simulator.with_extension("sh");
+        std::fs::write(&source, SIMULATOR).unwrap();
+        // A file that this process has written may still be open in another test's child, and not run.
+        let mut install = std::process::Command::new("install");
+        doyen_tests::running::run(install.args([&source, &simulator])).unwrap();
         let baseline = run(&simulator, None, &[0, 1, 2, 3]).await.unwrap();
         let fate = |mutant| search(&simulator, mutant, &baseline);
         let found = |by: &str, message: Option<&str>| Fate::Found {
