@@ -78,7 +78,7 @@ impl Connection {
         let folder = tempfile::tempdir().unwrap();
         let (address, url) = (target.address(), target.url("http"));
         let message = match self {
-            Self::Ldap | Self::Keycloak => return log_in(self, target, folder.path()).await,
+            Self::Ldap | Self::Keycloak => return log_in(self, target).await,
             Self::Callback | Self::JobFile => return run_job(self, target).await,
             Self::ClusterPort => cluster_port(target, folder.path()).await,
             Self::DriverPort => {
@@ -165,13 +165,13 @@ async fn python(url: &str) -> String {
 }
 
 /// The lines of one check.
-async fn doctor(check: &str, settings: &str, flags: &[&str]) -> String {
+pub(crate) async fn doctor(check: &str, settings: &str, flags: &[&str]) -> String {
     let mut options = Options::new(find_doyen(), 1);
     options.extra = settings.to_owned();
     let site = Cluster::prepare(options).unwrap();
     let mut doctor = Command::new(find_doyen());
     doctor
-        .args(["doctor", "--timeout=120", "--config"])
+        .args(["doctor", "--config"])
         .arg(&site.server(0).config);
     let report = output(doctor.args(flags)).await;
     let is_wanted = |line: &&str| line.split_whitespace().nth(1) == Some(check);
@@ -221,12 +221,10 @@ async fn manager(master: &str, target: &Target, folder: &Path) -> String {
 }
 
 /// Keycloak stands for OIDC and single sign-on, which have the same client.
-async fn log_in(
-    connection: Connection,
-    target: &Target,
-    folder: &Path,
-) -> (String, Option<Cluster>) {
-    let file = folder.join("shiro.ini");
+async fn log_in(connection: Connection, target: &Target) -> (String, Option<Cluster>) {
+    let mut site = Cluster::prepare(Options::new(find_doyen(), 1)).unwrap();
+    let config = &site.server(0).config;
+    let file = config.with_file_name("shiro.ini");
     let realm = "[main]\nr = org.apache.shiro.realm.ldap.JndiLdapRealm\nr.contextFactory.url";
     fs::write(&file, format!("{realm} = {}\n", target.url("ldap"))).unwrap();
     let provider = match connection {
@@ -236,9 +234,8 @@ async fn log_in(
             target.url("http")
         ),
     };
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra = format!("access-control {{ provider = spark.jobserver.auth.{provider} }}");
-    let mut site = Cluster::prepare(options).unwrap();
+    let access = format!("\naccess-control {{ provider = spark.jobserver.auth.{provider} }}");
+    fs::write(config, fs::read_to_string(config).unwrap() + &access).unwrap();
     site.start_server(0).unwrap();
     let api = site.api(0);
     let ready = wait::until("readiness", SOON, async || api.ready().await).await;

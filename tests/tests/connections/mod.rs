@@ -1,7 +1,8 @@
 //! Outgoing connections with name servers that are slow or down, and peers that are silent or hang.
 
 mod each;
-mod list;
+pub(crate) mod list;
+mod passwords;
 
 use doyen::storage::binaries::hdfs::{HdfsBinaries, HdfsOptions};
 use doyen::store::zookeeper::{Tls, ZooKeeperOptions, ZooKeeperStore};
@@ -56,6 +57,13 @@ async fn a_name_node_that_hangs_keeps_one_connection() {
     each::at_most(1, || peer.open()).await.unwrap();
 }
 
+fn listeners() -> usize {
+    let sockets = procfs::net::tcp().unwrap().into_iter();
+    sockets
+        .filter(|socket| socket.state == procfs::net::TcpState::Listen)
+        .count()
+}
+
 async fn is_read(store: &ZooKeeperStore) {
     let read = wait::until("a read", SOON, async || {
         match store.read(Query::keys([cluster_key()])).await {
@@ -98,6 +106,7 @@ async fn zookeeper_is_followed_with_slow_name_servers_and_reached_again_without_
 
     names.silence_all(false);
     names.silence_first(true);
+    let listening = listeners();
     let secured = server.secured.as_ref().unwrap();
     let mut options =
         ZooKeeperOptions::new(&format!("zookeeper.test:{}", secured.address.port()), "tls");
@@ -105,7 +114,17 @@ async fn zookeeper_is_followed_with_slow_name_servers_and_reached_again_without_
         ca: secured.certificate.clone(),
         identity: Some(secured.client.clone()),
     });
-    is_read(&ZooKeeperStore::open(options).unwrap()).await;
+    is_read(&ZooKeeperStore::open(options.clone()).unwrap()).await;
+    names.set("other.test", &[FIRST]);
+    dial::look_up("other.test", 0).await.unwrap();
+
+    names.silence_all(true);
+    is_read(&ZooKeeperStore::open(options.clone()).unwrap()).await;
+    // The certificate lacks this name.
+    options.servers = options.servers.replace("zookeeper", "other");
+    let error = options.read_once(&cluster_key()).await.unwrap_err();
+    assert!(error.to_string().contains("accepts a session"), "{error}");
+    each::at_most(listening, listeners).await.unwrap();
     ensemble.kill(0);
 }
 

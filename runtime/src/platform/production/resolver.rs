@@ -159,6 +159,20 @@ impl Resolver {
 
     /// The addresses of a name or of an IP literal, within [`LOOKUP_TIMEOUT`].
     pub async fn look_up(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        self.look_up_recent(host, port, self.address_age_max).await
+    }
+
+    /// The same without addresses that are older than `age_max` at the time of this call. It counts
+    /// as at least a second.
+    pub async fn look_up_recent(
+        &self,
+        host: &str,
+        port: u16,
+        age_max: Duration,
+    ) -> io::Result<Vec<SocketAddr>> {
+        let began = Instant::now();
+        let age_max = age_max.clamp(Duration::from_secs(1), self.address_age_max);
+        let age_max = || age_max.saturating_add(began.elapsed());
         let host = host.trim_matches(['[', ']']);
         if let Ok(ip) = host.parse() {
             return Ok(vec![SocketAddr::new(ip, port)]);
@@ -171,10 +185,10 @@ impl Resolver {
             OLD_REFRESH_TIMEOUT
         };
         let mut name = wait(&mut changes, timeout).await;
-        if name.addresses(self.address_age_max).is_none() {
+        if name.addresses(age_max()).is_none() {
             name = wait(&mut changes, LOOKUP_TIMEOUT).await;
         }
-        let Some(addresses) = name.addresses(self.address_age_max) else {
+        let Some(addresses) = name.addresses(age_max()) else {
             name.outcome()?;
             return Err(io::Error::other("the name has no address"));
         };
@@ -206,6 +220,38 @@ impl Resolver {
             problems.extend(problem);
         }
         problems
+    }
+
+    /// The last addresses of each name with their age, for a process that this one starts.
+    pub fn known(&self) -> BTreeMap<String, (Duration, Vec<SocketAddr>)> {
+        let names = self.names();
+        let known = names.iter().filter_map(|(host, name)| {
+            let (at, addresses) = name.borrow().addresses.clone()?;
+            Some((host.clone(), (at.elapsed(), addresses)))
+        });
+        known.collect()
+    }
+
+    /// Begins with what another process has [known](Self::known). Each name is still looked up, but
+    /// a slow name server does not delay the first connection.
+    pub fn adopt(&self, known: BTreeMap<String, (Duration, Vec<SocketAddr>)>) {
+        // They count as recent, but as outdated.
+        let now = Instant::now();
+        let at = now.checked_sub(LOOKUP_TIMEOUT).unwrap_or(now);
+        for (host, (age, addresses)) in known {
+            let name = Name {
+                running_since: None,
+                last: Some(Finished {
+                    at,
+                    took: Duration::ZERO,
+                    failure: None,
+                }),
+                addresses: now.checked_sub(age).map(|found| (found.min(at), addresses)),
+            };
+            self.names()
+                .entry(host)
+                .or_insert_with(|| watch::Sender::new(name));
+        }
     }
 
     /// Whether `ip` is known only from an old look-up of `host`.
@@ -342,6 +388,21 @@ mod tests {
             .names()
             .insert("a".to_owned(), watch::Sender::new(old));
         assert_eq!(resolver.look_up("a", 1).await.unwrap(), address(2));
+    }
+
+    #[tokio::test]
+    async fn a_caller_can_refuse_old_addresses_even_if_they_are_inherited() {
+        let ask = |_: &str| {
+            Err(Failure {
+                message: "no answer".to_owned(),
+                is_temporary: true,
+            })
+        };
+        let [server, driver] = [(); 2].map(|()| Resolver::new(ask, Duration::MAX));
+        server.adopt([("a".to_owned(), (RECENT * 2, address(1)))].into());
+        driver.adopt(server.known());
+        assert_eq!(driver.look_up("a", 1).await.unwrap(), address(1));
+        driver.look_up_recent("a", 1, RECENT).await.unwrap_err();
     }
 
     #[tokio::test]

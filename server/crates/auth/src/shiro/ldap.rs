@@ -160,10 +160,13 @@ impl LdapRealm {
         let mut failures = Vec::new();
         for (index, url) in self.urls.iter().enumerate() {
             let left = || timeout.saturating_sub(start.elapsed());
-            let port = url
-                .port()
-                .unwrap_or(if url.scheme() == "ldaps" { 636 } else { 389 });
-            let found = tokio::time::timeout(left() * 2 / 3, dial::look_up(host(url), port)).await;
+            // Without TLS, whoever has the address gets the password and decides the login.
+            let (port, age_max) = match url.scheme() {
+                "ldaps" => (636, Duration::MAX),
+                _ => (389, start.elapsed()),
+            };
+            let found = dial::look_up_recent(host(url), url.port().unwrap_or(port), age_max);
+            let found = tokio::time::timeout(left() * 2 / 3, found).await;
             let share = left() / u32::try_from(self.urls.len() - index).unwrap_or(u32::MAX);
             let attempt = match found {
                 Ok(Ok(found)) => {

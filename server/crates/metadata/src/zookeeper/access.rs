@@ -109,7 +109,7 @@ impl Login {
     pub(super) fn apply(&self, connector: Connector) -> Result<Connector, ZooKeeperError> {
         let (scheme, file) = match self {
             Self::Password { scheme, file } => (scheme, file),
-            Self::Kerberos => return with_kerberos(connector),
+            Self::Kerberos => return with_kerberos(connector, None),
             // The server takes the identity from the TLS handshake.
             Self::Certificate => return Ok(connector),
         };
@@ -138,14 +138,24 @@ impl Login {
     }
 }
 
+/// `host` is that of the server's principal, if the crate dials another.
 #[cfg(feature = "kerberos")]
 #[expect(clippy::unnecessary_wraps, reason = "a build without it fails")]
-fn with_kerberos(connector: Connector) -> Result<Connector, ZooKeeperError> {
-    Ok(connector.with_sasl(SaslOptions::gssapi()))
+pub(super) fn with_kerberos(
+    connector: Connector,
+    host: Option<&str>,
+) -> Result<Connector, ZooKeeperError> {
+    Ok(connector.with_sasl(match host {
+        Some(host) => SaslOptions::gssapi().with_hostname(host.to_owned()),
+        None => SaslOptions::gssapi(),
+    }))
 }
 
 #[cfg(not(feature = "kerberos"))]
-fn with_kerberos(_connector: Connector) -> Result<Connector, ZooKeeperError> {
+pub(super) fn with_kerberos(
+    _connector: Connector,
+    _host: Option<&str>,
+) -> Result<Connector, ZooKeeperError> {
     Err(ZooKeeperError::NoKerberos)
 }
 

@@ -1,30 +1,31 @@
 //! Opens a session at the first ZooKeeper server that takes it.
 //!
 //! The crate looks names up itself, within the timeout by which it detects a silent server. So it
-//! gets addresses. TLS and Kerberos need the names; then the timeout grows by a look-up's time.
+//! gets addresses. But TLS and Kerberos need the names, and so does a password, which the crate
+//! would send to those addresses months later. Then a name that is slow gets a [`Bridge`].
 
-use super::{Login, ZooKeeperOptions};
+use super::access::with_kerberos;
+use super::bridge::{Bridge, Target};
+use super::{Login, Tls, ZooKeeperOptions};
 use anyhow::{anyhow, bail};
-use doyen_support::net::dial::{self, DialError, SITE_NAMES, Step};
+use doyen_support::net::dial::{self, DialError, PASSWORD_ADDRESS_AGE_MAX, SITE_NAMES};
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use std::net::IpAddr;
 use std::time::Duration;
+use tokio::time::timeout;
 use zookeeper_client::{Client, Connector, Error};
 
 const PORT_DEFAULT: u16 = 2181;
 /// A faster look-up fits into every timeout that callers set.
 const LOOKUP_SLOW_AFTER: Duration = Duration::from_millis(500);
-/// What connecting may take beside a slow look-up.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A server whose name has been looked up.
 struct Server {
     host: String,
     port: u16,
-    /// Its part of the connection string for the crate.
-    endpoints: String,
-    /// How long the crate will take to look that up.
-    lookup_time: Duration,
+    /// Its part of the connection string for the crate; `None` if it needs a bridge.
+    endpoints: Option<String>,
 }
 
 impl ZooKeeperOptions {
@@ -43,11 +44,8 @@ impl ZooKeeperOptions {
                 break;
             }
             found.extend(more);
-            match self.open(connector.clone(), &found, chroot).await {
-                Ok(client) => return Ok(client),
-                Err(Error::NoHosts | Error::Timeout) => {}
-                Err(Error::AuthFailed) => bail!("ZooKeeper at {servers} refuses the credentials"),
-                Err(other) => bail!("ZooKeeper at {servers}: {other}"),
+            if let Some(client) = self.open(connector, &found, chroot).await? {
+                return Ok(client);
             }
         }
         let has_tls = self.tls.is_some();
@@ -62,45 +60,89 @@ impl ZooKeeperOptions {
         let split = server.rsplit_once(':');
         let split = split.and_then(|(host, port)| Some((host, port.parse().ok()?)));
         let (host, port) = split.unwrap_or((server, PORT_DEFAULT));
-        let needs_name = self.tls.is_some() || self.login == Some(Login::Kerberos);
-        let (endpoints, lookup_time) = if needs_name {
-            let time = SITE_NAMES.measure(host).await;
-            let time = time.map_err(|error| DialError::new(Step::LookUp, host, error))?;
-            (server.to_owned(), time)
-        } else {
+        let is_prompt = async {
+            let time = timeout(LOOKUP_SLOW_AFTER, SITE_NAMES.measure(host)).await;
+            matches!(time, Ok(Ok(time)) if time < LOOKUP_SLOW_AFTER)
+        };
+        let endpoints = if self.tls.is_none() && self.login.is_none() {
             let addresses = dial::look_up(host, port).await?;
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-            (addresses.join(","), Duration::ZERO)
+            Some(addresses.join(","))
+        } else if host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() || is_prompt.await {
+            Some(server.to_owned())
+        } else {
+            dial::look_up_recent(host, port, self.address_age_max()).await?;
+            None
         };
         let host = host.to_owned();
         Ok(Server {
             host,
             port,
             endpoints,
-            lookup_time,
         })
     }
 
+    const fn address_age_max(&self) -> Duration {
+        match (&self.login, &self.tls) {
+            (Some(Login::Password { .. }), None) => PASSWORD_ADDRESS_AGE_MAX,
+            _ => Duration::MAX,
+        }
+    }
+
+    /// `None` if none of these servers takes a session.
     async fn open(
         &self,
-        mut connector: Connector,
+        connector: &Connector,
         servers: &[Server],
         chroot: &str,
-    ) -> Result<Client, Error> {
-        let slowest = servers.iter().map(|server| server.lookup_time).max();
-        if let Some(lookup_time) = slowest.filter(|time| *time > LOOKUP_SLOW_AFTER) {
-            let timeout = lookup_time + CONNECT_TIMEOUT;
-            // The crate tries servers for one session timeout, and ignores a timeout near that.
-            let all = timeout.saturating_mul(u32::try_from(servers.len() + 1).unwrap_or(u32::MAX));
-            connector = connector
-                .with_connection_timeout(timeout)
-                .with_session_timeout(self.session_timeout.max(all));
+    ) -> anyhow::Result<Option<Client>> {
+        let direct = Vec::from_iter(
+            servers
+                .iter()
+                .filter_map(|server| server.endpoints.as_deref()),
+        );
+        if !direct.is_empty() {
+            let cluster = format!("{}{chroot}", direct.join(","));
+            let outcome = match self.tls {
+                Some(_) => connector.clone().secure_connect(&cluster).await,
+                None => connector.clone().connect(&cluster).await,
+            };
+            if let Some(client) = self.session(outcome)? {
+                return Ok(Some(client));
+            }
         }
-        let endpoints: Vec<&str> = servers.iter().map(|server| &*server.endpoints).collect();
-        let cluster = format!("{}{chroot}", endpoints.join(","));
-        match self.tls {
-            Some(_) => connector.secure_connect(&cluster).await,
-            None => connector.connect(&cluster).await,
+        // In turn, since the crate takes one host name for Kerberos.
+        for server in servers {
+            if server.endpoints.is_some() {
+                continue;
+            }
+            let target = Target {
+                host: server.host.clone(),
+                port: server.port,
+                address_age_max: self.address_age_max(),
+                tls: self.tls.as_ref().map(Tls::connector).transpose()?,
+            };
+            let bridge = Bridge::open(target).await?;
+            let connector = match self.login {
+                Some(Login::Kerberos) => with_kerberos(connector.clone(), Some(&server.host))?,
+                _ => connector.clone(),
+            };
+            let cluster = format!("{}{chroot}", bridge.address);
+            if let Some(client) = self.session(connector.connect(&cluster).await)? {
+                bridge.keep_for(&client);
+                return Ok(Some(client));
+            }
+        }
+        Ok(None)
+    }
+
+    fn session(&self, outcome: Result<Client, Error>) -> anyhow::Result<Option<Client>> {
+        let servers = &self.servers;
+        match outcome {
+            Ok(client) => Ok(Some(client)),
+            Err(Error::NoHosts | Error::Timeout) => Ok(None),
+            Err(Error::AuthFailed) => bail!("ZooKeeper at {servers} refuses the credentials"),
+            Err(other) => bail!("ZooKeeper at {servers}: {other}"),
         }
     }
 }

@@ -24,6 +24,7 @@
 //! | a folder on the way is missing | made ahead of the transaction, on the same connection |
 
 mod access;
+mod bridge;
 mod children;
 mod client;
 mod clock;

@@ -17,6 +17,8 @@ pub use doyen_runtime::dial::{
     DialError, LOOKUP_TIMEOUT, LookupProblem, Resolver, SITE_NAMES, Step, USER_NAMES,
 };
 
+/// A password goes to no older address, unless TLS verifies the host: it may be a stranger's by now.
+pub const PASSWORD_ADDRESS_AGE_MAX: Duration = Duration::from_secs(60);
 /// How long one address or host is awaited while another could be used.
 const HEAD_START: Duration = Duration::from_millis(250);
 /// Short, since a probe delays the next attempt and only improves a message.
@@ -36,6 +38,16 @@ pub async fn look_up_in(
     port: u16,
 ) -> Result<Vec<SocketAddr>, DialError> {
     let found = names.look_up(host, port).await;
+    found.map_err(|error| DialError::new(Step::LookUp, host, error))
+}
+
+/// As [`look_up`], but waits or fails rather than return addresses that are older than `age_max`.
+pub async fn look_up_recent(
+    host: &str,
+    port: u16,
+    age_max: Duration,
+) -> Result<Vec<SocketAddr>, DialError> {
+    let found = SITE_NAMES.look_up_recent(host, port, age_max).await;
     found.map_err(|error| DialError::new(Step::LookUp, host, error))
 }
 

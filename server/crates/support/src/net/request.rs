@@ -2,6 +2,7 @@
 //! of a failure.
 
 use super::dial::{self, DialError, Resolver, SITE_NAMES, Step, USER_NAMES};
+use super::tls::flaw::Flaw;
 use crate::errors::{causes, has_cause, root_cause, with_causes};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{RequestBuilder, Response};
@@ -17,6 +18,18 @@ impl Resolve for Names {
         Box::pin(async move {
             let addresses = dial::look_up_in(names, name.as_str(), 0).await?;
             Ok(Box::new(addresses.into_iter()) as Addrs)
+        })
+    }
+}
+
+/// The resolver of a client that may send a password without TLS.
+pub struct RecentNames;
+
+impl Resolve for RecentNames {
+    fn resolve(&self, name: Name) -> Resolving {
+        Box::pin(async move {
+            let found = dial::look_up_recent(name.as_str(), 0, dial::PASSWORD_ADDRESS_AGE_MAX);
+            Ok(Box::new(found.await?.into_iter()) as Addrs)
         })
     }
 }
@@ -58,6 +71,10 @@ pub fn describe(error: &(dyn Error + 'static), peer: &str) -> String {
     let is = |test: fn(&reqwest::Error) -> bool| has_cause(error, test);
     if is(|error| error.is_builder() || error.is_redirect() || error.is_status()) {
         return with_causes(error);
+    }
+    // For an unknown authority, each caller names its own setting.
+    if let Some(flaw) = Flaw::behind(error).filter(|flaw| !matches!(flaw, Flaw::Untrusted(_))) {
+        return Step::Tls.failed(peer, flaw.of_peer());
     }
     let step = match is(reqwest::Error::is_connect) {
         true if has_cause(error, |_: &rustls::Error| true) => Step::Tls,
