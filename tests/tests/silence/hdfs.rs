@@ -4,6 +4,7 @@ use super::gate::{Cut, Gate};
 use super::harness::{Role, Site, check};
 use super::operations::{Client, LARGE, ObjectOperation, Objects};
 use super::protocol::Protocol;
+use doyen_runtime::store::BinaryError;
 use doyen_stores::binaries::hdfs::{HdfsBinaries, HdfsOptions};
 use doyen_tests::fixtures::SOON;
 use doyen_tests::http::{self, Call};
@@ -68,12 +69,24 @@ pub(super) async fn every_operation() {
         }
     });
     expired.await.unwrap();
+}
 
+#[needs(Heavy, Java)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_that_a_stalled_sweep_has_taken_is_readable_until_it_is_deleted() {
+    let hdfs = Hdfs::start(Options::default(), &mut |_| ()).await.unwrap();
+    let mut gate = Gate::new();
+    let client = hdfs.open(&mut gate, Role::Other, LARGE);
+    client.run(ObjectOperation::Put).await.unwrap();
     // As a sweep leaves an object that was renewed between its check and its rename.
     let object = format!("/site/doyen/objects/{LARGE}");
     let taken = format!("/site/doyen/tmp/1.is.{LARGE}");
     hdfs.files(&["-mv", &object, &taken]).await.unwrap();
-    let mut gate = Gate::new();
-    let reader = hdfs.open(&mut gate, Role::Other, LARGE);
-    reader.run(ObjectOperation::Get).await.unwrap();
+    client.run(ObjectOperation::Get).await.unwrap();
+    client.run(ObjectOperation::Delete).await.unwrap();
+    assert!(matches!(
+        client.store.get(LARGE).await,
+        Err(BinaryError::NotFound(_))
+    ));
+    assert_eq!(client.store.page(None).await.unwrap().objects, []);
 }

@@ -55,18 +55,16 @@ impl FileBinaries {
         let shard = format!("{:02x}", digest[0]);
         Ok(self.folder.join(shard).join(escaped))
     }
+}
 
-    /// Does blocking work on an object's file; `None` if there is no such object.
-    async fn with_object<T: Send + 'static>(
-        &self,
-        path: &Path,
-        work: impl FnOnce(ObjectFile) -> io::Result<T> + Send + 'static,
-    ) -> Result<Option<T>, BinaryError> {
-        let file = path.to_owned();
-        let temporaries = self.folder.join(TEMPORARIES);
-        let done = blocking(move || ObjectFile::open(&file, &temporaries)?.map(work).transpose());
-        done.await.map_err(at(path))
-    }
+/// Does blocking work on an object's file; `None` if there is no such object.
+async fn with_object<T: Send + 'static>(
+    path: &Path,
+    work: impl FnOnce(ObjectFile) -> io::Result<T> + Send + 'static,
+) -> Result<Option<T>, BinaryError> {
+    let file = path.to_owned();
+    let done = blocking(move || ObjectFile::open(file)?.map(work).transpose());
+    done.await.map_err(at(path))
 }
 
 #[async_trait]
@@ -74,7 +72,7 @@ impl BinaryDao for FileBinaries {
     async fn put(&self, name: &str, content: Content) -> Result<u64, BinaryError> {
         let path = self.path(name)?;
         let name = name.to_owned();
-        let renewed = self.with_object(&path, move |object| renew(object, &name));
+        let renewed = with_object(&path, move |object| renew(object, &name));
         if let Some(length) = renewed.await?.flatten() {
             return Ok(length);
         }
@@ -154,7 +152,7 @@ impl BinaryDao for FileBinaries {
     async fn delete_older(&self, name: &str, than: Duration) -> Result<bool, BinaryError> {
         let path = self.path(name)?;
         let remove = move |object: ObjectFile| object.remove_if(|found| Ok(age(found)? >= than));
-        Ok(self.with_object(&path, remove).await?.unwrap_or(false))
+        Ok(with_object(&path, remove).await?.unwrap_or(false))
     }
 }
 

@@ -112,17 +112,29 @@ impl HdfsBinaries {
         name: &str,
         places: &[String],
     ) -> Result<Option<FileReader>, Trouble> {
-        let end = format!("{TAKEN}{}", escape(name));
-        let files = self.temporaries().await?;
-        let mut paths = files.iter().map(|file| &file.path);
-        let taken = paths.find(|path| path.ends_with(&end));
+        let taken = self.taken(name).await?;
         // It may have been brought back meanwhile.
-        for path in taken.into_iter().chain(places) {
+        for path in taken.iter().chain(places) {
             if let Some(reader) = there(self.names.read(path).await)? {
                 return Ok(Some(reader));
             }
         }
         Ok(None)
+    }
+
+    /// The copies of an object that sweeps have taken away.
+    async fn taken(&self, name: &str) -> Result<Vec<String>, Trouble> {
+        let end = format!("{TAKEN}{}", escape(name));
+        let paths = self.temporaries().await?.into_iter().map(|file| file.path);
+        Ok(paths.filter(|path| path.ends_with(&end)).collect())
+    }
+
+    async fn delete_all(&self, paths: &[String]) -> Result<(), BinaryError> {
+        for path in paths {
+            let deleted = self.names.delete(path).await;
+            deleted.map_err(|e| self.at(path)(&e))?;
+        }
+        Ok(())
     }
 
     async fn temporaries(&self) -> Result<Vec<FileStatus>, Trouble> {
@@ -284,11 +296,13 @@ impl BinaryDao for HdfsBinaries {
 
     async fn delete(&self, name: &str) -> Result<(), BinaryError> {
         let path = self.path(name)?;
-        for path in self.places(&path).iter().chain(&self.of_predecessor(name)) {
-            let deleted = self.names.delete(path).await;
-            deleted.map_err(|e| self.at(path)(&e))?;
-        }
-        Ok(())
+        let places = self.places(&path);
+        self.delete_all(&places).await?;
+        let mut others = self.taken(name).await.map_err(|e| self.at(&path)(&e))?;
+        // Once more, since a sweep may have brought a copy back.
+        others.extend(places);
+        others.extend(self.of_predecessor(name));
+        self.delete_all(&others).await
     }
 
     async fn list(&self) -> Result<Vec<String>, BinaryError> {
