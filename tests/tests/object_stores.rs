@@ -4,6 +4,8 @@
 mod postgres;
 #[path = "object_stores/s3.rs"]
 mod s3;
+#[path = "object_stores/s3_services.rs"]
+mod s3_services;
 
 use bytes::Bytes;
 use doyen::config::{BinaryKind, Settings};

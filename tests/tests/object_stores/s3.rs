@@ -111,6 +111,8 @@ async fn servers_and_drivers_use_keys_from_the_environment_which_jobs_do_not_see
     options.environment = keys.map(|(name, key)| (name.into(), key.into())).into();
     let cluster = run_a_job(options).await;
     let api = cluster.api(0);
+    let readiness = api.get("/readyz").await.unwrap().text();
+    assert!(!readiness.contains("bucket-unsafe"), "{readiness}");
     let show = "#!/bin/sh\necho \"\\\"[$AWS_SECRET_ACCESS_KEY]\\\"\" >&3\n";
     api.upload_executable("show", show).await.unwrap();
     let seen = api

@@ -3,7 +3,7 @@
 use crate::checks::{Context, is_loopback, shared_file};
 use crate::key::Kind::{Choice, Name, Path, Text};
 use crate::key::{KeyDoc, key};
-use doyen_stores::binaries::s3::{Credentials, Location, S3Options};
+use doyen_stores::binaries::s3::{Credentials, Encryption, Location, S3Options};
 use url::Url;
 
 pub(crate) const BINARY_STORE: &str = "doyen.binary-store";
@@ -18,6 +18,8 @@ const CREDENTIALS_FILE: &str = "doyen.s3.credentials-file";
 const METADATA_ENDPOINT: &str = "doyen.s3.metadata-endpoint";
 const PROFILE: &str = "doyen.s3.profile";
 const CA_FILE: &str = "doyen.s3.ca-file";
+const ENCRYPTION: &str = "doyen.s3.encryption";
+const KMS_KEY: &str = "doyen.s3.kms-key-id";
 
 pub(super) const KEYS: &[KeyDoc] = &[
     key(
@@ -73,6 +75,19 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "PEM certificates to trust for the S3 endpoint, besides the system's.",
     ),
     key(
+        ENCRYPTION,
+        Choice(&["sse-s3", "sse-kms", "dsse-kms"]),
+        "",
+        "Server-side encryption that each write requests: sse-s3, sse-kms or dsse-kms. Unset: \
+         the bucket's default.",
+    ),
+    key(
+        KMS_KEY,
+        Name,
+        "",
+        "ID or ARN of the key for sse-kms or dsse-kms. Unset: the service's own key.",
+    ),
+    key(
         JDBC_URL,
         Text,
         "",
@@ -117,7 +132,8 @@ pub(crate) fn s3(context: &mut Context<'_>, url_key: &str) -> S3Options {
         region,
         credentials(context),
         shared_file(context, CA_FILE),
-    );
+    )
+    .with_encryption(encryption(context));
     if let Err(reason) = options.certificates() {
         context.refuse_on_host(CA_FILE, reason.to_string());
     }
@@ -125,6 +141,27 @@ pub(crate) fn s3(context: &mut Context<'_>, url_key: &str) -> S3Options {
         context.refuse_on_host(url_key, reason.to_string());
     }
     options
+}
+
+fn encryption(context: &mut Context<'_>) -> Option<Encryption> {
+    let key_id = context.values.maybe_text(KMS_KEY);
+    if key_id
+        .iter()
+        .flat_map(|id| id.chars())
+        .any(|c| !c.is_ascii_graphic())
+    {
+        context.refuse(KMS_KEY, "expected the ID or the ARN of a key");
+    }
+    match context.values.maybe_text(ENCRYPTION).as_deref() {
+        Some("sse-kms") => Some(Encryption::Kms { key_id }),
+        Some("dsse-kms") => Some(Encryption::DualLayerKms { key_id }),
+        other => {
+            if key_id.is_some() {
+                context.refuse(KMS_KEY, format!("needs {ENCRYPTION} = sse-kms or dsse-kms"));
+            }
+            other.map(|_| Encryption::S3)
+        }
+    }
 }
 
 fn service_url(context: &mut Context<'_>, key: &str) -> Option<Url> {

@@ -2,6 +2,7 @@
 
 use anyhow::anyhow;
 use doyen_runtime::store::{BinaryError, Reach};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -15,12 +16,16 @@ pub(super) struct Monitor {
     place: String,
     /// `None` before the first outcome.
     last: Mutex<Option<Reach>>,
+    is_probed: AtomicBool,
 }
 
 impl Monitor {
     pub(super) fn new(place: String) -> Arc<Self> {
-        let last = Mutex::default();
-        Arc::new(Self { place, last })
+        Arc::new(Self {
+            place,
+            last: Mutex::default(),
+            is_probed: AtomicBool::new(false),
+        })
     }
 
     /// Probes the store until this monitor is dropped.
@@ -28,11 +33,13 @@ impl Monitor {
     where
         F: Future<Output = Result<(), BinaryError>> + Send,
     {
+        self.is_probed.store(true, Ordering::Relaxed);
         let monitor = Arc::downgrade(self);
         tokio::spawn(async move {
             while let Some(monitor) = monitor.upgrade() {
                 let probing = probe(monitor.reach());
                 match timeout(PROBE_TIMEOUT, probing).await {
+                    Ok(Ok(())) => monitor.record(Ok(())),
                     Ok(outcome) => monitor.observe(&outcome),
                     Err(_) => {
                         let place = &monitor.place;
@@ -45,10 +52,11 @@ impl Monitor {
         });
     }
 
-    /// Records the outcome of a request.
+    /// Records the outcome of a request. A success does not overrule a probe, which checks more.
     pub(super) fn observe<T>(&self, outcome: &Result<T, BinaryError>) {
         self.record(match outcome {
             Err(BinaryError::Backend(error)) => Err(anyhow!("{error}")),
+            _ if self.is_probed.load(Ordering::Relaxed) => return,
             _ => Ok(()),
         });
     }

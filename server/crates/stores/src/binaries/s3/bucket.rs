@@ -34,7 +34,9 @@ const RETRIES_MAX: usize = 3;
 #[derive(Clone)]
 pub(super) struct Bucket {
     pub(super) client: AmazonS3,
-    /// Without a read timeout, which would also run while a request's body is sent.
+    /// Requests encryption. The library would also do so when it aborts an upload.
+    pub(super) writer: AmazonS3,
+    /// The same without a read timeout, which would also run while a request's body is sent.
     uploader: AmazonS3,
     pub(super) location: Location,
     /// The address of the proxy, for messages.
@@ -86,13 +88,19 @@ impl Bucket {
         let location = options.location.clone();
         let failed = |error| anyhow!("cannot create a client for {location}: {error}");
         let timed = client.clone().with_read_timeout(READ_TIMEOUT);
-        let timed = builder.clone().with_client_options(timed);
-        let timed = options.credentials.apply(timed).build().map_err(failed)?;
-        let uploader = builder
-            .with_client_options(client)
-            .with_credentials(timed.credentials().clone());
+        let reader = builder.clone().with_client_options(timed.clone());
+        let reader = options.credentials.apply(reader).build().map_err(failed)?;
+        builder = builder.with_credentials(reader.credentials().clone());
+        let mut writer = reader.clone();
+        if let Some(encryption) = &options.encryption {
+            builder = encryption.apply(builder).map_err(failed)?;
+            let encrypting = builder.clone().with_client_options(timed);
+            writer = encrypting.build().map_err(failed)?;
+        }
+        let uploader = builder.with_client_options(client);
         Ok(Self {
-            client: timed,
+            client: reader,
+            writer,
             uploader: uploader.build().map_err(failed)?,
             location,
             proxy,
@@ -148,7 +156,7 @@ impl Bucket {
 
     const fn client_for(&self, body_bytes: usize) -> &AmazonS3 {
         match body_bytes {
-            ..=SMALL_BODY_BYTES => &self.client,
+            ..=SMALL_BODY_BYTES => &self.writer,
             _ => &self.uploader,
         }
     }
@@ -161,7 +169,7 @@ impl Bucket {
         request: impl Future<Output = T>,
     ) -> Result<T, BinaryError> {
         // Not the upload's own key, which MinIO locks during a conditional write.
-        let probe = self.key(super::store::PROBE)?;
+        let probe = self.key(super::probe::PROBE)?;
         let outage = async {
             loop {
                 sleep(READ_TIMEOUT / 6).await;
@@ -222,6 +230,9 @@ impl Bucket {
                 let proxy = proxy.unwrap_or_default();
                 format!("{cause}; check doyen.s3.endpoint{proxy} and, for TLS, doyen.s3.ca-file")
             }
+            None if kind_of_response(&text) == ErrorKind::Unsupported => {
+                format!("not implemented{}", remedy("NotImplemented"))
+            }
             None => cause.lines().next().unwrap_or_default().to_owned(),
         };
         let kind = match is_network {
@@ -258,6 +269,8 @@ fn kind_of_response(text: &str) -> ErrorKind {
     let timed_out = element(text, "Code") == Some("RequestTimeout");
     if has_status("507") {
         ErrorKind::StorageFull
+    } else if has_status("501") || has_status("505") {
+        ErrorKind::Unsupported
     } else if timed_out || ["5", "408", "429"].into_iter().any(has_status) {
         ErrorKind::ConnectionAborted
     } else {
@@ -279,8 +292,13 @@ fn remedy(code: &str) -> &'static str {
         }
         "AccessDenied" => {
             "; check the credentials, which need s3:ListBucket, s3:GetObject, s3:PutObject, \
-             s3:DeleteObject and s3:AbortMultipartUpload"
+             s3:DeleteObject and s3:AbortMultipartUpload, and for a KMS key kms:GenerateDataKey and \
+             kms:Decrypt; if the bucket's policy demands encryption, set doyen.s3.encryption"
         }
+        "NotImplemented" => {
+            "; the service must support conditional writes, and doyen.s3.encryption if that is set"
+        }
+        _ if code.starts_with("KMS.") => "; check doyen.s3.kms-key-id, or the bucket's own key",
         "AuthorizationHeaderMalformed" | "PermanentRedirect" => "; check doyen.s3.region",
         "RequestTimeTooSkewed" => "; set this host's clock",
         _ => "",
@@ -295,6 +313,7 @@ mod tests {
     fn a_full_service_is_no_outage_and_a_timeout_is_one() {
         for (response, kind) in [
             ("507 Insufficient Storage", ErrorKind::StorageFull),
+            ("501 Not Implemented", ErrorKind::Unsupported),
             ("503 Service Unavailable", ErrorKind::ConnectionAborted),
             (
                 "400 <Code>RequestTimeout</Code>",

@@ -24,7 +24,8 @@ const FULL_URI: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
 const AUTHORIZATION_FILE: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
 
 /// The variables by which EKS and ECS give a role to a container.
-const ROLE_VARIABLES: [(&str, AmazonS3ConfigKey); 6] = [
+const ROLE_VARIABLES: [(&str, AmazonS3ConfigKey); 7] = [
+    ("AWS_ENDPOINT_URL_STS", AmazonS3ConfigKey::StsEndpoint),
     (ROLE_ARN, AmazonS3ConfigKey::RoleArn),
     ("AWS_ROLE_SESSION_NAME", AmazonS3ConfigKey::RoleSessionName),
     (IDENTITY_FILE, AmazonS3ConfigKey::WebIdentityTokenFile),
@@ -100,16 +101,27 @@ impl Credentials {
                 if let Some(endpoint) = metadata_endpoint {
                     builder = builder.with_metadata_endpoint(endpoint.trim_end_matches('/'));
                 }
-                for (name, key) in ROLE_VARIABLES {
-                    if let Some(value) = role_variable(name) {
-                        builder = builder.with_config(key, value);
-                    }
-                }
-                return builder;
+                return with_role(builder, role_variable);
             }
         };
         builder.with_credentials(Arc::new(Keys { file }))
     }
+}
+
+fn with_role(
+    mut builder: AmazonS3Builder,
+    variable: impl Fn(&str) -> Option<String>,
+) -> AmazonS3Builder {
+    let region = builder.get_config_value(&AmazonS3ConfigKey::Region);
+    if let Some(url) = super::endpoint_in_china("sts", &region.unwrap_or_default()) {
+        builder = builder.with_config(AmazonS3ConfigKey::StsEndpoint, url);
+    }
+    for (name, key) in ROLE_VARIABLES {
+        if let Some(value) = variable(name) {
+            builder = builder.with_config(key, value);
+        }
+    }
+    builder
 }
 
 pub(super) fn role_variable_names() -> impl Iterator<Item = &'static str> {
@@ -207,6 +219,26 @@ fn section(text: &str, profile: &str) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// No client is built.
+    #[test]
+    fn sts_is_where_the_variable_or_the_region_says() {
+        let own = Some("https://sts.test");
+        let in_china = Some("https://sts.cn-north-1.amazonaws.com.cn");
+        for (region, set, expected) in [
+            ("eu-west-1", None, None),
+            ("cn-north-1", None, in_china),
+            ("cn-north-1", own, own),
+        ] {
+            let variable = |name: &str| {
+                set.filter(|_| name == "AWS_ENDPOINT_URL_STS")
+                    .map(str::to_owned)
+            };
+            let builder = with_role(AmazonS3Builder::new().with_region(region), variable);
+            let found = builder.get_config_value(&AmazonS3ConfigKey::StsEndpoint);
+            assert_eq!(found.as_deref(), expected);
+        }
+    }
 
     #[test]
     fn half_of_a_containers_role_does_not_select_the_role_of_its_host() {

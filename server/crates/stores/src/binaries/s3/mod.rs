@@ -11,12 +11,15 @@
 mod bucket;
 mod credentials;
 mod dial;
+mod encryption;
 mod folder;
 mod lock;
+mod probe;
 mod proxy;
 mod store;
 
 pub use credentials::Credentials;
+pub use encryption::Encryption;
 pub use folder::S3Folder;
 pub use store::S3Binaries;
 
@@ -38,6 +41,7 @@ pub struct S3Options {
     pub(crate) credentials: Credentials,
     /// Certificates that are trusted besides the system's; PEM.
     pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) encryption: Option<Encryption>,
 }
 
 impl S3Options {
@@ -51,11 +55,17 @@ impl S3Options {
     ) -> Self {
         Self {
             location,
-            endpoint,
+            endpoint: endpoint.or_else(|| endpoint_in_china("s3", &region)),
             region,
             credentials,
             ca_file,
+            encryption: None,
         }
+    }
+
+    #[doc(hidden)]
+    pub fn with_encryption(self, encryption: Option<Encryption>) -> Self {
+        Self { encryption, ..self }
     }
 
     /// The variables with which a driver on this host reaches the bucket as this server does.
@@ -72,6 +82,12 @@ impl S3Options {
         variables.retain(|name, _| credentials::role_variable_names().all(|role| role != name));
         variables
     }
+}
+
+/// `object_store` knows only `amazonaws.com`.
+fn endpoint_in_china(service: &str, region: &str) -> Option<String> {
+    let url = || format!("https://{service}.{region}.amazonaws.com.cn");
+    region.starts_with("cn-").then(url)
 }
 
 /// The variables that a server has sent, with the worker's own role, and its proxy if it names one.

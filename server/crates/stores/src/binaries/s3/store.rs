@@ -3,6 +3,7 @@
 use super::S3Options;
 use super::bucket::Bucket;
 use super::lock::with_lock;
+use super::probe::Probe;
 use crate::binaries::chunks::{Chunks, Cleanup};
 use crate::binaries::monitor::Monitor;
 use async_trait::async_trait;
@@ -23,7 +24,6 @@ const PART_BYTES: usize = 8 * 1024 * 1024;
 const OBJECTS: &str = "doyen/objects";
 const RENEWED: &str = "doyen/renewed";
 const LOCKS: &str = "doyen/locks";
-pub(super) const PROBE: &str = "doyen/probe";
 /// Leaves the monitor's timeout enough to find the step that stalls.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(8_500);
 
@@ -33,6 +33,7 @@ pub struct S3Binaries {
     options: S3Options,
     bucket: Bucket,
     monitor: Arc<Monitor>,
+    probe: Arc<Probe>,
 }
 
 /// The keys that belong to one name.
@@ -52,6 +53,7 @@ impl S3Binaries {
             options: options.clone(),
             bucket: Bucket::open(options).map_err(io::Error::other)?,
             monitor: Monitor::new(options.location.to_string()),
+            probe: Arc::default(),
         })
     }
 
@@ -60,19 +62,16 @@ impl S3Binaries {
     pub fn keep_probing(&self) {
         let bucket = self.bucket.clone();
         let options = self.options.clone();
+        let probe = Arc::clone(&self.probe);
         self.monitor.keep_probing(move |reach| {
             let bucket = bucket.clone();
             let options = options.clone();
-            let probe = async move {
-                // A write proves the permissions; after that, a read is cheaper.
-                let key = bucket.key(PROBE)?;
-                if reach != Reach::Reached || bucket.head(&key).await?.is_none() {
-                    let empty = PutPayload::new();
-                    bucket.put(&key, empty, PutMode::Overwrite).await?;
-                }
-                Ok(())
-            };
-            async move { options.within(PROBE_TIMEOUT, probe).await }
+            let probe = Arc::clone(&probe);
+            async move {
+                options
+                    .within(PROBE_TIMEOUT, probe.run(&bucket, reach))
+                    .await
+            }
         });
     }
 
@@ -105,6 +104,18 @@ impl S3Binaries {
         .await
     }
 
+    async fn store(&self, keys: &Keys, content: Content) -> Result<u64, BinaryError> {
+        if let Some(size) = self.renew(keys).await? {
+            return Ok(size);
+        }
+        let mut parts = Chunks::new(content, PART_BYTES);
+        let first = parts.next().await?;
+        match first.len() < PART_BYTES {
+            true => self.upload_whole(&keys.object, first).await,
+            false => self.upload_parts(&keys.object, first, parts).await,
+        }
+    }
+
     async fn upload_whole(&self, key: &Path, content: Vec<u8>) -> Result<u64, BinaryError> {
         let size = content.len() as u64;
         let created = self.bucket.put(key, content.into(), PutMode::Create);
@@ -128,7 +139,8 @@ impl S3Binaries {
     ) -> Result<u64, BinaryError> {
         let client = &self.bucket.client;
         let failure = |error| self.bucket.failure(&error);
-        let upload = client.create_multipart(key).await.map_err(failure)?;
+        let upload = self.bucket.writer.create_multipart(key).await;
+        let upload = upload.map_err(failure)?;
         let abort = {
             let (client, key, upload) = (client.clone(), key.clone(), upload.clone());
             Cleanup::new(async move {
@@ -181,16 +193,11 @@ impl S3Binaries {
 #[async_trait]
 impl BinaryDao for S3Binaries {
     async fn put(&self, name: &str, content: Content) -> Result<u64, BinaryError> {
-        let keys = self.keys(name)?;
-        if let Some(size) = self.renew(&keys).await? {
-            return Ok(size);
+        let stored = self.store(&self.keys(name)?, content).await;
+        if let Err(BinaryError::Backend(_)) = &stored {
+            self.probe.doubt_writes();
         }
-        let mut parts = Chunks::new(content, PART_BYTES);
-        let first = parts.next().await?;
-        match first.len() < PART_BYTES {
-            true => self.upload_whole(&keys.object, first).await,
-            false => self.upload_parts(&keys.object, first, parts).await,
-        }
+        stored
     }
 
     async fn get(&self, name: &str) -> Result<Content, BinaryError> {
