@@ -61,12 +61,30 @@ fn drivers_connect(config: &Configuration) -> bool {
 }
 
 fn launch_error(problem: &Problem) -> Option<JobError> {
-    let message = problem.to_string();
+    let error = JobError::new("doyen.LaunchFailed", problem.to_string());
     match problem.cause {
-        Cause::NoConnectionLeft => Some(JobError::new("doyen.LaunchFailed", message)),
+        Cause::NoConnectionLeft => Some(error),
         // Another host may have the right password.
-        Cause::LoginRefused => Some(HostFault::NoDriver.error(message)),
+        Cause::LoginRefused => Some(HostFault::NoDriver.mark(error)),
         _ => None,
+    }
+}
+
+const fn needs_two_probes(cause: Cause, has_standbys: bool) -> bool {
+    match cause {
+        // One lost packet can fail a probe.
+        Cause::ConnectFailing => true,
+        // It may be a standby's, while the primary was slow.
+        Cause::LoginRefused => has_standbys,
+        _ => false,
+    }
+}
+
+const fn shown_as(cause: Cause, usage: Usage) -> Option<Cause> {
+    match (usage, cause) {
+        (Usage::OnlyBinaries, Cause::CommitsBlocked) => None,
+        (Usage::OnlyBinaries, Cause::StandbyMissing) => Some(Cause::BinaryStoreUnavailable),
+        _ => Some(cause),
     }
 }
 
@@ -78,10 +96,8 @@ fn publish(found: Option<&Problem>, usage: Usage, warning: &Reloadable<Option<St
         Cause::LoginRefused,
         Cause::ConnectFailing,
     ] {
-        let shown = match (usage, cause) {
-            (Usage::OnlyBinaries, Cause::CommitsBlocked) => continue,
-            (Usage::OnlyBinaries, Cause::StandbyMissing) => Cause::BinaryStoreUnavailable,
-            _ => cause,
+        let Some(shown) = shown_as(cause, usage) else {
+            continue;
         };
         match with_cause(cause) {
             Some(evidence) => health::report(shown, SOURCE, evidence, REPORT_LIFETIME),
@@ -118,10 +134,7 @@ impl ConnectionLimit {
                 let cause = found.as_ref().map(|problem| problem.cause);
                 let is_confirmed = match cause {
                     Some(Cause::NoConnectionLeft) if !has_drivers => false,
-                    // One lost packet can fail a probe.
-                    Some(Cause::ConnectFailing) if previous != cause => false,
-                    // It may be a standby's, while the primary was slow.
-                    Some(Cause::LoginRefused) if has_standbys => previous == cause,
+                    Some(it) if previous != cause && needs_two_probes(it, has_standbys) => false,
                     // An outage can look the same, and is reported as one.
                     Some(Cause::NoConnectionLeft | Cause::ConnectFailing) => match usage {
                         Usage::Records => {
@@ -221,5 +234,28 @@ impl Launcher for GuardedLauncher {
             _ => {}
         }
         self.launcher.begin(effect, reports).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_refused_login_counts_only_without_standbys() {
+        assert!(needs_two_probes(Cause::LoginRefused, true));
+        assert!(!needs_two_probes(Cause::LoginRefused, false));
+    }
+
+    #[test]
+    fn a_database_with_only_binaries_causes_no_outage() {
+        for cause in [Cause::StandbyMissing, Cause::CommitsBlocked] {
+            let severity = |usage| shown_as(cause, usage).map(Cause::severity);
+            assert_eq!(severity(Usage::Records), Some(health::Severity::Outage));
+            assert_ne!(
+                severity(Usage::OnlyBinaries),
+                Some(health::Severity::Outage)
+            );
+        }
     }
 }

@@ -5,7 +5,7 @@ use doyen_config::{BinaryKind, Settings, StoreKind};
 use doyen_core::jobs::driver::Heeded;
 use doyen_metadata::embedded::{EmbeddedStore, StoreError};
 use doyen_metadata::folders::{EmbeddedFolders, FolderList, PostgresFolders};
-use doyen_metadata::postgres::PostgresStore;
+use doyen_metadata::postgres::{DriverOptions, PostgresStore};
 use doyen_metadata::zookeeper::{Watched, ZooKeeperOptions, ZooKeeperStore};
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use doyen_stores::binaries::apart::Apart;
@@ -116,7 +116,10 @@ fn metadata(
             Ok((Arc::new(store.clone()), Arc::new(store), pending().boxed()))
         }
         StoreKind::Postgres(options) => {
-            let store = PostgresStore::open(options.clone());
+            let store = match watched {
+                Watched::All => PostgresStore::open(options.clone()),
+                Watched::Part { .. } => PostgresStore::open(DriverOptions(options.clone())),
+            };
             let rolled_back = store.rolled_back().boxed();
             let folders = Arc::new(PostgresFolders::new(options.clone()));
             Ok((Arc::new(store), folders, rolled_back))

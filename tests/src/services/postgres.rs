@@ -267,6 +267,15 @@ impl Postgres {
         run(psql.arg(self.url(self.port)))
     }
 
+    /// What the server has logged.
+    #[must_use]
+    pub fn log(&self) -> String {
+        self.running
+            .as_ref()
+            .map(Running::stderr)
+            .unwrap_or_default()
+    }
+
     /// Kills the server with SIGKILL; its children end by themselves.
     pub fn kill(&mut self) {
         self.running = None;

@@ -85,6 +85,16 @@ async fn assert_history_arrived(cluster: &Cluster) {
 }
 
 /// One file configures both sites, so Doyen's tables lie beside spark-jobserver's.
+fn log_application_names(server: &Postgres) {
+    for statement in [
+        "ALTER SYSTEM SET log_line_prefix = '<%a> '",
+        "ALTER SYSTEM SET log_statement = 'all'",
+        "SELECT pg_reload_conf()",
+    ] {
+        server.sql(statement).unwrap();
+    }
+}
+
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_moves_within_its_database_whose_old_tables_stay_as_they_are() {
@@ -94,6 +104,7 @@ async fn a_site_moves_within_its_database_whose_old_tables_stay_as_they_are() {
         .unwrap();
     tokio::spawn(connection);
     fill(&client).await;
+    log_application_names(&server);
     let old_data = async || {
         client
             .query_one("SELECT old_data()", &[])
@@ -121,6 +132,8 @@ async fn a_site_moves_within_its_database_whose_old_tables_stay_as_they_are() {
     cluster.wait_up(&[0]).await.unwrap();
     let offset = import(&cluster, &in_zone("+02:00")).await;
     offset.assert_failed(1, "no time zone");
+    // Under the servers' name, they would end its session after a short pause.
+    assert!(server.log().contains("<doyen-import> "));
 
     let report = import(&cluster, &in_zone("Africa/Johannesburg"))
         .await

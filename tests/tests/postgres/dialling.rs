@@ -1,9 +1,10 @@
 //! A slow name server, and servers that fall silent at each step of a new connection.
 
 use super::connections::site;
-use super::{STORE_CALL, commit, open, reports, server};
+use super::{STORE_CALL, commit, open, options, reports, server};
+use doyen::store::postgres::diagnosis::diagnose;
 use doyen_tests::fixtures::{CONTEXT, SOON, prepare_process_context, stop_clean};
-use doyen_tests::services::names::{NameServer, SilentPeer};
+use doyen_tests::services::names::{HangingPeer, NameServer, SilentPeer};
 use doyen_tests::wait;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
@@ -55,6 +56,18 @@ async fn a_timeout_names_its_step_and_closes_the_connection() {
     tokio::join!(steps, reports(&store, "connecting failed"));
 }
 
+#[needs(Heavy)]
+#[tokio::test]
+async fn the_probe_gives_a_login_as_long_as_a_connection_does() {
+    let peer = HangingPeer::at((Ipv4Addr::LOCALHOST, 0).into());
+    let options = options(
+        &format!("postgres://doyen@{}/a", peer.address()),
+        STORE_CALL,
+    );
+    let problem = diagnose(&options).await.unwrap().to_string();
+    assert!(problem.contains("timed out after 8s"), "{problem}");
+}
+
 #[needs(Heavy, Postgres, Mounts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn contexts_start_while_the_first_name_server_is_silent() {
@@ -89,5 +102,23 @@ async fn contexts_start_while_the_first_name_server_is_silent() {
     crate::health::assert_named(&cluster, 0, slow, "db1.test").await;
     let unknown = open("postgres://doyen@db3.test/postgres", STORE_CALL);
     reports(&unknown, "the look-up of db3.test failed").await;
+    stop_clean(cluster, &[CONTEXT]).await;
+}
+
+#[needs(Postgres, Mounts)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_driver_needs_no_name_server() {
+    let Some(names) = NameServer::isolate() else {
+        return; // Not a skip: it has run in its own namespaces
+    };
+    let server = server().await;
+    names.set("db.test", &[Ipv4Addr::LOCALHOST]);
+    let cluster = site(
+        &format!("postgres://doyen@db.test:{}/postgres", server.port),
+        1,
+    )
+    .await;
+    names.silence_all(true);
+    prepare_process_context(&cluster.api(0)).await.unwrap();
     stop_clean(cluster, &[CONTEXT]).await;
 }

@@ -1,14 +1,20 @@
 //! Clients that fall silent or hold a lock, directly and behind PgBouncer.
 
-use super::connections::site;
-use super::{STORE_CALL, commit, create, has, open, server, store, wait_for_backends};
+use super::connections::{ordinary_user, site};
+use super::standby::upload;
+use super::{STORE_CALL, commit, create, has, open, options, server, store, wait_for_backends};
 use crate::health::{assert_gone, assert_named};
-use doyen_runtime::store::MetaDataDao;
+use doyen::storage::binaries::postgres::PostgresBinaries;
+use doyen::store::postgres::{DriverOptions, PostgresStore};
+use doyen_runtime::store::conformance::{check_binaries, check_metadata};
+use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use doyen_support::health::Cause;
 use doyen_tests::fixtures::{CONTEXT, SOON, prepare_process_context, stop_clean};
 use doyen_tests::running::Fault;
 use doyen_tests::services::postgres::Postgres;
+use doyen_tests::wait;
 use std::io;
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_postgres::{Client, NoTls};
@@ -88,6 +94,102 @@ async fn a_commit_needs_no_sync_and_an_older_release_loses_its_lock() {
     );
 }
 
+/// The URL of a role that has the tables of release 0.4, and no right that it did not need then.
+async fn restricted_role(server: &Postgres) -> String {
+    let url = ordinary_user(server);
+    open(&url, SOON).store_id().await.unwrap();
+    let binaries = PostgresBinaries::open(options(&url, SOON));
+    binaries.list().await.unwrap();
+    let revoke = "REVOKE CREATE ON SCHEMA public FROM public, site;
+        REVOKE TEMPORARY ON DATABASE postgres FROM public;
+        DROP PROCEDURE doyen_apply, doyen_write";
+    server.sql(revoke).unwrap();
+    url
+}
+
+#[needs(Postgres)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_role_without_create_works_and_a_blocked_driver_frees_the_lock() {
+    let server = server().await;
+    let url = restricted_role(&server).await;
+    let lossy = losing_sync(&server, server.port).await;
+    let silent = open(&lossy.replace("doyen@", "site@"), SOON);
+    let holds_the_lock = "backend_xid IS NOT NULL AND wait_event = 'ClientRead'";
+    commit(&silent, "connected").await;
+    tokio::select! {
+        outcome = silent.commit(create(MARKER)) => panic!("{outcome:?}"),
+        () = wait_for_backends(&server, holds_the_lock, 1) => {}
+    }
+    let driver = PostgresStore::open(DriverOptions(options(&url, STORE_CALL)));
+    commit(&driver, "other").await;
+
+    // As three slow writes. With or without the procedure, the others take the fourth lock.
+    let slow = connect(&url).await;
+    let hold = "SELECT pg_advisory_lock(5264719038180 + slot) FROM generate_series(0, 2) slot";
+    slow.batch_execute(hold).await.unwrap();
+    for name in 0..6 {
+        if name == 3 {
+            server.sql("GRANT CREATE ON SCHEMA public TO site").unwrap();
+        }
+        assert_eq!(upload(&url, name).await.unwrap(), 1);
+    }
+    let revoke = "REVOKE EXECUTE ON PROCEDURE doyen_write FROM public, site";
+    server.sql(revoke).unwrap();
+    slow.batch_execute(&hold.replace("0, 2", "3, 3"))
+        .await
+        .unwrap();
+    let release = async {
+        wait_for_backends(&server, "wait_event = 'advisory'", 1).await;
+        drop(slow);
+    };
+    tokio::join!(upload(&url, 6), release).0.unwrap();
+}
+
+#[needs(Heavy, Postgres)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_role_without_create_passes_the_conformance_suites_and_doctor_warns() {
+    let server = server().await;
+    let url = restricted_role(&server).await;
+    let settings = format!("doyen {{ store = postgres, postgres.url = {url:?} }}");
+    let report = crate::connections::list::doctor("store", &settings, &[]).await;
+    assert!(
+        report.to_lowercase().starts_with("warn") && report.contains("procedures"),
+        "{report}"
+    );
+    check_metadata(|| Arc::new(open(&url, SOON))).await;
+    check_binaries(|| Arc::new(PostgresBinaries::open(options(&url, SOON)))).await;
+}
+
+#[needs(Heavy, Postgres)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_driver_sweeps_only_when_it_connects() {
+    let server = server().await;
+    let mut cluster = site(&server.url(server.port), 1).await;
+    prepare_process_context(&cluster.api(0)).await.unwrap();
+    cluster.fault(0, Fault::Stop).unwrap();
+    server
+        .sql("ALTER SYSTEM SET log_statement = 'all'")
+        .unwrap();
+    server.sql("SELECT pg_reload_conf()").unwrap();
+    // A server sweeps twice between seven heartbeats.
+    let sweeps = wait::until("seven heartbeats of one session", SOON, async || {
+        let log = server.log();
+        let mut heartbeats = log
+            .lines()
+            .filter(|line| line.ends_with("statement: SELECT"));
+        let last = heartbeats.next_back().ok_or("none")?;
+        let with_pid = &last[last.find('[').unwrap()..];
+        let count = |rest: &str| log.matches(&format!("{with_pid}{rest}")).count();
+        (count("\n") >= 7)
+            .then(|| count(" string_agg"))
+            .ok_or("too few")
+    });
+    assert!(sweeps.await.unwrap() <= 1);
+    cluster.fault(0, Fault::Continue).unwrap();
+    cluster.wait_up(&[0]).await.unwrap();
+    stop_clean(cluster, &[CONTEXT]).await;
+}
+
 #[needs(Heavy, Postgres, PgBouncer)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_paused_server_loses_its_sessions_and_an_idle_client_does_not() {
@@ -123,4 +225,24 @@ async fn the_transaction_of_an_operator_is_named_and_not_ended() {
     operator.batch_execute("COMMIT").await.unwrap();
     assert_gone(&cluster, 0, Cause::CommitsBlocked).await;
     stop_clean(cluster, &[]).await;
+}
+
+#[needs(Heavy, Postgres)]
+#[tokio::test]
+async fn a_lock_on_the_chunks_makes_the_binary_store_unavailable() {
+    let server = server().await;
+    let url = server.url(server.port);
+    upload(&url, 0).await.unwrap();
+    let operator = connect(&url).await;
+    operator
+        .batch_execute("BEGIN; LOCK doyen_chunks")
+        .await
+        .unwrap();
+    let binaries = PostgresBinaries::open(options(&url, STORE_CALL));
+    binaries.keep_probing();
+    let reported = wait::until("a failed probe", SOON, async || {
+        let reach = format!("{:?}", binaries.reach());
+        reach.contains("timed out").then_some(()).ok_or(reach)
+    });
+    reported.await.unwrap();
 }

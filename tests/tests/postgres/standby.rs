@@ -50,7 +50,7 @@ async fn a_cancelled_wait_acknowledges_nothing() {
     has(&standby, "cancelled").await;
 }
 
-async fn upload(url: &str, name: usize) -> Result<u64, BinaryError> {
+pub(super) async fn upload(url: &str, name: usize) -> Result<u64, BinaryError> {
     let content = stream::iter([Ok(Bytes::from("x"))]).boxed();
     let binaries = PostgresBinaries::open(options(url, STORE_CALL));
     binaries.put(&name.to_string(), content).await

@@ -4,7 +4,9 @@ use super::{commit, reports, server};
 use doyen::config::{ConfigErrors, Settings, StoreKind};
 use doyen::store::postgres::PostgresStore;
 use doyen_tests::certificates::Authority;
+use doyen_tests::fixtures::SOON;
 use doyen_tests::services::postgres::Postgres;
+use doyen_tests::wait;
 
 fn open(url: &str) -> Result<PostgresStore, ConfigErrors> {
     let overrides = [
@@ -89,11 +91,30 @@ async fn each_sslmode_checks_what_libpq_checks() {
             Some(words) => reports(&store, words).await,
         }
     }
+    check_versions(&server).await;
+}
+
+async fn check_versions(server: &Postgres) {
+    let query = "ssl_max_protocol_version=TLSv1.2&sslsni=0&target_session_attrs=primary\
+        &gssencmode=disable&client_encoding=UTF8&keepalives_count=3&application_name=old";
+    let store = open(&url(server, query)).unwrap();
+    commit(&store, "old").await;
+    let uses_it = "SELECT 1 / count(*) FROM pg_stat_ssl JOIN pg_stat_activity USING (pid)
+        WHERE application_name = 'old' AND version = 'TLSv1.2'";
+    wait::until("TLS 1.2", SOON, async || server.sql(uses_it))
+        .await
+        .unwrap();
 }
 
 #[test]
 fn invalid_parameters_are_refused_at_the_start() {
     for (query, expected) in [
+        ("sslmod=require", "`sslmod` is not a parameter"),
+        ("passfile=/a", "doyen.postgres.password-file"),
+        (
+            "ssl_min_protocol_version=TLSv1.3&ssl_max_protocol_version=TLSv1.2",
+            "at least the minimum",
+        ),
         ("sslmode=sure", "sslmode must be"),
         (
             "sslmode=verify-ca&sslrootcert=/no/such.crt",

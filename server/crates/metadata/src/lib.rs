@@ -7,6 +7,7 @@ pub mod embedded;
 #[doc(hidden)]
 pub mod folders;
 pub mod line;
+mod outage_log;
 pub mod postgres;
 mod refusal;
 mod watched;

@@ -3,6 +3,7 @@
 //! would queue behind.
 
 use super::refusal::Refusal;
+use crate::outage_log::OutageLog;
 use async_trait::async_trait;
 use doyen_core::load::{is_urgent_commit, is_urgent_read};
 use doyen_core::store::model::over_bounds;
@@ -96,6 +97,10 @@ pub trait Session: Send + Sync + 'static {
     fn rollback(&self) -> Option<String> {
         None
     }
+
+    /// Logs the connection. Called for the first one, and after each failure that was logged.
+    #[doc(hidden)]
+    fn announce(&self) {}
 
     /// See [`MetaDataDao::losses`].
     #[doc(hidden)]
@@ -272,6 +277,7 @@ async fn stay_connected<D: Dial>(
     changes: broadcast::Sender<Change>,
 ) -> Option<String> {
     let mut previous: Option<Arc<Linked<D::Session>>> = None;
+    let mut log = OutageLog::default();
     while !tell.is_closed() {
         let dialling = match &previous {
             Some(previous) => dial.redial(&previous.session, &changes),
@@ -281,6 +287,9 @@ async fn stay_connected<D: Dial>(
             Err(_) => format!("no connection within {:?}", dial.dial_timeout()),
             Ok(Err(reason)) => reason,
             Ok(Ok((session, mut carrier))) => {
+                if log.connected() {
+                    session.announce();
+                }
                 let hangs = Notify::new();
                 let linked = previous.insert(Arc::new(Linked { session, hangs }));
                 let _ = tell.send_replace(Ok(Arc::clone(linked)));
@@ -303,10 +312,10 @@ async fn stay_connected<D: Dial>(
             return Some(reason);
         }
         let reason = format!("{} is unavailable: {reason}", D::NAME);
-        let error = LineError::Disconnected { reason };
-        if tell.send_replace(Err(error.clone())).err().as_ref() != Some(&error) {
-            tracing::warn!("{error}");
+        if log.failed(&reason) {
+            tracing::warn!("{reason}");
         }
+        let _ = tell.send_replace(Err(LineError::Disconnected { reason }));
         sleep(PAUSE).await;
     }
     None

@@ -27,7 +27,8 @@ const POSTGRES_FACTS: &str = "
         has_table_privilege(to_regclass($1)::oid, 'UPDATE'),
         coalesce(has_schema_privilege(current_schema(), 'CREATE'), false),
         clock_timestamp(),
-        to_regproc(CASE $1 WHEN 'doyen_store' THEN 'doyen_apply' ELSE 'doyen_write' END) IS NOT NULL";
+        has_function_privilege(
+            to_regproc(CASE $1 WHEN 'doyen_store' THEN 'doyen_apply' ELSE 'doyen_write' END), 'EXECUTE')";
 
 pub(super) async fn metadata(settings: &Settings) -> Vec<Finding> {
     match &settings.store {
@@ -131,7 +132,7 @@ async fn postgres(
     let may_write: Option<bool> = facts.try_get(3).map_err(failed)?;
     let may_create: bool = facts.try_get(4).map_err(failed)?;
     let time: SystemTime = facts.try_get(5).map_err(failed)?;
-    let has_procedure: bool = facts.try_get(6).map_err(failed)?;
+    let may_call: Option<bool> = facts.try_get(6).map_err(failed)?;
     let place = format!("the PostgreSQL database {name}");
     let finding = if !["UTF8", "SQL_ASCII"].contains(&encoding) {
         let remedy = "use one made with `createdb --encoding=UTF8 --template=template0`";
@@ -147,14 +148,18 @@ async fn postgres(
             evidence,
             "make it the owner of the database and its tables",
         )
-    } else if !has_procedure && !may_create {
-        let evidence = format!("this login may not create this release's procedures in {place}");
-        Finding::failed(check, evidence, "grant it CREATE on its schema")
     } else if let Some(problem) = connection.blockage().await {
         Finding::failed(check, problem, "see the manual's PostgreSQL page")
     } else if !has_fsync {
         let evidence = format!("{place} runs with fsync = off, so a crash of its host loses data");
         Finding::warning(check, evidence, "set fsync = on in postgresql.conf")
+    } else if !may_call.unwrap_or(may_create) {
+        let evidence = format!(
+            "this login may not create or call Doyen's procedures in {place}, so a host that dies \
+             during a write delays the others by seconds"
+        );
+        let remedy = "grant it CREATE on its schema for one start, or EXECUTE if they exist";
+        Finding::warning(check, evidence, remedy)
     } else if may_write.is_some() {
         Finding::ok(check, format!("{place} accepts writes and has {table}"))
     } else {

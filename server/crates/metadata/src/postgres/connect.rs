@@ -3,7 +3,7 @@
 use super::diagnosis::{STANDBY_MISSING, waits_for_standby};
 use super::login::{Login, Transport};
 use super::problem::explain;
-use super::silence;
+use super::silence::{self, Sweeps};
 use super::tls::{Tls, own_options};
 use anyhow::{anyhow, bail};
 use doyen_core::store::key::Key;
@@ -57,17 +57,16 @@ pub(super) struct Connection {
 impl Connection {
     /// Tries all hosts at once. Of those that accept writes, takes the one that was promoted last,
     /// and among equals the first of the URL.
-    ///
-    /// With `changes` it is the metadata store's, and also ends the sessions of silent clients.
     pub(super) async fn to_primary(
         config: &Config,
         store_call: Duration,
         changes: Option<&broadcast::Sender<Change>>,
+        sweeps: Sweeps,
     ) -> anyhow::Result<Self> {
         let hosts = logins(config, store_call)?;
         let attempt = async |index: usize| {
             let (host, login) = &hosts[index];
-            let opened = Self::open(host, login.clone(), changes).await;
+            let opened = Self::open(host, login.clone(), changes, sweeps).await;
             (index, opened.map_err(|error| anyhow!("{host}: {error}")))
         };
         let mut attempts: FuturesUnordered<_> = (0..hosts.len()).map(attempt).collect();
@@ -98,6 +97,7 @@ impl Connection {
         host: &str,
         mut login: Login,
         changes: Option<&broadcast::Sender<Change>>,
+        sweeps: Sweeps,
     ) -> anyhow::Result<Self> {
         let (client, transport) = login.open().await?;
         let client = Arc::new(client);
@@ -105,13 +105,13 @@ impl Connection {
         let test_notification = Arc::new(Notify::new());
         let notify = Arc::clone(&test_notification);
         let driving = drive(transport, closed, changes.cloned(), notify);
-        let sweeps = changes.map(|_| login.store_call);
+        let store_call = login.store_call;
         let shared = Arc::clone(&client);
         let task = tokio::spawn(async move {
             tokio::select! {
                 biased;
                 reason = driving => reason,
-                never = silence::keep_alive(&shared, sweeps) => match never {},
+                never = silence::keep_alive(&shared, sweeps, store_call) => match never {},
             }
         });
         // The name of a WAL file begins with its timeline. Some hosted services lack the functions.
@@ -159,6 +159,12 @@ impl Connection {
         }
         let listen = "LISTEN doyen; LISTEN doyen_loss";
         self.client.batch_execute(listen).await.map_err(failed)
+    }
+
+    /// Whether a procedure exists, and this role may call it.
+    pub(super) async fn can_call(&self, procedure: &'static str) -> Result<bool, Error> {
+        let query = format!("SELECT has_function_privilege(to_regproc('{procedure}'), 'EXECUTE')");
+        Ok(text(&self.client, &query).await? == "t")
     }
 
     /// Has a second connection send a notification. It cannot arrive through a pooler that lends us

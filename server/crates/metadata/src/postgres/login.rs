@@ -5,7 +5,7 @@ use super::problem::{FEWER_CONNECTIONS, Problem, cause_of, explain};
 use super::silence;
 use super::tls::{Stream, Tls};
 use doyen_support::health::Cause;
-use doyen_support::net::dial::look_up;
+use doyen_support::net::dial::{PASSWORD_ADDRESS_AGE_MAX, look_up_recent};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use std::io;
@@ -55,7 +55,12 @@ impl Login {
         let ([Host::Tcp(name)], []) = (config.get_hosts(), config.get_hostaddrs()) else {
             return Ok(vec![config.clone()]);
         };
-        let found = look_up(name, 0).await;
+        // A server can ask for the password in the clear.
+        let age_max = match config.get_password() {
+            Some(_) if !self.tls.checks_name => PASSWORD_ADDRESS_AGE_MAX,
+            _ => Duration::MAX,
+        };
+        let found = look_up_recent(name, 0, age_max).await;
         let mut addresses = found.map_err(|error| Problem::new(Cause::ConnectFailing, error))?;
         if config.get_load_balance_hosts() == LoadBalanceHosts::Random {
             addresses.sort_by_cached_key(|_| uuid::Uuid::new_v4());
@@ -98,8 +103,8 @@ impl Login {
             }
             Err(_) => {
                 let text = format!(
-                    "a new client logs in and then waits, as behind a pooler whose pool is full; \
-                     raise PgBouncer's `default_pool_size`, {FEWER_CONNECTIONS}"
+                    "a new client logs in and then waits, as behind a pooler that is paused or whose \
+                     pool is full; raise PgBouncer's `default_pool_size`, {FEWER_CONNECTIONS}"
                 );
                 Err(Problem::new(Cause::NoConnectionLeft, text))
             }
@@ -139,7 +144,7 @@ fn settings(store_call: Duration) -> String {
     let lock_millis = store_call.as_millis().saturating_mul(2);
     let silence_seconds = silence::timeout(store_call).as_secs();
     format!(
-        "SELECT set_config(name, value, false) FROM pg_settings JOIN (VALUES
+        "SELECT set_config(name, value, false) FROM (VALUES
             -- A commit is durable before it is acknowledged, and waits for those before it.
             ('synchronous_commit',
                 regexp_replace(current_setting('synchronous_commit'), '^(off|local)$', 'on')),
@@ -153,7 +158,7 @@ fn settings(store_call: Duration) -> String {
             -- The session of a silent client ends.
             ('idle_session_timeout', '{silence_seconds}s'), ('tcp_user_timeout', '{silence_seconds}s'),
             ('tcp_keepalives_idle', '5'), ('tcp_keepalives_interval', '2')
-        ) wanted (name, value) USING (name)"
+        ) wanted (name, value) WHERE current_setting(name, true) IS NOT NULL"
     )
 }
 

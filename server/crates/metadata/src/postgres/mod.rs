@@ -12,6 +12,7 @@ mod history;
 pub mod listing;
 mod login;
 mod pages;
+mod parameters;
 mod plain;
 mod problem;
 mod silence;
@@ -36,6 +37,7 @@ use futures_util::FutureExt;
 use futures_util::future::try_join3;
 use history::{History, LOSS_RECORDED, Status};
 use problem::explain;
+use silence::Sweeps;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +54,10 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The SQLSTATE with which the function reports a failed operation.
 const REFUSED: &str = "DY001";
+const APPLY: &str = "CALL doyen_apply($1, $2, $3, $4, $5, $6, NULL, NULL)";
+/// For a role without that procedure. It keeps its lock until Sync, or until [`silence::sweep`].
+const PLAIN_COMMIT: &str =
+    "SELECT stamp, doyen_commits() FROM doyen_commit($1, $2, $3, $4, $5, $6) stamp";
 const READ_ONLY: &str = "the server has become read-only";
 const NO_FSYNC: &str =
     "PostgreSQL runs with `fsync = off`: a crash of its host loses acknowledged jobs";
@@ -71,10 +77,11 @@ impl PostgresOptions {
     async fn connect(
         &self,
         changes: Option<&broadcast::Sender<Change>>,
+        sweeps: Sweeps,
     ) -> anyhow::Result<Connection> {
         let config = self.with_password()?;
         // Boxed, because the future is large.
-        Connection::to_primary(&config, self.store_call, changes)
+        Connection::to_primary(&config, self.store_call, changes, sweeps)
             .boxed()
             .await
     }
@@ -106,6 +113,8 @@ pub struct PostgresSession {
     /// The run of the server; see [`History`].
     run: i64,
     has_fsync: bool,
+    commit_statement: &'static str,
+    host: String,
     close: mpsc::Sender<String>,
 }
 
@@ -126,8 +135,7 @@ impl Dial for PostgresOptions {
         &self,
         changes: &broadcast::Sender<Change>,
     ) -> Result<(PostgresSession, JoinHandle<String>), String> {
-        let opened = PostgresSession::open(self, Arc::default(), changes).await;
-        opened.map_err(|error| error.to_string())
+        PostgresSession::open(self, None, changes, Sweeps::Regularly).await
     }
 
     async fn redial(
@@ -135,8 +143,40 @@ impl Dial for PostgresOptions {
         previous: &PostgresSession,
         changes: &broadcast::Sender<Change>,
     ) -> Result<(PostgresSession, JoinHandle<String>), String> {
-        let opened = PostgresSession::open(self, Arc::clone(&previous.history), changes).await;
-        opened.map_err(|error| error.to_string())
+        PostgresSession::open(self, Some(previous), changes, Sweeps::Regularly).await
+    }
+}
+
+/// How a driver reaches the store. There may be hundreds, so regular sweeps are left to servers.
+#[doc(hidden)]
+pub struct DriverOptions(pub PostgresOptions);
+
+#[async_trait]
+impl Dial for DriverOptions {
+    type Session = PostgresSession;
+    const NAME: &'static str = PostgresOptions::NAME;
+
+    fn store_call(&self) -> Duration {
+        self.0.store_call
+    }
+
+    fn dial_timeout(&self) -> Duration {
+        DIAL_TIMEOUT
+    }
+
+    async fn dial(
+        &self,
+        changes: &broadcast::Sender<Change>,
+    ) -> Result<(PostgresSession, JoinHandle<String>), String> {
+        PostgresSession::open(&self.0, None, changes, Sweeps::OnRequest).await
+    }
+
+    async fn redial(
+        &self,
+        previous: &PostgresSession,
+        changes: &broadcast::Sender<Change>,
+    ) -> Result<(PostgresSession, JoinHandle<String>), String> {
+        PostgresSession::open(&self.0, Some(previous), changes, Sweeps::OnRequest).await
     }
 }
 
@@ -144,15 +184,18 @@ impl PostgresSession {
     /// Connects to the primary, and creates the tables if they are missing.
     async fn open(
         options: &PostgresOptions,
-        history: Arc<History>,
+        previous: Option<&Self>,
         changes: &broadcast::Sender<Change>,
-    ) -> anyhow::Result<(Self, JoinHandle<String>)> {
-        let connection = options.connect(Some(changes)).await?;
+        sweeps: Sweeps,
+    ) -> Result<(Self, JoinHandle<String>), String> {
+        let history = previous.map_or_else(Arc::default, |session| Arc::clone(&session.history));
+        let connection = options.connect(Some(changes), sweeps).await;
+        let connection = connection.map_err(|error| error.to_string())?;
         let host = connection.host.clone();
         timeout(SETUP_TIMEOUT, Self::set_up(connection, history))
             .await
             .unwrap_or_else(|_| Err(anyhow!(setup_timed_out(SETUP_TIMEOUT))))
-            .map_err(|error| anyhow!("{host}: {error}"))
+            .map_err(|error| format!("{host}: {error}"))
     }
 
     async fn set_up(
@@ -167,18 +210,21 @@ impl PostgresSession {
         };
         let store_id = value("SELECT id FROM doyen_store").await?;
         let has_fsync = value("SHOW fsync").await? != "off";
-        tracing::info!(host = connection.host, "connected to PostgreSQL");
+        let commit_statement = match connection.can_call("doyen_apply").await {
+            Ok(true) => APPLY,
+            Ok(false) => PLAIN_COMMIT,
+            Err(error) => return Err(anyhow!(explain(&error))),
+        };
         let session = Self {
             client: connection.client,
             store_id,
             history,
             run,
             has_fsync,
+            commit_statement,
+            host: connection.host,
             close: connection.close,
         };
-        if let Some(warning) = session.warning() {
-            tracing::warn!("{warning}");
-        }
         Ok((session, connection.task))
     }
 
@@ -223,6 +269,19 @@ impl Session for PostgresSession {
         &self.store_id
     }
 
+    fn announce(&self) {
+        tracing::info!(host = self.host, "connected to PostgreSQL");
+        if self.commit_statement == PLAIN_COMMIT {
+            tracing::warn!(
+                "the role may not create or call doyen_apply, so a host that dies during a commit \
+                 delays the others by seconds; grant it CREATE on its schema for one start"
+            );
+        }
+        if let Some(warning) = self.warning() {
+            tracing::warn!("{warning}");
+        }
+    }
+
     async fn commit(&self, transaction: &Transaction) -> CommitOutcome {
         let all = &transaction.operations;
         let (folders, names): (Vec<&str>, Vec<&str>) = all
@@ -243,7 +302,7 @@ impl Session for PostgresSession {
             versions.push(version.map(|version| i64::from(version.0)));
         }
         let id = &transaction.id.0;
-        let call = "CALL doyen_apply($1, $2, $3, $4, $5, $6, NULL, NULL)";
+        let call = self.commit_statement;
         let given: [(&(dyn ToSql + Sync), Type); 6] = [
             (id, Type::TEXT),
             (&kinds, Type::TEXT_ARRAY),

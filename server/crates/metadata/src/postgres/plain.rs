@@ -4,7 +4,7 @@ use super::PostgresOptions;
 use super::connect::Connection;
 use super::diagnosis::blockage;
 use super::problem::{Problem, explain};
-use super::silence;
+use super::silence::{self, Sweeps};
 use std::io::{self, ErrorKind};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error};
@@ -15,7 +15,8 @@ pub struct PlainConnection(Connection);
 impl PlainConnection {
     /// Connects as the metadata store does, but creates nothing and listens to nothing.
     pub async fn open(options: &PostgresOptions) -> io::Result<Self> {
-        options.connect(None).await.map(Self).map_err(|reason| {
+        let opened = options.connect(None, Sweeps::OnRequest).await;
+        opened.map(Self).map_err(|reason| {
             io::Error::new(
                 ErrorKind::ConnectionRefused,
                 format!("PostgreSQL at {reason}"),
@@ -26,6 +27,12 @@ impl PlainConnection {
     /// The client of this connection.
     pub fn client(&self) -> &Client {
         &self.0.client
+    }
+
+    /// Whether a procedure exists, and this role may call it.
+    pub async fn can_call(&self, procedure: &'static str) -> io::Result<bool> {
+        let found = self.0.can_call(procedure).await;
+        found.map_err(|error| self.failure(&error))
     }
 
     /// Ends the sessions of Doyen's silent clients in this database.

@@ -118,3 +118,17 @@ fn limit(error: &DbError) -> Option<&'static str> {
         None
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_standby_that_refuses_us_hides_no_problem_of_the_primary() {
+        for cause in [Cause::StandbyMissing, Cause::CommitsBlocked] {
+            let causes = [Cause::LoginRefused, Cause::NoConnectionLeft, cause];
+            let problems = causes.map(|cause| Problem::new(cause, ""));
+            assert_eq!(Problem::most_specific(&problems).cause, cause);
+        }
+    }
+}

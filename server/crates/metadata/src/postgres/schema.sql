@@ -46,7 +46,7 @@ IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('doyen_store')
     END $count$;
     CREATE TRIGGER doyen_count AFTER UPDATE ON doyen_store EXECUTE FUNCTION doyen_count();
 END IF;
-IF to_regproc('doyen_apply') IS NULL THEN
+IF to_regproc('doyen_apply') IS NULL THEN BEGIN
     -- Locks and commits within one message of the client. A plain statement would keep its locks until the next one,
     -- Sync. A simple query would not, but has its values in its text, which PostgreSQL logs at each refusal.
     CREATE PROCEDURE doyen_apply(id text, kinds text[], folders text[], names text[], contents text[], versions bigint[],
@@ -55,7 +55,9 @@ IF to_regproc('doyen_apply') IS NULL THEN
         commits := doyen_commits();
         COMMIT;
     END $apply$;
-END IF;
+EXCEPTION WHEN insufficient_privilege OR raise_exception THEN
+    -- The role has lost CREATE since the tables were made, or an event trigger forbids it. It then uses a plain statement.
+END; END IF;
 IF to_regprocedure('doyen_time(bigint)') IS NOT NULL THEN
     RETURN;
 END IF;

@@ -13,20 +13,32 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 const HEARTBEATS_PER_SWEEP: u32 = 3;
 
+/// When a connection ends the sessions of silent clients.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sweeps {
+    Regularly,
+    /// The metadata store does so whenever it connects, as it does after a blocked operation.
+    OnRequest,
+}
+
 /// How long a client may be silent.
 pub(super) fn timeout(store_call: Duration) -> Duration {
     store_call.saturating_mul(3).max(TIMEOUT_MIN)
 }
 
-/// Sends heartbeats for ever. Given the store's timeout, it also sweeps.
-pub(super) async fn keep_alive(client: &Client, sweeps: Option<Duration>) -> Infallible {
+/// Sends heartbeats for ever.
+pub(super) async fn keep_alive(
+    client: &Client,
+    sweeps: Sweeps,
+    store_call: Duration,
+) -> Infallible {
     loop {
         for _ in 0..HEARTBEATS_PER_SWEEP {
             sleep(HEARTBEAT_INTERVAL).await;
             // The transport reports a broken connection.
             let _ = client.batch_execute("SELECT").await;
         }
-        if let Some(store_call) = sweeps {
+        if sweeps == Sweeps::Regularly {
             sweep(client, store_call).await;
         }
     }
@@ -42,7 +54,7 @@ pub(super) async fn sweep(client: &Client, store_call: Duration) {
         WHERE datname = current_database() AND usename = session_user
             AND (application_name = nullif(current_setting('application_name'), '')
                 OR query LIKE 'SELECT %doyen_commit($1,%')
-            -- One that has written blocks others: an older release commits only at its last message.
+            -- One that has written blocks others: a plain statement commits only at its last message.
             AND now() - state_change > interval '{seconds} s' / CASE WHEN backend_xid IS NULL THEN 1 ELSE 5 END
             AND CASE wait_event
                 WHEN 'ClientWrite' THEN true

@@ -1,4 +1,4 @@
-//! TLS to PostgreSQL, with `sslmode`, `sslrootcert`, `sslcert` and `sslkey` as libpq has them.
+//! TLS to PostgreSQL, with its parameters as libpq has them.
 //!
 //! The client library's [`Config`] knows only three modes and no files. So the parameters travel at the end
 //! of its `options`, and are taken off before a connection is made. That way no copy of a configuration
@@ -7,7 +7,9 @@
 use anyhow::{anyhow, bail};
 use doyen_support::net::tls::verifier::Verifier;
 use doyen_support::net::tls::{pem, provider};
-use rustls::ClientConfig;
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, SupportedProtocolVersion};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -23,6 +25,8 @@ const MARK: &str = " --doyen.tls=";
 
 pub(super) type Stream = <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream;
 
+type Parameters<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
+
 /// How connections are encrypted.
 #[derive(Clone)]
 pub(super) struct Tls {
@@ -30,9 +34,10 @@ pub(super) struct Tls {
     pub(super) first: SslMode,
     /// What is tried if the server refuses the first way.
     pub(super) second: Option<SslMode>,
+    pub(super) checks_name: bool,
 }
 
-/// Parses a URL or a text of `key=value` pairs with `parse`, which is not given the parameters of TLS.
+/// Parses a URL or a text of `key=value` pairs with `parse`, which gets only what the library knows.
 ///
 /// # Errors
 /// That of `parse`, or a hint that begins with `: `.
@@ -40,33 +45,8 @@ pub fn parse_with<E: Display>(
     text: &str,
     parse: impl Fn(&str) -> Result<Config, E>,
 ) -> anyhow::Result<Config> {
-    const NAMES: [&str; 4] = ["sslmode", "sslrootcert", "sslcert", "sslkey"];
-    let parse = |text: &str| parse(text).map_err(|error| anyhow!("{error:#}"));
-    let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
-    let (start, pairs, separator) = match text.split_once('?') {
-        Some((base, query)) if is_url => (format!("{base}?"), query, "&"),
-        _ if is_url => return parse(text),
-        _ => (String::new(), text, " "),
-    };
-    let mut taken = form_urlencoded::Serializer::new(String::new());
-    let mut kept = Vec::new();
-    for pair in pairs.split(separator) {
-        match pair
-            .split_once('=')
-            .filter(|(name, _)| NAMES.contains(name))
-        {
-            Some((name, value)) if is_url => {
-                taken.append_pair(
-                    name,
-                    &percent_encoding::percent_decode_str(value).decode_utf8_lossy(),
-                );
-            }
-            Some((name, value)) => drop(taken.append_pair(name, value.trim_matches('\''))),
-            None => kept.push(pair),
-        }
-    }
-    let mut config = parse((start + &kept.join(separator)).trim_end_matches('?'))?;
-    let taken = taken.finish();
+    let (kept, taken) = super::parameters::divide(text).map_err(|error| anyhow!(": {error}"))?;
+    let mut config = parse(&kept).map_err(|error| anyhow!("{error:#}"))?;
     if !taken.is_empty() {
         let options = format!("{}{MARK}{taken}", config.get_options().unwrap_or_default());
         config.options(options);
@@ -86,7 +66,7 @@ impl Tls {
     pub(super) fn of(config: &Config) -> anyhow::Result<Self> {
         let carried = config.get_options().and_then(|all| all.split_once(MARK));
         let carried = carried.map_or("", |(_, parameters)| parameters);
-        let given: BTreeMap<_, _> = form_urlencoded::parse(carried.as_bytes()).collect();
+        let given: Parameters<'_> = form_urlencoded::parse(carried.as_bytes()).collect();
         let is_system = given
             .get("sslrootcert")
             .is_some_and(|file| file == "system");
@@ -125,12 +105,14 @@ impl Tls {
                 "sslmode={mode} needs sslrootcert=FILE, sslrootcert=system or ~/.postgresql/root.crt"
             );
         }
+        let checks_name = mode == "verify-full";
         let verifier = Verifier {
             roots,
-            checks_name: mode == "verify-full",
+            checks_name,
             self_signed: Vec::new(),
         };
         let client = client_config(
+            &given,
             verifier,
             file("sslcert", "postgresql.crt")?,
             file("sslkey", "postgresql.key")?,
@@ -139,6 +121,7 @@ impl Tls {
             connector: MakeRustlsConnect::new(client),
             first,
             second,
+            checks_name,
         })
     }
 }
@@ -147,13 +130,37 @@ fn default_file(name: &str) -> Option<PathBuf> {
     Some(std::env::home_dir()?.join(".postgresql").join(name)).filter(|file| file.exists())
 }
 
+/// Those that rustls has, within the limits of the URL.
+fn versions(given: &Parameters<'_>) -> anyhow::Result<Vec<&'static SupportedProtocolVersion>> {
+    const BY_MINOR: [&str; 4] = ["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"];
+    let limit = |name: &str, default| match given.get(name).filter(|value| !value.is_empty()) {
+        None => Ok(default),
+        Some(value) => {
+            let minor = BY_MINOR
+                .iter()
+                .position(|known| known.eq_ignore_ascii_case(value));
+            minor.ok_or_else(|| anyhow!("{name} must be TLSv1.2 or TLSv1.3"))
+        }
+    };
+    match (
+        limit("ssl_min_protocol_version", 2)?,
+        limit("ssl_max_protocol_version", 3)?,
+    ) {
+        (..=2, 2) => Ok(vec![&TLS12]),
+        (..=2, 3) => Ok(vec![&TLS13, &TLS12]),
+        (3, 3) => Ok(vec![&TLS13]),
+        _ => bail!("ssl_max_protocol_version must be at least TLSv1.2, and at least the minimum"),
+    }
+}
+
 fn client_config(
+    given: &Parameters<'_>,
     verifier: Verifier,
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
 ) -> anyhow::Result<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()?
+        .with_protocol_versions(&versions(given)?)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match (certificate, key) {
@@ -164,6 +171,11 @@ fn client_config(
             })?,
         (Some(_), None) => bail!("sslcert needs sslkey"),
         (None, _) => builder.with_no_client_auth(),
+    };
+    config.enable_sni = match given.get("sslsni").map(|value| &**value) {
+        None | Some("1") => true,
+        Some("0") => false,
+        Some(_) => bail!("sslsni must be 0 or 1"),
     };
     // PostgreSQL requires it with `sslnegotiation=direct`.
     config.alpn_protocols = vec![b"postgresql".to_vec()];

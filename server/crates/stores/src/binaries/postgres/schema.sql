@@ -17,7 +17,7 @@ IF to_regclass('doyen_objects') IS NULL THEN
     -- Jars and wheels are compressed already.
     ALTER TABLE doyen_chunks ALTER data SET STORAGE EXTERNAL;
 END IF;
-IF to_regproc('doyen_write') IS NULL THEN
+IF to_regproc('doyen_write') IS NULL THEN BEGIN
     -- Locks and commits within one message of the client. A plain statement would keep its locks until the next one, Sync.
     CREATE PROCEDURE doyen_write(statement text, id text, name text, number bigint, data bytea, INOUT result bigint)
     LANGUAGE plpgsql AS $write$ BEGIN
@@ -28,5 +28,7 @@ IF to_regproc('doyen_write') IS NULL THEN
         EXECUTE statement INTO result USING id, name, number, data;
         COMMIT;
     END $write$;
-END IF;
+EXCEPTION WHEN insufficient_privilege OR raise_exception THEN
+    -- The role has lost CREATE since the tables were made, or an event trigger forbids it. It then uses a plain statement.
+END; END IF;
 END $schema$;

@@ -4,6 +4,7 @@ use doyen_metadata::postgres::diagnosis::diagnose;
 use doyen_metadata::postgres::{PlainConnection, PostgresOptions};
 use doyen_support::health::Cause;
 use std::io::{self, ErrorKind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -18,6 +19,11 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Drivers rarely use binaries, and there may be hundreds of them.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Continues a `RETURNING`, and takes one of the four locks of `doyen_write`.
+const TAKE_SLOT: &str = "(SELECT pg_advisory_xact_lock(5264719038180 + floor(random() * 4)::int)::text
+    WHERE NOT EXISTS (
+        SELECT FROM generate_series(0, 3) slot WHERE pg_try_advisory_xact_lock(5264719038180 + slot)))";
 
 /// The value of a placeholder, with its type.
 pub(super) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
@@ -51,12 +57,17 @@ pub(super) struct Session {
     options: PostgresOptions,
     /// The connection, and when it was last used.
     current: Mutex<Option<(Arc<PlainConnection>, Instant)>>,
+    /// Whether the latest connection can call `doyen_write`.
+    has_procedure: AtomicBool,
 }
 
 impl Session {
     pub(super) fn new(options: PostgresOptions) -> Arc<Self> {
-        let current = Mutex::default();
-        Arc::new(Self { options, current })
+        Arc::new(Self {
+            options,
+            current: Mutex::default(),
+            has_procedure: AtomicBool::new(false),
+        })
     }
 
     /// Commits an idempotent statement. Returns the number in its `RETURNING`, if it changed a row.
@@ -73,7 +84,19 @@ impl Session {
             (&values.number, Type::INT8),
             (&values.data, Type::BYTEA),
         ];
-        let rows = match self.query(call, &parameters).await {
+        let written = async {
+            match within("setting up the session", TIMEOUT, self.connection()).await {
+                Err(error) if error.kind() != ErrorKind::ConnectionAborted => return Err(error),
+                _ => {}
+            }
+            if self.has_procedure.load(Ordering::Relaxed) {
+                return self.query(call, &parameters).await;
+            }
+            // It keeps its locks until Sync, or until a server ends the session.
+            let plain = format!("{statement}, {TAKE_SLOT}");
+            self.query(&plain, &parameters[1..]).await
+        };
+        let rows = match written.await {
             Err(error) if error.kind() == ErrorKind::TimedOut => {
                 return Err(match diagnose(&self.options).await {
                     Some(problem) if problem.cause == Cause::StandbyMissing => {
@@ -100,7 +123,7 @@ impl Session {
     /// Checks that the tables can be read, on a server that is still the primary.
     pub(super) async fn ping(self: &Arc<Self>) -> io::Result<()> {
         // A standby refuses row locks, also if no row matches.
-        let statement = "SELECT FROM doyen_objects WHERE false FOR KEY SHARE";
+        let statement = "SELECT FROM doyen_objects o, doyen_chunks WHERE false FOR KEY SHARE OF o";
         self.query_within(statement, &[], PING_TIMEOUT).await?;
         // The records may be in another store, and then nobody else does this.
         let connection = self.connection().await?;
@@ -158,6 +181,12 @@ impl Session {
         );
         let created = connection.client().batch_execute(&setup).await;
         created.map_err(|error| connection.failure(&error))?;
+        let has_procedure = connection.can_call("doyen_write").await?;
+        self.has_procedure.store(has_procedure, Ordering::Relaxed);
+        if !has_procedure {
+            // Before any write, behind which a ping would wait.
+            connection.end_silent_sessions().await;
+        }
         *current = Some((Arc::clone(&connection), Instant::now()));
         let opened = Arc::downgrade(&connection);
         tokio::spawn(close_when_idle(Arc::downgrade(self), opened));
