@@ -9,19 +9,23 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::process::Command;
+use tokio::time::Instant;
 
 /// What the compiler must write, in its working directory.
 pub(super) const OUTPUT: &str = "built.jar";
 
-/// Its standard input is the lock.
+/// Its standard input is the lock, whose file has one byte while the compiler runs.
 const SCRIPT: &str = r#"seconds=$1 output=$2 jar=$3 log=$4 scratch=$5
 shift 5
+printf . >&0
 timeout -s KILL "$seconds" "$@" </dev/null && mv "$output" "$jar" && rm -f "$log"
 status=$?
+printf . >&0
 cd / && rm -rf "$scratch"
 exit $status"#;
 
@@ -29,6 +33,8 @@ const SCRATCH_PREFIX: &str = ".build-";
 /// Far longer than any compilation may take.
 const SCRATCH_AGE_MAX: Duration = Duration::from_secs(3_600);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the lock may be held without a compiler.
+const LOCK_IDLE_MAX: Duration = Duration::from_secs(10);
 /// How much of the compiler's output goes into an error.
 const OUTPUT_BYTES_MAX: u64 = 16 * 1024;
 
@@ -96,16 +102,34 @@ pub(super) fn log_of(jar: &Path) -> PathBuf {
 }
 
 /// Waits until no other compiler works in this folder, so contexts that start together build once.
-pub(super) async fn lock(folder: &Path) -> io::Result<File> {
+///
+/// It replaces the lock of a paused process. Should that resume, two compilers only waste time.
+pub(super) async fn lock(folder: &Path, compiler_timeout: Duration) -> io::Result<File> {
     let path = created(folder)?.join(".lock");
-    let file = File::create(&path).map_err(|e| named(&e, "cannot write", &path))?;
+    let mut holder = None;
+    let mut since = Instant::now();
     // A blocking wait could not be cancelled.
     loop {
+        let file = File::options().append(true).create(true).open(&path);
+        let file = file.map_err(|e| named(&e, "cannot write", &path))?;
         match file.try_lock() {
-            Ok(()) => return Ok(file),
-            Err(TryLockError::WouldBlock) => tokio::time::sleep(LOCK_POLL_INTERVAL).await,
+            Ok(()) => return file.set_len(0).map(|()| file),
+            Err(TryLockError::WouldBlock) => {}
             Err(TryLockError::Error(e)) => return Err(named(&e, "cannot lock", &path)),
         }
+        let found = file.metadata()?;
+        let state = (found.ino(), found.len(), found.modified()?);
+        if holder.replace(state) != Some(state) {
+            since = Instant::now();
+        }
+        let limit = match found.len() {
+            1 => compiler_timeout + LOCK_IDLE_MAX,
+            _ => LOCK_IDLE_MAX,
+        };
+        if since.elapsed() > limit && fs::remove_file(&path).is_ok() {
+            tracing::warn!(path = %path.display(), "replacing the lock of a stalled process");
+        }
+        tokio::time::sleep(LOCK_POLL_INTERVAL).await;
     }
 }
 
@@ -142,7 +166,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (folder, environment) = (folder.path(), crate::environment::allowed());
         let compiler = Compiler {
-            lock: lock(folder).await.unwrap(),
+            lock: lock(folder, Duration::ZERO).await.unwrap(),
             scratch: scratch_in(folder).unwrap(),
             command: vec!["sleep".into(), "60".into()],
             environment: &environment,
@@ -152,6 +176,22 @@ mod tests {
         let error = compiler.run(&folder.join("a.jar")).await.unwrap_err();
         assert!(error.to_string().contains("status: 137"), "{error}");
         assert!(folder.join("a.log").exists() && !scratch.exists());
+        assert_eq!(fs::read(folder.join(".lock")).unwrap(), b"..");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_paused_holder_loses_the_lock_and_a_compiler_keeps_it_for_its_time() {
+        const TIMEOUT: Duration = Duration::from_secs(60);
+        for (marks, is_compiling) in [("", false), (".", true), ("..", false)] {
+            let folder = tempfile::tempdir().unwrap();
+            let _paused = lock(folder.path(), TIMEOUT).await.unwrap();
+            fs::write(folder.path().join(".lock"), marks).unwrap();
+            let began = Instant::now();
+            let next = tokio::time::timeout(TIMEOUT * 2, lock(folder.path(), TIMEOUT));
+            next.await.unwrap().unwrap();
+            assert!(began.elapsed() > LOCK_IDLE_MAX);
+            assert_eq!(began.elapsed() > TIMEOUT, is_compiling);
+        }
     }
 
     #[test]
