@@ -12,6 +12,8 @@ use crate::{Outcome, browser, trouble};
 use std::path::PathBuf;
 use std::process::Command;
 
+const NO_JAVA: &str = "no Java; remedy: apt-get install openjdk-17-jre-headless, or set JAVA_HOME";
+
 /// Defines the enum and the list of its variants together.
 macro_rules! define {
     ($($(#[$doc:meta])* $name:ident,)+) => {
@@ -105,12 +107,18 @@ define! {
     Git,
     /// curl.
     Curl,
+    /// The command `openssl`.
+    OpenSsl,
     /// Python's bindings to Kerberos.
     KerberosPython,
     /// OpenLDAP.
     OpenLdap,
+    /// The package `oidc-provider` of npm, on Node.js of conda-forge.
+    OidcProvider,
     /// HAProxy.
     HaProxy,
+    /// nginx.
+    Nginx,
     /// Monit.
     Monit,
     /// Prometheus' `promtool`.
@@ -150,10 +158,7 @@ impl Need {
             Self::Release0_3_0 => Release::V0_3_0.program().map(drop),
             Self::Release1b809747 => Release::Commit1b809747.program().map(drop),
             Self::Clients | Self::Optimised => self.find_program().map(drop),
-            Self::Java => holds(
-                java().is_some(),
-                "no Java; remedy: apt-get install openjdk-17-jre-headless, or set JAVA_HOME",
-            ),
+            Self::Java => holds(java().is_some(), NO_JAVA),
             Self::Jdk => run(Command::new(java_program().with_file_name("javac")).arg("-version"))
                 .map(drop)
                 .map_err(remedy("apt-get install openjdk-17-jdk-headless")),
@@ -193,10 +198,13 @@ impl Need {
             Self::PgBouncer => debian::tool("pgbouncer", "pgbouncer", say).map(drop),
             Self::Kerberos => kerberos::kdc(say).map(drop),
             Self::Git => works("git", "--version").map_err(remedy("apt-get install git")),
+            Self::OpenSsl => works("openssl", "version").map_err(remedy("apt-get install openssl")),
             Self::Curl => debian::tool("curl", "curl", say).map(drop),
             Self::KerberosPython => kerberos::python(say).map(drop),
             Self::OpenLdap => debian::tool("slapd", "slapd", say).map(drop),
+            Self::OidcProvider => crate::services::openid::certified::install(say).map(drop),
             Self::HaProxy => debian::tool("haproxy", "haproxy", say).map(drop),
+            Self::Nginx => debian::tool("nginx", "nginx", say).map(drop),
             Self::Monit => debian::tool("monit", "monit", say).map(drop),
             Self::Promtool => debian::tool("prometheus", "promtool", say).map(drop),
             Self::Minio => conda::program(minio::PACKAGE, "minio", say).map(drop),

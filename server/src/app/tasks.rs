@@ -133,6 +133,10 @@ pub(super) fn credentials(
         let expiry = Expiry::open(identity, Some(cluster.trust))?;
         ports.push((Credential::Cluster, Arc::new(expiry)));
     }
+    if let Some(logins) = logins.clone() {
+        let task = async move { logins.keep_keys_fresh().await };
+        site.tasks.spawn("the refresh of signing keys", task);
+    }
     let status = Reloadable::default();
     let task = credentials::watch(logins, ports, status.clone());
     site.tasks.spawn("the check of credentials", task);
@@ -153,6 +157,10 @@ pub(super) fn spares(site: &Site<'_>) -> Spares {
     if ui.port.is_some() || ui.event_log_dir.is_some() || !ui.keeps_summaries {
         let settings = (ui.port.is_some(), &ui.event_log_dir, ui.keeps_summaries);
         of_drivers = serde_json::json!([of_drivers, settings]);
+    }
+    let variables = &config.security.isolation.job_environment;
+    if !variables.is_empty() {
+        of_drivers = serde_json::json!([of_drivers, variables]);
     }
     let spares = Spares {
         pools: Reloadable::new(config.contexts.spares.clone()),

@@ -14,6 +14,8 @@ pub mod ldap;
 pub mod minio;
 pub mod monit;
 pub mod names;
+pub mod nginx;
+pub mod openid;
 pub mod postgres;
 pub mod proxy;
 pub mod spark;

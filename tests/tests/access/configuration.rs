@@ -29,6 +29,29 @@ fn check(settings: &str) -> (Option<i32>, Value, String) {
 }
 
 #[test]
+fn settings_that_would_weaken_a_sign_on_are_errors() {
+    let (code, _, printed) = check(
+        r#"doyen.console-url = "http://localhost"
+        doyen.access.signing-keys.max-age = 1s
+        doyen.access.oidc {
+          issuer = "http://localhost", audience = a, required-claims { hd = [], a.b = c }
+          console { client = a, logout-url = "javascript://localhost", parameters { nonce = a, max_age = 1h } }
+        }"#,
+    );
+    assert_eq!(code, Some(2));
+    for words in [
+        "expected at least doyen.access.signing-keys.refresh-interval",
+        "hd: expected one or more",
+        "a: expected one or more",
+        "expected https://HOST/PATH?QUERY",
+        "nonce: it is a part of the flow",
+        "max_age: expected seconds",
+    ] {
+        assert!(printed.contains(words), "{words}: {printed}");
+    }
+}
+
+#[test]
 fn a_request_for_protection_that_cannot_be_met_is_an_error() {
     let ini = tempfile::NamedTempFile::new().unwrap();
     fs::write(

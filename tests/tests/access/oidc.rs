@@ -2,8 +2,8 @@
 
 use super::support::{Server, status, wait_for_status};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{Algorithm, EncodingKey, Header, get_current_timestamp};
+use doyen_tests::services::openid::Key;
+use jsonwebtoken::{Algorithm, EncodingKey, get_current_timestamp};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -75,38 +75,6 @@ async fn answer(stream: TcpStream, issuer: String, behavior: Behavior) {
     };
     let response = format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{body}");
     let _ = stream.write_all(response.as_bytes()).await;
-}
-
-struct Key {
-    header: Header,
-    secret: EncodingKey,
-}
-
-impl Key {
-    fn new(id: &str) -> Self {
-        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
-        Self::of(
-            id,
-            Algorithm::ES256,
-            EncodingKey::from_ec_der(&pair.serialize_der()),
-        )
-    }
-
-    fn of(id: &str, algorithm: Algorithm, secret: EncodingKey) -> Self {
-        let mut header = Header::new(algorithm);
-        header.kid = Some(id.to_owned());
-        Self { header, secret }
-    }
-
-    fn published(&self) -> Value {
-        let mut jwk = json!(Jwk::from_encoding_key(&self.secret, self.header.alg).unwrap());
-        jwk["kid"] = json!(self.header.kid);
-        jwk
-    }
-
-    fn sign(&self, claims: &Value) -> String {
-        jsonwebtoken::encode(&self.header, claims, &self.secret).unwrap()
-    }
 }
 
 #[tokio::test]

@@ -49,6 +49,12 @@ impl UserName {
         }
     }
 
+    /// A ticket of Active Directory has the name as its user typed it.
+    pub(super) fn principal_in_any_case(typed: &str) -> Self {
+        let (name, realm) = typed.split_at(typed.rfind('@').unwrap_or(typed.len()));
+        Self::in_any_case(lower_case(name) + &realm.to_ascii_uppercase(), typed)
+    }
+
     /// The spelling that is shown and recorded.
     pub(crate) fn as_str(&self) -> &str {
         &self.name
@@ -103,7 +109,7 @@ pub enum Rejection {
     /// The credentials are wrong.
     #[error("{0}")]
     Invalid(&'static str),
-    /// Kerberos' library refuses the token, for this reason.
+    /// Kerberos' library refuses the token, or a provider its code, for this reason.
     #[error("{0}")]
     InvalidTicket(String),
     /// The credentials were right once.

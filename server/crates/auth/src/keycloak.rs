@@ -1,7 +1,8 @@
 //! spark-jobserver's Keycloak provider: a password is exchanged for an access token of the realm.
 
 use super::oidc::{Accepted, Claims, texts};
-use super::settings::{Grants, KeycloakSettings, Secret};
+use super::secret_file::SecretFile;
+use super::settings::{Grants, KeyTimes, KeycloakSettings, Secret};
 use super::signing_keys::SigningKeys;
 use super::{Rejection, outbound};
 use reqwest::header::CONTENT_TYPE;
@@ -13,37 +14,45 @@ pub(super) struct Keycloak {
     token_url: String,
     client: String,
     secret: Option<Secret>,
-    keys: SigningKeys,
+    secret_file: Option<SecretFile>,
+    pub(super) keys: SigningKeys,
 }
 
 impl Keycloak {
-    pub(super) fn open(settings: &KeycloakSettings, http: Client) -> anyhow::Result<Self> {
-        let secret = match &settings.secret_file {
-            Some(file) => Some(Secret(outbound::read_secret(file)?)),
-            None => settings.secret.clone(),
-        };
+    pub(super) fn open(
+        settings: &KeycloakSettings,
+        http: Client,
+        times: KeyTimes,
+    ) -> anyhow::Result<Self> {
+        let secret_file = settings.secret_file.as_deref().map(SecretFile::open);
         // Keycloak may know itself by a public name that this host cannot reach.
         let endpoint = |name| format!("{}/protocol/openid-connect/{name}", settings.realm_url);
         Ok(Self {
-            keys: SigningKeys::new(http.clone(), &settings.realm_url, Some(endpoint("certs"))),
+            keys: SigningKeys::new(
+                http.clone(),
+                &settings.realm_url,
+                Some(endpoint("certs")),
+                times,
+            ),
             http,
             token_url: endpoint("token"),
             client: settings.client.clone(),
-            secret,
+            secret: settings.secret.clone(),
+            secret_file: secret_file.transpose()?,
         })
     }
 
     pub(super) async fn log_in(&self, user: &str, password: &str, grants: &Grants) -> Accepted {
-        let secret = self
-            .secret
-            .as_ref()
-            .map(|secret| ("client_secret", &secret.0));
+        let secret = match &self.secret_file {
+            Some(file) => Some(file.get().await),
+            None => self.secret.clone().map(|secret| secret.0),
+        };
         let form = Serializer::new(String::new())
             .append_pair("grant_type", "password")
             .append_pair("username", user)
             .append_pair("password", password)
             .append_pair("client_id", &self.client)
-            .extend_pairs(secret)
+            .extend_pairs(secret.map(|secret| ("client_secret", secret)))
             .finish();
         let request = self.http.post(&self.token_url).body(form);
         let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");

@@ -28,13 +28,16 @@ mod known_names;
 mod oidc;
 mod outbound;
 mod permission;
+pub mod provider_health;
 pub mod seal;
+mod secret_file;
 pub mod settings;
 mod shiro;
 pub mod sign_on;
 pub mod signature;
 mod signing_keys;
 mod throttle;
+mod token_endpoint;
 pub mod tokens;
 mod watched;
 
@@ -154,21 +157,20 @@ impl Logins {
             logins.shiro = Some((opened, Arc::new(tls()?)));
         }
         if let Some(keycloak) = &settings.keycloak {
-            let opened = Keycloak::open(keycloak, http()?);
+            let opened = Keycloak::open(keycloak, http()?, settings.signing_keys);
             logins.keycloak = Some(opened.map_err(at("doyen.access.keycloak-secret-file"))?);
         }
         if let Some(oidc) = &settings.oidc {
             let client = http()?;
-            let provider = logins
-                .oidc
-                .insert(Arc::new(Oidc::new(oidc, client.clone())));
+            let provider = Oidc::new(oidc, client.clone(), settings.signing_keys);
+            let provider = logins.oidc.insert(Arc::new(provider));
             if let Some(console) = &oidc.console {
                 let opened = SignOn::open(console, Arc::clone(provider), client);
                 logins.sign_on = Some(opened.map_err(at("doyen.access.oidc.console.secret-file"))?);
             }
         }
         if let Some(keytab) = &settings.spnego_keytab {
-            let opened = Kerberos::open(keytab);
+            let opened = Kerberos::open(keytab, settings.spnego_ignores_case);
             logins.kerberos = Some(opened.map_err(at("doyen.access.spnego-keytab"))?);
         }
         Ok(logins)
@@ -278,7 +280,21 @@ impl Logins {
 
     /// The user of a single sign-on.
     pub async fn signed_on(&self, tokens: &sign_on::Tokens) -> Verdict {
-        self.in_time(self.jwt(&tokens.bearer)).await
+        let sign_on = self.sign_on.as_ref().ok_or(Rejection::Missing)?;
+        if sign_on.uses_access_token() {
+            return self.in_time(self.jwt(&tokens.bearer)).await;
+        }
+        let id = tokens.id.as_deref().ok_or(Rejection::Expired)?;
+        let Roles { grants, cache } = &*self.roles.get();
+        // No user has such a name, so neither a password nor a bearer token finds this entry.
+        let key = cache.key(&format!("\0{id}"), &tokens.bearer);
+        if let Some(identity) = cache.get(key) {
+            return Ok(identity);
+        }
+        let verified = Box::pin(sign_on.verify(id, &tokens.bearer, grants));
+        let (identity, valid_for) = self.in_time(verified).await?;
+        cache.insert(key, &identity, valid_for);
+        Ok(identity)
     }
 
     /// Repeats a Kerberos login without its token, which works only once. `None` for other logins.

@@ -1,17 +1,19 @@
 //! Bearer tokens of an OpenID Connect provider.
 
-use super::settings::{Grants, OidcSettings};
+use super::settings::{Grants, KeyTimes, OidcSettings};
 use super::signing_keys::{KeySet, SigningKeys};
 use super::{Identity, Rejection, UserName};
+use doyen_support::lock::lock;
+use hashlink::LruCache;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{AlgorithmFamily, Header, Validation};
 use reqwest::Client;
 use serde_json::Value;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Tolerated difference between our clock and the provider's, in seconds.
-const CLOCK_SKEW: u64 = 30;
+pub(super) const CLOCK_SKEW: u64 = 30;
 
 /// The `typ` of tokens that have a client as their audience and log nobody in: in the header of
 /// logout tokens and security events, and in Keycloak's claims.
@@ -20,6 +22,9 @@ const OTHER_TYPES: [&str; 5] = ["logout+jwt", "secevent+jwt", "Logout", "Refresh
 const CLIENT_CLAIMS: [&str; 4] = ["azp", "client_id", "appid", "cid"];
 /// Claims whose text is a list with spaces (RFC 8693, 4.2).
 const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
+const WARNED_USERS_MAX: usize = 1_000;
+const ROLES_ELSEWHERE: &str = "the provider has left the groups out of the token, as Entra ID does \
+    above 200; have it send app roles, or only the groups that are assigned to the application";
 
 /// A user, and how long the token is valid.
 pub(super) type Accepted = Result<(Arc<Identity>, Duration), Rejection>;
@@ -27,26 +32,38 @@ pub(super) type Accepted = Result<(Arc<Identity>, Duration), Rejection>;
 pub(super) struct Oidc {
     pub(super) settings: OidcSettings,
     pub(super) keys: SigningKeys,
+    /// The users whose missing roles are in the log.
+    warned: Mutex<LruCache<String, ()>>,
 }
 
 impl Oidc {
-    pub(super) fn new(settings: &OidcSettings, client: Client) -> Self {
+    pub(super) fn new(settings: &OidcSettings, client: Client, times: KeyTimes) -> Self {
         Self {
-            keys: SigningKeys::new(client, &settings.issuer, None),
+            keys: SigningKeys::new(client, &settings.issuer, None, times),
+            warned: Mutex::new(LruCache::new(WARNED_USERS_MAX)),
             settings: settings.clone(),
         }
     }
 
     /// Whether a token claims to come from this provider. It proves nothing.
     pub(super) fn is_named_by(&self, token: &str) -> bool {
-        let claims = jsonwebtoken::dangerous::insecure_decode_claims::<Value>(token);
-        claims.is_ok_and(|claims| claims["iss"] == self.settings.issuer)
+        unverified_claims(token)["iss"] == self.settings.issuer
+    }
+
+    /// A token that has an `aud` must name this API there in any case (RFC 7519, 4.1.3).
+    pub(super) fn is_audience_of(&self, claims: &Claims) -> bool {
+        let is_in = |claim: &str| {
+            claims
+                .items(claim)
+                .any(|name| name == self.settings.audience)
+        };
+        is_in(&self.settings.audience_claim) && (claims.get("aud").is_null() || is_in("aud"))
     }
 
     pub(super) async fn verify(&self, token: &str, grants: &Grants) -> Accepted {
         let settings = &self.settings;
         let claims = Claims::verify(token, &self.keys, Some(&settings.issuer)).await?;
-        if !claims.texts("aud").any(|name| name == settings.audience) {
+        if !self.is_audience_of(&claims) {
             return Err(Rejection::Invalid("the token is for another audience"));
         }
         if (settings.token_type.as_ref()).is_some_and(|wanted| !claims.has_type(wanted)) {
@@ -66,13 +83,33 @@ impl Oidc {
                 "the token's client is not in doyen.access.oidc.clients",
             ));
         }
-        if settings.user_claim == "email" {
-            self.check_email(&claims)?;
+        self.accept(&claims, grants)
+    }
+
+    /// The user of claims whose audience has been checked.
+    pub(super) fn accept(&self, claims: &Claims, grants: &Grants) -> Accepted {
+        let settings = &self.settings;
+        let mut required = settings.required_claims.iter();
+        if !required.all(|(name, values)| values.iter().any(|value| claims.has(name, value))) {
+            return Err(Rejection::Invalid(
+                "the token does not meet doyen.access.oidc.required-claims",
+            ));
         }
-        let is_scope = SCOPE_CLAIMS.contains(&settings.roles_claim.as_str());
-        let roles = claims.texts(&settings.roles_claim);
-        let roles = roles.flat_map(|text| text.split(move |c| is_scope && c == ' '));
-        claims.accept(&settings.user_claim, roles, grants, "oidc")
+        if settings.user_claim == "email" {
+            self.check_email(claims)?;
+        }
+        let roles = claims.items(&settings.roles_claim);
+        let (identity, valid_for) = claims.accept(&settings.user_claim, roles, grants, "oidc")?;
+        if claims.is_elsewhere(&settings.roles_claim) {
+            let user = identity.name.as_str();
+            if lock(&self.warned).insert(user.to_owned(), ()).is_none() {
+                tracing::warn!(user, "{ROLES_ELSEWHERE}");
+            }
+            if identity.permissions.is_empty() {
+                return Err(Rejection::Invalid(ROLES_ELSEWHERE));
+            }
+        }
+        Ok((identity, valid_for))
     }
 
     /// At some providers, users can enter any address. Some send the claim as a text.
@@ -136,7 +173,9 @@ impl Claims {
                 ErrorKind::InvalidSignature => return None,
                 ErrorKind::ExpiredSignature => Rejection::Expired,
                 ErrorKind::ImmatureSignature => Rejection::Invalid("the token is not valid yet"),
-                ErrorKind::InvalidIssuer => Rejection::Invalid("the token is of another issuer"),
+                ErrorKind::InvalidIssuer => Rejection::Invalid(
+                    "the token is of another issuer; `doyen doctor` shows the provider's",
+                ),
                 _ => Rejection::Invalid("the token is malformed, or lacks exp or iss"),
             }))
         })
@@ -156,7 +195,7 @@ impl Claims {
     }
 
     /// Looks in the header, where `application/` is optional (RFC 7515, 4.1.9), and in the claims.
-    fn has_type(&self, wanted: &str) -> bool {
+    pub(super) fn has_type(&self, wanted: &str) -> bool {
         let short = |name: &str| {
             name.to_ascii_lowercase()
                 .trim_start_matches("application/")
@@ -184,6 +223,28 @@ impl Claims {
         texts(self.get(name))
     }
 
+    /// The same, with scopes one by one.
+    fn items<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let is_scope = SCOPE_CLAIMS.contains(&name);
+        self.texts(name)
+            .flat_map(move |text| text.split(move |c| is_scope && c == ' '))
+    }
+
+    fn has(&self, name: &str, wanted: &str) -> bool {
+        match self.get(name) {
+            Value::Bool(value) => wanted.parse() == Ok(*value),
+            Value::Number(value) => value.to_string() == wanted,
+            _ => self.items(name).any(|value| value == wanted),
+        }
+    }
+
+    /// Whether the token only points to this claim (Core, 5.6.2; `hasgroups` of Entra ID).
+    fn is_elsewhere(&self, name: &str) -> bool {
+        let has_pointer = !self.values["_claim_names"][name].is_null()
+            || (name == "groups" && self.has("hasgroups", "true"));
+        has_pointer && self.get(name).is_null()
+    }
+
     pub(super) fn accept<'a>(
         &self,
         user_claim: &str,
@@ -204,6 +265,11 @@ impl Claims {
         let seconds = expires.saturating_sub(jsonwebtoken::get_current_timestamp());
         Ok((identity, Duration::from_secs(seconds)))
     }
+}
+
+/// Null for a token that is no JWT.
+pub(super) fn unverified_claims(token: &str) -> Value {
+    jsonwebtoken::dangerous::insecure_decode_claims(token).unwrap_or_default()
 }
 
 pub(super) fn texts(value: &Value) -> impl Iterator<Item = &str> {

@@ -3,10 +3,9 @@
 use super::Rejection;
 use anyhow::anyhow;
 use doyen_support::errors::with_causes;
-use doyen_support::named_file;
 use doyen_support::net::client::{self, BodyError, Proxy, Trust};
 use doyen_support::net::host::has_loopback_host;
-use doyen_support::net::request::{RequestFailure, send_proxied};
+use doyen_support::net::request::{RecentNames, RequestFailure, send_proxied};
 use doyen_support::net::tls::pem;
 use reqwest::{Client, RequestBuilder, StatusCode};
 use rustls::ClientConfig;
@@ -33,22 +32,26 @@ pub(super) fn client(tls: ClientConfig, timeout: Duration) -> anyhow::Result<Cli
     let builder = client::builder(Trust::Custom(Box::new(tls)), Proxy::FromEnvironment);
     // Both end before the login's own timeout, whose error cannot name the step.
     builder
+        .dns_resolver(RecentNames)
         .connect_timeout(timeout * 7 / 10)
         .timeout(timeout * 9 / 10)
         .build()
         .map_err(|error| anyhow!(with_causes(&error)))
 }
 
-/// The secret by which a provider knows this client.
-pub(super) fn read_secret(file: &Path) -> anyhow::Result<String> {
-    let text = named_file::read_text(file);
-    let text = text.map_err(|error| anyhow!("cannot read {}: {error}", file.display()))?;
-    Ok(text.trim().to_owned())
+/// Connecting includes the wait for a recent address, which the failure itself does not show.
+fn describe(failure: &RequestFailure) -> String {
+    let text = failure.to_string();
+    let mut lookups = doyen_support::net::dial::lookup_problems().into_iter();
+    match lookups.find(|lookup| text.contains(&format!(" {}:", lookup.host))) {
+        Some(lookup) if failure.source.is_connect() => format!("{text}; {lookup}"),
+        _ => text,
+    }
 }
 
 /// The status of a response and its body, which is null unless it is JSON.
 pub(super) async fn send(request: RequestBuilder) -> Result<(StatusCode, Value), Rejection> {
-    let failed = |error: RequestFailure| Rejection::Unavailable(error.to_string());
+    let failed = |error: RequestFailure| Rejection::Unavailable(describe(&error));
     let mut response = send_proxied(request).await.map_err(failed)?;
     let body = client::read_body(&mut response, RESPONSE_BYTES_MAX).await;
     let body = body.map_err(|error| match error {

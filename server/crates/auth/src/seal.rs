@@ -24,6 +24,11 @@ impl Seal {
         Self(RandomizedNonceKey::new(&AES_256_GCM_SIV, key.as_ref()).expect("it has 256 bits"))
     }
 
+    /// A secret for a seal that only its holder can open.
+    pub fn new_secret() -> Secret {
+        Secret(oauth2::CsrfToken::new_random_len(32).into_secret())
+    }
+
     /// The text is safe in a URL and in a cookie.
     pub fn close<T: Sealed>(&self, value: &T) -> String {
         let mut bytes = serde_json::to_vec(value).expect("its maps have text keys");

@@ -15,12 +15,22 @@ pub struct LoginSettings {
     pub oidc: Option<OidcSettings>,
     pub client_certificates: bool,
     pub spnego_keytab: Option<PathBuf>,
+    pub spnego_ignores_case: bool,
     /// Authorities that are trusted for providers, besides the system's.
     pub ca_file: Option<PathBuf>,
     pub timeout: Duration,
     /// How long a provider's acceptance is reused.
     pub cache_ttl: Duration,
+    pub signing_keys: KeyTimes,
     pub grants: Grants,
+}
+
+/// How a provider's public keys are kept.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct KeyTimes {
+    pub refresh_interval: Duration,
+    /// Keys that cannot be refreshed are used for this long.
+    pub max_age: Duration,
 }
 
 impl LoginSettings {
@@ -48,6 +58,9 @@ pub struct KeycloakSettings {
 pub struct OidcSettings {
     pub issuer: String,
     pub audience: String,
+    pub audience_claim: String,
+    /// Each of these claims must have one of its values.
+    pub required_claims: BTreeMap<String, Vec<String>>,
     pub user_claim: String,
     pub roles_claim: String,
     /// The `typ` that a token must have.
@@ -67,6 +80,29 @@ pub struct SignOnSettings {
     pub scopes: Vec<String>,
     /// After it the browser visits the provider again.
     pub lifetime: Duration,
+    pub claims_from: ClaimSource,
+    /// Further parameters of the authorization request.
+    pub parameters: BTreeMap<String, String>,
+    /// In place of the provider's `end_session_endpoint` and its parameters.
+    pub logout_url: Option<url::Url>,
+}
+
+/// What names the user and the roles of a single sign-on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClaimSource {
+    AccessToken,
+    IdToken,
+    UserInfo,
+}
+
+/// Whether a provider's role that is named like a permission grants it, as in spark-jobserver.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RoleNames {
+    /// The operator has not decided, and is warned.
+    #[default]
+    GrantByDefault,
+    Grant,
+    GrantNothing,
 }
 
 /// The permissions that the configuration gives. They do not apply to tokens, which list their own.
@@ -78,19 +114,25 @@ pub struct Grants {
     /// The roles among the entries of each user, and among those of everyone.
     pub roles_of_users: BTreeMap<String, BTreeSet<String>>,
     pub roles_of_everyone: BTreeSet<String>,
+    pub role_names: RoleNames,
 }
 
 impl Grants {
-    /// As in spark-jobserver, a role that is named like a permission grants it.
+    /// What a role grants that the operator has written beside a user.
+    pub(super) fn of_role(&self, role: &str) -> Permissions {
+        let defined = self.roles.get(role).copied();
+        defined.unwrap_or_else(|| Permissions::named(role))
+    }
+
+    /// The permissions of a user for whom a provider reports these roles.
     pub(super) fn of<'a>(
         &self,
         user: &UserName,
         roles: impl Iterator<Item = &'a str>,
     ) -> Permissions {
-        let of_role = |role| match self.roles.get(role) {
-            Some(defined) => *defined,
-            None => Permissions::named(role),
-        };
+        let names_grant = self.role_names != RoleNames::GrantNothing;
+        let roles = roles.filter(|role| names_grant || self.roles.contains_key(*role));
+        let of_role = |role| self.of_role(role);
         let own = user.entries(&self.users).copied().collect();
         roles.map(of_role).chain([own, self.everyone]).collect()
     }

@@ -1,49 +1,27 @@
 //! Single sign-on: OpenID Connect's authorization code flow with PKCE, and its logout.
 //!
-//! It yields the provider's token, which is then checked like any bearer token. So whoever learns
-//! the cluster's secret still cannot make a login.
+//! It yields the provider's tokens, which are checked again when they are used. So whoever learns
+//! the cluster's secret still cannot make a login. "Core" is OpenID Connect Core 1.0.
 
-use crate::oidc::{Claims, Oidc};
-use crate::settings::SignOnSettings;
+use crate::oidc::{Accepted, CLOCK_SKEW, Claims, Oidc, unverified_claims};
+use crate::settings::{ClaimSource, Grants, SignOnSettings};
+use crate::token_endpoint::{self, Client, Grant, Granted, TokenEndpoint, id_token};
 use crate::{Rejection, outbound};
-use oauth2::basic::{
-    BasicErrorResponse, BasicErrorResponseType, BasicRevocationErrorResponse,
-    BasicTokenIntrospectionResponse, BasicTokenType,
-};
-use oauth2::{
-    AuthUrl, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointNotSet, EndpointSet,
-    ExtraTokenFields, HttpRequest, HttpResponse, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl,
-    RefreshToken, RequestTokenError, Scope, StandardRevocableToken, StandardTokenResponse,
-    TokenResponse, TokenUrl,
-};
+use doyen_support::text::cut;
+use oauth2::{CsrfToken, PkceCodeChallenge, PkceCodeVerifier, RefreshToken, Scope, TokenResponse};
+use reqwest::StatusCode;
 use serde::{Deserialize, Serialize};
-use std::io;
+use serde_json::Value;
 use std::sync::Arc;
 use url::Url;
 
 pub const CALLBACK_PATH: &str = "/console/login/callback";
 pub const LOGGED_OUT_PATH: &str = "/console/logged-out";
-
-#[derive(Debug, Serialize, Deserialize)]
-struct IdToken {
-    id_token: Option<oauth2::AccessToken>,
-}
-
-impl ExtraTokenFields for IdToken {}
-
-type Granted = StandardTokenResponse<IdToken, BasicTokenType>;
-type Client = oauth2::Client<
-    BasicErrorResponse,
-    Granted,
-    BasicTokenIntrospectionResponse,
-    StandardRevocableToken,
-    BasicRevocationErrorResponse,
-    EndpointSet,
-    EndpointNotSet,
-    EndpointNotSet,
-    EndpointNotSet,
-    EndpointSet,
->;
+/// Web servers commonly refuse an address of more than 8 KB.
+const HINT_BYTES_MAX: usize = 7_500;
+/// Their cookie passes a default nginx.
+const SMALL_TOKENS_BYTES_MAX: usize = 2_200;
+const ANOTHER_LOGIN: Rejection = Rejection::Invalid("the ID token belongs to another login");
 
 /// The secrets of a login that has begun.
 #[derive(Serialize, Deserialize)]
@@ -54,16 +32,19 @@ pub struct Challenge {
 }
 
 /// No `Debug`: it holds secrets.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Tokens {
-    /// The access token, or the ID token where that is opaque.
-    pub bearer: String,
+    /// The access token. With [`ClaimSource::AccessToken`], the ID token replaces an opaque one.
+    pub(crate) bearer: String,
     refresh: Option<RefreshToken>,
+    /// Release 0.4.0 does not keep it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<String>,
 }
 
 pub struct SignOn {
     pub settings: SignOnSettings,
-    secret: Option<ClientSecret>,
+    endpoint: TokenEndpoint,
     provider: Arc<Oidc>,
     http: reqwest::Client,
 }
@@ -74,9 +55,8 @@ impl SignOn {
         provider: Arc<Oidc>,
         http: reqwest::Client,
     ) -> anyhow::Result<Self> {
-        let secret = settings.secret_file.as_deref().map(outbound::read_secret);
         Ok(Self {
-            secret: secret.transpose()?.map(ClientSecret::new),
+            endpoint: TokenEndpoint::open(settings, http.clone())?,
             settings: settings.clone(),
             provider,
             http,
@@ -95,12 +75,14 @@ impl SignOn {
         let client = self.client().await?;
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let nonce = CsrfToken::new_random().into_secret();
-        let (url, state) = client
+        let (mut url, state) = client
             .authorize_url(CsrfToken::new_random)
             .add_scopes(self.settings.scopes.iter().cloned().map(Scope::new))
             .add_extra_param("nonce", &nonce)
             .set_pkce_challenge(challenge)
             .url();
+        url.query_pairs_mut()
+            .extend_pairs(&self.settings.parameters);
         let state = state.into_secret();
         Ok((
             url,
@@ -112,116 +94,227 @@ impl SignOn {
         ))
     }
 
-    pub async fn finish(&self, challenge: Challenge, code: &str) -> Result<Tokens, Rejection> {
-        let client = self.client().await?;
-        let request = client.exchange_code(AuthorizationCode::new(code.to_owned()));
-        let request = request.set_pkce_verifier(challenge.verifier);
-        let http = |request| send(self.http.clone(), request);
-        let granted = request.request_async(&http).await.map_err(rejection)?;
-        let Oidc { keys, settings } = &*self.provider;
-        let claims = Claims::verify(id_token(&granted)?, keys, Some(&settings.issuer)).await?;
-        let is_ours = |client: &str| client == self.settings.client;
-        if !claims.texts("aud").any(is_ours)
-            || !claims.texts("azp").all(is_ours)
-            || claims.values["nonce"] != challenge.nonce
-        {
-            return Err(Rejection::Invalid("the ID token belongs to another login"));
+    /// `issuer` is the parameter `iss` of the provider's redirect (RFC 9207).
+    pub async fn finish(
+        &self,
+        challenge: Challenge,
+        code: &str,
+        issuer: Option<&str>,
+    ) -> Result<Tokens, Rejection> {
+        if issuer.is_some_and(|issuer| issuer != self.provider.settings.issuer) {
+            return Err(Rejection::Invalid(
+                "the response is of another issuer; `doyen doctor` shows the provider's",
+            ));
         }
-        self.tokens(&granted)
+        let granted = self.exchange(Grant::Code(code, challenge.verifier)).await?;
+        let claims = self.id_claims(id_token(&granted)?).await?;
+        if claims.values["nonce"] != challenge.nonce {
+            return Err(ANOTHER_LOGIN);
+        }
+        self.check_age(&claims)?;
+        let tokens = self.tokens(&granted)?;
+        if self.uses_access_token()
+            && !self
+                .provider
+                .is_audience_of(&self.claims(&tokens.bearer).await?)
+        {
+            return Err(Rejection::Invalid(
+                "the token is for another audience; have the provider issue access tokens for \
+                 doyen.access.oidc.audience, or set doyen.access.oidc.console.claims-from = id-token",
+            ));
+        }
+        Ok(tokens)
     }
 
+    /// Core, 12.2: a new ID token is optional, and must be of the same user.
     pub async fn renew(&self, old: &Tokens) -> Result<Tokens, Rejection> {
         let mut new = self.tokens(&self.refresh(old).await?)?;
+        if let Some(token) = &new.id {
+            let before = old.id.as_deref().map(unverified_claims);
+            match self.id_claims(token).await {
+                Ok(claims)
+                    if before.is_some_and(|before| before["sub"] != claims.values["sub"]) =>
+                {
+                    return Err(ANOTHER_LOGIN);
+                }
+                Ok(_) => {}
+                // Only a logout would use it. Entra ID's v1 does not sign this one.
+                Err(_) if self.uses_access_token() && *token != new.bearer => new.id = None,
+                Err(why) => return Err(why),
+            }
+        }
         new.refresh = new.refresh.or_else(|| old.refresh.clone());
+        new.id = new.id.or_else(|| old.id.clone());
         Ok(new)
     }
 
     /// Where the browser ends its session at the provider, if that offers it.
     pub async fn logout_url(&self, tokens: Option<&Tokens>) -> Result<Option<Url>, Rejection> {
+        if let Some(url) = &self.settings.logout_url {
+            return Ok(Some(url.clone()));
+        }
         let keys = self.provider.keys.current().await?;
-        let Some(mut url) = keys.endpoint("end_session_endpoint") else {
+        let Ok(mut url) = keys.endpoint("end_session_endpoint") else {
             return Ok(None);
         };
+        let hint = match tokens {
+            Some(tokens) if tokens.id.is_none() => {
+                self.renew(tokens).await.ok().and_then(|new| new.id)
+            }
+            Some(tokens) => tokens.id.clone(),
+            None => None,
+        };
+        let hint = hint.filter(|hint| hint.len() <= HINT_BYTES_MAX);
         url.query_pairs_mut()
             .append_pair("client_id", &self.settings.client)
             .append_pair(
                 "post_logout_redirect_uri",
                 self.url(LOGGED_OUT_PATH).as_str(),
-            );
-        // Cookies have no room for the ID token. Without one, the provider asks the user.
-        if let Some(tokens) = tokens
-            && let Ok(granted) = self.refresh(tokens).await
-            && let Ok(hint) = id_token(&granted)
-        {
-            url.query_pairs_mut().append_pair("id_token_hint", hint);
-        }
+            )
+            .extend_pairs(hint.map(|hint| ("id_token_hint", hint)));
         Ok(Some(url))
+    }
+
+    /// The tokens for a cookie. Only a logout may need the ID token, and a refresh gives it one.
+    pub fn essential(&self, tokens: &Tokens) -> Tokens {
+        let mut tokens = tokens.clone();
+        tokens.id.take_if(|id| {
+            let is_large = tokens.bearer.len() + id.len() > SMALL_TOKENS_BYTES_MAX;
+            self.uses_access_token() && (tokens.refresh.is_some() || is_large)
+        });
+        tokens
+    }
+
+    pub(crate) fn uses_access_token(&self) -> bool {
+        self.settings.claims_from == ClaimSource::AccessToken
+    }
+
+    /// The user of an ID token. No bearer token of a request gets here.
+    pub(crate) async fn verify(&self, id: &str, access: &str, grants: &Grants) -> Accepted {
+        let mut claims = self.id_claims(id).await?;
+        if self.settings.claims_from == ClaimSource::UserInfo {
+            add_user_info(&mut claims.values, &self.user_info(access).await?)?;
+        }
+        self.provider.accept(&claims, grants)
+    }
+
+    /// Sends a code that was never issued. A provider that knows the client refuses only the code.
+    pub(crate) async fn check_client(&self) -> Result<(), Rejection> {
+        let (_, verifier) = PkceCodeChallenge::new_random_sha256();
+        match self.exchange(Grant::Code("doyen-doctor", verifier)).await {
+            Ok(_) | Err(Rejection::InvalidTicket(_)) => Ok(()),
+            Err(why) => Err(why),
+        }
+    }
+
+    async fn claims(&self, token: &str) -> Result<Claims, Rejection> {
+        Claims::verify(
+            token,
+            &self.provider.keys,
+            Some(&self.provider.settings.issuer),
+        )
+        .await
+    }
+
+    /// Core, 2 and 3.1.3.7, except for what holds only at the login.
+    async fn id_claims(&self, token: &str) -> Result<Claims, Rejection> {
+        let claims = self.claims(token).await?;
+        let is_ours = |client: &str| client == self.settings.client;
+        let is_trusted = |name: &str| is_ours(name) || name == self.provider.settings.audience;
+        let is_issued_to_us = match &claims.values["azp"] {
+            Value::Null => claims.texts("aud").all(is_trusted),
+            party => party.as_str().is_some_and(is_ours),
+        };
+        if !claims.texts("aud").any(is_ours) || !is_issued_to_us || claims.has_type("at+jwt") {
+            return Err(ANOTHER_LOGIN);
+        }
+        if !claims.values["sub"].is_string() || !claims.values["iat"].is_number() {
+            return Err(Rejection::Invalid("the ID token lacks sub or iat"));
+        }
+        Ok(claims)
+    }
+
+    /// A user can take `max_age` out of the provider's address.
+    fn check_age(&self, claims: &Claims) -> Result<(), Rejection> {
+        let Some(seconds) = self.settings.parameters.get("max_age") else {
+            return Ok(());
+        };
+        let authenticated = claims.values["auth_time"].as_u64().unwrap_or_default();
+        let age = jsonwebtoken::get_current_timestamp().saturating_sub(authenticated);
+        match age.saturating_sub(CLOCK_SKEW) <= seconds.parse::<u64>().unwrap_or_default() {
+            true => Ok(()),
+            false => Err(Rejection::Invalid(
+                "the ID token's auth_time does not meet max_age",
+            )),
+        }
+    }
+
+    async fn user_info(&self, access: &str) -> Result<Value, Rejection> {
+        let url = self
+            .provider
+            .keys
+            .current()
+            .await?
+            .endpoint("userinfo_endpoint")?;
+        match outbound::send(self.http.get(url.clone()).bearer_auth(access)).await? {
+            (StatusCode::OK, body) if body.is_object() => Ok(body),
+            (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => Err(Rejection::Invalid(
+                "the provider's userinfo_endpoint refuses the access token",
+            )),
+            (status, _) => Err(Rejection::Unavailable(format!(
+                "{url} answered {status}; expected 200 with a JSON object"
+            ))),
+        }
     }
 
     async fn refresh(&self, tokens: &Tokens) -> Result<Granted, Rejection> {
         let token = tokens.refresh.as_ref().ok_or(Rejection::Expired)?;
+        self.exchange(Grant::Refresh(token)).await
+    }
+
+    async fn exchange(&self, grant: Grant<'_>) -> Result<Granted, Rejection> {
         let client = self.client().await?;
-        let http = |request| send(self.http.clone(), request);
-        let granted = client.exchange_refresh_token(token).request_async(&http);
-        granted.await.map_err(rejection)
+        Box::pin(self.endpoint.exchange(client, grant)).await
     }
 
     fn tokens(&self, granted: &Granted) -> Result<Tokens, Rejection> {
         let access = granted.access_token().secret();
-        let bearer = match self.provider.is_named_by(access) {
+        let bearer = match !self.uses_access_token() || self.provider.is_named_by(access) {
             true => access,
             false => id_token(granted)?,
         };
         Ok(Tokens {
             bearer: bearer.to_owned(),
             refresh: granted.refresh_token().cloned(),
+            id: id_token(granted).ok().map(str::to_owned),
         })
     }
 
     async fn client(&self) -> Result<Client, Rejection> {
         let keys = self.provider.keys.current().await?;
-        let endpoint = |name| {
-            let missing = || format!("the provider's discovery document has no {name} with https");
-            keys.endpoint(name)
-                .ok_or_else(|| Rejection::Unavailable(missing()))
-        };
-        let client = oauth2::Client::new(ClientId::new(self.settings.client.clone()))
-            .set_auth_uri(AuthUrl::from_url(endpoint("authorization_endpoint")?))
-            .set_token_uri(TokenUrl::from_url(endpoint("token_endpoint")?))
-            .set_redirect_uri(RedirectUrl::from_url(self.url(CALLBACK_PATH)));
-        Ok(match self.secret.clone() {
-            Some(secret) => client.set_client_secret(secret),
-            None => client,
-        })
+        token_endpoint::client(&keys, &self.settings.client, self.url(CALLBACK_PATH))
     }
 }
 
-fn id_token(granted: &Granted) -> Result<&str, Rejection> {
-    let token = granted.extra_fields().id_token.as_ref();
-    Ok(token
-        .ok_or(Rejection::Invalid("the provider sent no ID token"))?
-        .secret())
-}
-
-async fn send(http: reqwest::Client, request: HttpRequest) -> io::Result<HttpResponse> {
-    let request = request.try_into().map_err(io::Error::other)?;
-    let sent = outbound::send(reqwest::RequestBuilder::from_parts(http, request)).await;
-    let (status, body) = sent.map_err(io::Error::other)?;
-    let mut response = HttpResponse::new(body.to_string().into_bytes());
-    *response.status_mut() = status;
-    Ok(response)
-}
-
-fn rejection(error: RequestTokenError<io::Error, BasicErrorResponse>) -> Rejection {
-    Rejection::Unavailable(match error {
-        RequestTokenError::ServerResponse(refusal) => match refusal.error() {
-            BasicErrorResponseType::InvalidGrant => return Rejection::Expired,
-            code => format!("the provider answered {code}: check doyen.access.oidc.console"),
-        },
-        RequestTokenError::Request(error) => error.to_string(),
-        // These may quote a token.
-        RequestTokenError::Parse(..) | RequestTokenError::Other(_) => {
-            "the provider's token endpoint sent no valid response".to_owned()
+/// Core, 5.3.2. What the ID token says stays.
+fn add_user_info(claims: &mut Value, info: &Value) -> Result<(), Rejection> {
+    if info["sub"] != claims["sub"] {
+        return Err(Rejection::Invalid(
+            "the provider's UserInfo is of another user",
+        ));
+    }
+    let has_other_email = !claims["email"].is_null() && claims["email"] != info["email"];
+    for (name, value) in info.as_object().into_iter().flatten() {
+        if claims[name].is_null() && !(has_other_email && name == "email_verified") {
+            claims[name] = value.clone();
         }
-    })
+    }
+    Ok(())
+}
+
+/// A provider's `error` and `error_description` in one line.
+pub fn describe_error(code: &str, description: Option<&str>) -> String {
+    let mut text = format!("the provider answered {}", cut(code, 60));
+    text.extend(description.map(|description| format!(" ({})", cut(description, 400))));
+    text.replace(char::is_control, " ")
 }

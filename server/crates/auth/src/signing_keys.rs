@@ -1,15 +1,17 @@
-//! The public keys of an OpenID provider, fetched again when they are old or a token names a new one.
+//! The public keys of an OpenID provider, fetched in the background and when a token names a new one.
 
+use super::settings::KeyTimes;
 use super::{Rejection, outbound};
+use doyen_support::lock::lock;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header};
 use reqwest::Client;
 use serde_json::Value;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// A key that the provider has withdrawn is accepted for at most this long.
-const AGE_MAX: Duration = Duration::from_secs(300);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Forged tokens cause at most one fetch in this time.
 const FETCH_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -23,12 +25,25 @@ pub(super) struct KeySet {
 
 impl KeySet {
     /// A URL of the discovery document, if secrets may go there.
-    pub(super) fn endpoint(&self, name: &str) -> Option<url::Url> {
-        self.discovery[name]
-            .as_str()?
-            .parse()
-            .ok()
-            .filter(outbound::is_confidential)
+    pub(super) fn endpoint(&self, name: &str) -> Result<url::Url, Rejection> {
+        let url = self.discovery[name]
+            .as_str()
+            .and_then(|url| url.parse().ok());
+        url.filter(outbound::is_confidential).ok_or_else(|| {
+            Rejection::Unavailable(format!(
+                "the provider's discovery document has no {name} with https"
+            ))
+        })
+    }
+
+    /// Whether a list of the discovery document has this value. `None` without that list.
+    pub(super) fn supports(&self, list: &str, value: &str) -> Option<bool> {
+        Some(
+            self.discovery[list]
+                .as_array()?
+                .iter()
+                .any(|item| item == value),
+        )
     }
 
     /// The keys that may have signed a token with this header.
@@ -45,6 +60,9 @@ pub(super) struct SigningKeys {
     base_url: String,
     /// Where the keys are, if the discovery document is not to decide that.
     keys_url: Option<String>,
+    times: KeyTimes,
+    /// From a failed refresh until the next successful fetch.
+    is_failing: AtomicBool,
     current: Mutex<Option<Arc<KeySet>>>,
     /// When the last fetch began, and how it ended.
     last: tokio::sync::Mutex<Option<(Instant, Fetched)>>,
@@ -53,11 +71,18 @@ pub(super) struct SigningKeys {
 type Fetched = Result<Arc<KeySet>, Rejection>;
 
 impl SigningKeys {
-    pub(super) fn new(client: Client, base_url: &str, keys_url: Option<String>) -> Self {
+    pub(super) fn new(
+        client: Client,
+        base_url: &str,
+        keys_url: Option<String>,
+        times: KeyTimes,
+    ) -> Self {
         Self {
             client,
             base_url: base_url.trim_end_matches('/').to_owned(),
             keys_url,
+            times,
+            is_failing: AtomicBool::new(false),
             current: Mutex::default(),
             last: tokio::sync::Mutex::default(),
         }
@@ -65,10 +90,34 @@ impl SigningKeys {
 
     /// The keys of the last successful fetch, unless they are too old.
     pub(super) fn known(&self) -> Option<Arc<KeySet>> {
-        let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        current
-            .clone()
-            .filter(|set| set.fetched.elapsed() < AGE_MAX)
+        let current = lock(&self.current).clone();
+        current.filter(|set| set.fetched.elapsed() < self.times.max_age)
+    }
+
+    /// Runs as long as the server.
+    pub(super) async fn keep_fresh(&self) {
+        loop {
+            let mut pause = self.times.refresh_interval;
+            if let Err(error) = self.latest().await {
+                pause = pause.min(RETRY_INTERVAL);
+                if !self.is_failing.swap(true, Ordering::Relaxed) {
+                    let reason = error.to_string();
+                    tracing::warn!(reason, "cannot fetch the login provider's signing keys");
+                }
+            }
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// It names no host, because `/readyz` needs no login.
+    pub(super) fn warning(&self) -> Option<String> {
+        let effect = match self.known() {
+            Some(_) => "the known ones are used until doyen.access.signing-keys.max-age",
+            None => "its tokens get 503",
+        };
+        self.is_failing.load(Ordering::Relaxed).then(|| {
+            format!("the login provider's keys cannot be fetched, so {effect}; run `doyen doctor`")
+        })
     }
 
     pub(super) async fn current(&self) -> Fetched {
@@ -93,7 +142,8 @@ impl SigningKeys {
         *last = Some((began, Err(Rejection::Unavailable(text))));
         let fetched = self.fetch().await.map(Arc::new);
         if let Ok(set) = &fetched {
-            *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(set));
+            *lock(&self.current) = Some(Arc::clone(set));
+            self.is_failing.store(false, Ordering::Relaxed);
         }
         *last = Some((began, fetched.clone()));
         fetched
@@ -112,6 +162,10 @@ impl SigningKeys {
         let keys = set["keys"].as_array().into_iter().flatten();
         let keys: Vec<_> = keys.filter_map(signing_key).collect();
         if keys.is_empty() {
+            // This is no outage: the provider has withdrawn its keys.
+            if set["keys"].is_array() {
+                *lock(&self.current) = None;
+            }
             let text = format!("{keys_url} has no public signing key");
             return Err(Rejection::Unavailable(text));
         }

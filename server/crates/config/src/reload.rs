@@ -8,10 +8,12 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The keys and blocks that take effect without a restart.
-const RELOADED: [&str; 6] = [
+const RELOADED: [&str; 8] = [
     "doyen.access.default-roles",
+    "doyen.access.role-names-grant",
     "doyen.access.roles",
     "doyen.access.users",
+    "doyen.allowed-masters",
     "doyen.locks",
     "doyen.quotas",
     "doyen.spares",

@@ -1,15 +1,15 @@
-//! The logins of browsers. A browser keeps its own in a sealed cookie, so it holds at every server.
-//! The store has only those that were logged out.
+//! The logins of browsers. A sealed cookie names the slot of the store that has the tokens, so a login
+//! holds at every server.
 
+use crate::stored_logins::{self, Slot, all_servers_read_slots};
 use crate::{Error, Service};
 use doyen_auth::seal::{Seal, Sealed};
-use doyen_auth::sign_on::Tokens;
+use doyen_auth::sign_on::{SignOn, Tokens};
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::records::layout::cluster_key;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Query;
 use doyen_core::time::Stamp;
-use doyen_stores::logs::SharedStores;
 use doyen_stores::records::record;
 use doyen_support::time::now;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ const CLEANUP_MARGIN_SECONDS: u64 = 2 * 3_600;
 
 /// A logout is stored as a report of this owner. The cleanup of reports goes by the time in an
 /// owner's id, which here lies after the login's end.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct LoginId(String);
 
 impl LoginId {
@@ -36,14 +36,30 @@ impl LoginId {
     }
 }
 
-#[derive(Serialize, Deserialize)]
 pub struct BrowserLogin {
     pub id: LoginId,
     ends: Stamp,
     pub tokens: Tokens,
+    slot: Option<Slot>,
 }
 
-impl Sealed for BrowserLogin {
+#[derive(Serialize, Deserialize)]
+struct Cookie {
+    id: LoginId,
+    ends: Stamp,
+    #[serde(flatten)]
+    content: CookieContent,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum CookieContent {
+    Slot(Slot),
+    /// The only form that release 0.4.0 reads and writes.
+    Tokens(Tokens),
+}
+
+impl Sealed for Cookie {
     const PURPOSE: &str = "login";
 }
 
@@ -60,6 +76,63 @@ impl BrowserLogin {
             id: LoginId(Uuid::new_v7(obsolete).to_string()),
             ends,
             tokens,
+            slot: None,
+        }
+    }
+
+    /// The login of a cookie, which may have ended.
+    pub async fn of_cookie(service: &Service, text: &str) -> Result<Option<Self>, Error> {
+        let Some(Cookie { id, ends, content }) = service.seal().await?.open(text) else {
+            return Ok(None);
+        };
+        let (tokens, slot) = match content {
+            CookieContent::Tokens(tokens) => (tokens, None),
+            CookieContent::Slot(slot) => match slot.read(service).await? {
+                Some((tokens, _)) => (tokens, Some(slot)),
+                None => return Ok(None),
+            },
+        };
+        Ok(Some(Self {
+            id,
+            ends,
+            tokens,
+            slot,
+        }))
+    }
+
+    /// Stores the tokens, and returns the cookie. Beside an older server, or if the store takes no
+    /// write, the cookie has the tokens itself, provided that it stays within `bytes_max`.
+    pub async fn save(
+        &self,
+        service: &Service,
+        sign_on: &SignOn,
+        user: &str,
+        bytes_max: usize,
+    ) -> Result<String, Error> {
+        let seal = service.seal().await?;
+        let cookie = |content| {
+            seal.close(&Cookie {
+                id: self.id.clone(),
+                ends: self.ends,
+                content,
+            })
+        };
+        let whole = cookie(CookieContent::Tokens(sign_on.essential(&self.tokens)));
+        let fits = whole.len() <= bytes_max;
+        if fits && self.slot.is_none() && !all_servers_read_slots(service).await.unwrap_or(true) {
+            return Ok(whole);
+        }
+        let stored = match self.slot.clone() {
+            Some(slot) => {
+                let updated = slot.update(service, &self.tokens, self.ends).await;
+                updated.map(|()| slot)
+            }
+            None => Slot::take(service, user, &self.tokens, self.ends).await,
+        };
+        match stored {
+            Ok(slot) => Ok(cookie(CookieContent::Slot(slot))),
+            Err(_) if fits => Ok(whole),
+            Err(error) => Err(error),
         }
     }
 
@@ -69,17 +142,18 @@ impl BrowserLogin {
     }
 
     pub async fn log_out(&self, service: &Service) -> Result<(), Error> {
-        let stores = SharedStores::new(service.layout()?, &service.metadata, &service.binaries);
         let record = LogoutRecord { at: now() };
-        match stores
-            .write(&self.id.logout_key(service)?, None, Some(&record))
-            .await
+        let key = self.id.logout_key(service)?;
+        if let Err(error) = stored_logins::write(service, &key, None, Some(&record)).await
+            && self.holds(service).await?
         {
-            Err(error) if self.holds(service).await? => {
-                Err(Error::StoreUnavailable(error.to_string()))
-            }
-            _ => Ok(()),
+            return Err(error);
         }
+        if let Some(slot) = &self.slot {
+            // Otherwise the cleanup frees it.
+            let _ = slot.free(service).await;
+        }
+        Ok(())
     }
 }
 
@@ -95,5 +169,17 @@ impl Service {
         let cluster = record::<ClusterRecord>(&found, &cluster_key(), "the cluster");
         let cluster = cluster.ok_or_else(|| Error::unavailable("the store has no cluster"))?;
         Ok(self.seal.get_or_init(|| Seal::of(&cluster.value.secret)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cookie_with_tokens_has_the_form_of_release_0_4_0() {
+        let released = r#"{"id":"a","ends":7,"tokens":{"bearer":"b","refresh":"c"}}"#;
+        let cookie: Cookie = serde_json::from_str(released).unwrap();
+        assert_eq!(serde_json::to_string(&cookie).unwrap(), released);
     }
 }

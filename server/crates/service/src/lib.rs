@@ -46,6 +46,7 @@ mod settings;
 pub mod sharing;
 pub mod spark_ui;
 pub mod store_admission;
+mod stored_logins;
 pub mod suggestions;
 pub mod tasks;
 mod turns;
@@ -178,6 +179,7 @@ impl Service {
         contexts::configured::start(&service);
         contexts::spares::start(&service);
         quota_reload::start(&service);
+        stored_logins::start(&service);
         if service.extras.probes_problems {
             problems::start(&service);
         }

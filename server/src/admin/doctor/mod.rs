@@ -3,13 +3,16 @@
 //! Each check has a thread of its own, which is left behind at the deadline: a name lookup, a
 //! network file system or the Kerberos library may block it for any time. No check writes anything.
 
+mod certificates;
 mod configuration;
 mod event_logs;
 mod finding;
 mod folders;
 mod headroom;
+mod isolation;
 mod keytab;
 mod network;
+mod provider;
 mod servers;
 mod spark;
 mod stores;
@@ -106,6 +109,7 @@ impl Doctor {
         const STORE: &str = "check that the store runs, and firewalls that drop packets";
         const MOUNT: &str = "check the mounts of the configured folders, and `dmesg`";
         const PROGRAM: &str = "run `java -version` and the configured Python by hand";
+        self.add(Vec::from_iter(isolation::check(&configuration)));
         let settings = &Arc::new(configuration.settings());
         let uses_tls = configuration.security.tls.https.is_some();
         let servers =
@@ -118,16 +122,24 @@ impl Doctor {
         let keytab = async move |settings: &Settings| keytab::check(settings, access);
         let folder = configuration.api.spark_ui.event_log_dir.clone();
         let events = async move || Vec::from_iter(event_logs::check(folder.as_deref()));
+        let tls = configuration.security.tls.cluster.clone();
+        let peers = async move |settings: &Settings| network::peers(settings, tls.as_ref()).await;
+        let examined = configuration.clone();
+        let certificates = async move || certificates::check(&examined);
+        let logins = configuration.security.access.logins.clone();
+        let provider = async move || provider::check(&logins).await;
         let obstacles = self.start(async move || preflight::obstacles(&configuration));
         let folders = async |settings: &Settings| folders::check(settings);
         let checks = [
             ("server", NETWORK, self.check(settings, servers)),
-            ("peer", NETWORK, self.check(settings, network::peers)),
+            (certificates::CHECK, MOUNT, self.start(certificates)),
+            ("peer", NETWORK, self.check(settings, peers)),
             ("data-dir", MOUNT, self.check(settings, folders)),
             ("store", STORE, self.check(settings, stores::metadata)),
             ("binaries", STORE, self.check(settings, stores::binaries)),
             ("headroom", STORE, self.check(settings, headroom)),
             ("keytab", MOUNT, self.check(settings, keytab)),
+            ("provider", NETWORK, self.start(provider)),
             ("events", MOUNT, self.start(events)),
             ("spark", PROGRAM, self.check(settings, spark)),
             ("python", PROGRAM, self.check(settings, spark::python)),

@@ -7,13 +7,13 @@ use crate::http::browser::redirect;
 use crate::http::reply::{self, Failure, Outcome, Refusal};
 use crate::http::request::ApiRequest;
 use axum::http::StatusCode;
+use axum::response::Response;
 use doyen_auth::Rejection;
 use doyen_auth::audit::{self, Entry};
 use doyen_auth::seal::Sealed;
-use doyen_auth::sign_on::{CALLBACK_PATH, Challenge, LOGGED_OUT_PATH};
+use doyen_auth::sign_on::{CALLBACK_PATH, Challenge, LOGGED_OUT_PATH, describe_error};
 use doyen_service::Error;
 use doyen_service::browser_logins::BrowserLogin;
-use doyen_support::text::cut;
 use maud::html;
 use serde::{Deserialize, Serialize};
 use url::Url;
@@ -65,6 +65,9 @@ pub(crate) async fn route(
                 StatusCode::OK,
                 &html! {
                     h1 { "Logged out" }
+                    @if flow.request.query.get("provider") == Some("open") {
+                        p { "You may still be logged in at the provider. On a shared computer, log out there too." }
+                    }
                     p { a id="login" href="/console/login" { "Log in again" } }
                 },
             )),
@@ -84,7 +87,7 @@ impl Flow<'_> {
             .into();
         if let Ok(login) = self.renewed().await {
             let mut response = redirect(&target);
-            self.cookies.keep(&login, &mut response).await?;
+            self.keep(&login, &mut response).await?;
             return Ok(response);
         }
         let (url, challenge) = sign_on.begin().await.map_err(|why| self.failure(&why))?;
@@ -112,10 +115,14 @@ impl Flow<'_> {
             || refused("it was not begun in this browser, was already used, or took too long");
         let (name, pending) = pending.ok_or_else(stale)?;
         let Some(code) = query.get("code") else {
-            let error = cut(query.get("error").unwrap_or("no code"), 60);
-            return Err(refused(&format!("the provider answered {error}")));
+            let error = query.get("error").unwrap_or("no code");
+            let reason = describe_error(error, query.get("error_description"));
+            self.access.warn_refused(&reason);
+            return Err(refused(&reason));
         };
-        let tokens = sign_on.finish(pending.challenge, code).await;
+        let tokens = sign_on
+            .finish(pending.challenge, code, query.get("iss"))
+            .await;
         let tokens = tokens.map_err(|why| self.failure(&why))?;
         let login = BrowserLogin::new(tokens, sign_on.settings.lifetime);
         self.identify(&login)
@@ -123,11 +130,12 @@ impl Flow<'_> {
             .map_err(|why| self.failure(&why))?;
         // A logout would not reach the login that this one replaces.
         if let Ok(earlier) = self.cookies.login(&self.request.headers).await {
-            earlier.log_out(service).await?;
+            let ended = earlier.log_out(service).await;
+            ended.map_err(|error| self.failure(&Rejection::Unavailable(error.to_string())))?;
         }
         let mut response = redirect(&pending.target);
         self.cookies.set(&mut response, name, "", None);
-        self.cookies.keep(&login, &mut response).await?;
+        self.keep(&login, &mut response).await?;
         let status = response.status().as_u16();
         let entry = Entry::of_get(
             &self.request.caller,
@@ -148,7 +156,7 @@ impl Flow<'_> {
             Err(_) => return Err(login_expired().into()),
         };
         let mut response = reply::success(StatusCode::OK, None);
-        self.cookies.keep(&login, &mut response).await?;
+        self.keep(&login, &mut response).await?;
         Ok(response)
     }
 
@@ -177,19 +185,33 @@ impl Flow<'_> {
     /// Returns the address that the browser opens next.
     async fn end_login(&mut self) -> anyhow::Result<Url> {
         let Cookies { sign_on, service } = self.cookies;
-        let login = match self.cookies.login(&self.request.headers).await {
-            Err(why @ Rejection::Unavailable(_)) => return Err(why.into()),
-            login => login.ok(),
-        };
+        let login = self.cookies.last_login(&self.request.headers).await?;
         if let Some(login) = &login {
             login.log_out(service).await?;
             // For the audit log. A login whose token has expired is logged out too.
             let _ = self.identify(login).await;
         }
-        let url = sign_on
-            .logout_url(login.as_ref().map(|it| &it.tokens))
-            .await?;
-        Ok(url.unwrap_or_else(|| sign_on.url(LOGGED_OUT_PATH)))
+        let tokens = login.as_ref().map(|login| &login.tokens);
+        // Another tab has logged out already. Without an ID token, Okta would show an error.
+        let url = match self.cookies.are_used(&self.request.headers) {
+            true => sign_on.logout_url(tokens).await?,
+            false => None,
+        };
+        Ok(url.unwrap_or_else(|| {
+            let mut url = sign_on.url(LOGGED_OUT_PATH);
+            url.set_query(Some("provider=open"));
+            url
+        }))
+    }
+
+    /// After [`Self::identify`].
+    async fn keep(&self, login: &BrowserLogin, response: &mut Response) -> Result<(), Failure> {
+        let user = self.request.caller.name().unwrap_or_default();
+        match self.cookies.keep(login, user, response).await {
+            Ok(()) => Ok(()),
+            Err(error @ Error::Invalid(_)) => Err(error.into()),
+            Err(error) => Err(self.failure(&Rejection::Unavailable(error.to_string()))),
+        }
     }
 
     async fn identify(&mut self, login: &BrowserLogin) -> Result<(), Rejection> {
@@ -199,6 +221,7 @@ impl Flow<'_> {
 
     fn failure(&self, why: &Rejection) -> Failure {
         let Rejection::Unavailable(reason) = why else {
+            self.access.warn_refused(&why.to_string());
             return refused(&why.to_string());
         };
         self.access.warn_unavailable(reason);

@@ -10,7 +10,7 @@ mod warnings;
 mod tests;
 
 use super::identity::UserName;
-use super::settings::Grants;
+use super::settings::{Grants, RoleNames};
 use super::watched::Content;
 use super::{Identity, KnownNames, Permissions, Rejection, Verdict};
 use accounts::{Stored, User};
@@ -82,6 +82,7 @@ impl Shiro {
         shiro.refuse_roles_among(&users, grants)?;
         shiro.check_users(&users, grants, &mut warnings);
         shiro.check_roles(roles.values(), &mut warnings);
+        shiro.check_groups(grants, &mut warnings);
         shiro.warnings = warnings.finish();
         Ok(shiro)
     }
@@ -147,6 +148,21 @@ impl Shiro {
         for line in lines.filter(|line| !held.contains(&line.key)) {
             let message = "no user and no allowed group has this role; the case of a name matters";
             line.warn(warnings, message);
+        }
+    }
+
+    fn check_groups(&self, grants: &Grants, warnings: &mut Warnings) {
+        for group in self.directories.iter().flat_map(LdapRealm::allowed_groups) {
+            if grants.role_names == RoleNames::GrantByDefault
+                && !grants.roles.contains_key(group)
+                && !Permissions::named(group).is_empty()
+            {
+                let message = format!(
+                    "the allowed group {group} grants the permission of that name: set \
+                     doyen.access.role-names-grant to off, or to on if that is intended"
+                );
+                warnings.add(1, message);
+            }
         }
     }
 
@@ -219,8 +235,9 @@ impl Shiro {
             .name
             .entries(&self.users)
             .flat_map(|user| &user.roles);
-        let roles = listed.chain(&member.groups).map(String::as_str);
+        let roles = listed.clone().chain(&member.groups).map(String::as_str);
         let mut permissions = grants.of(&member.name, roles.clone());
+        permissions |= listed.map(|role| grants.of_role(role)).collect();
         let all_roles = grants.roles_of(&member.name, roles.clone());
         permissions |= roles
             .filter_map(|role| self.roles.get(role).copied())

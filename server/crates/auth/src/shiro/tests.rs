@@ -36,6 +36,43 @@ fn users_get_the_permissions_of_their_roles_and_no_others() {
 }
 
 #[test]
+fn a_group_named_like_a_permission_is_reported_and_can_be_made_to_grant_nothing() {
+    let text = "[main]\nr = spark.jobserver.auth.LdapGroupRealm\n\
+                r.contextFactory.url = ldaps://localhost\nr.userDnTemplate = cn={0},dc=a\n\
+                r.contextFactory.environment[ldap.searchBase] = dc=a\n\
+                r.contextFactory.environment[ldap.allowedGroups] = jobs\n\
+                [users]\nalice = hunter2, data";
+    let member = Member {
+        name: UserName::exact("alice"),
+        groups: vec!["jobs".to_owned()],
+    };
+    let own = Permissions::named("data");
+    for (role_names, granted, is_warned) in [
+        (
+            RoleNames::GrantByDefault,
+            own | Permissions::named("jobs"),
+            true,
+        ),
+        (RoleNames::Grant, own | Permissions::named("jobs"), false),
+        (RoleNames::GrantNothing, own, false),
+    ] {
+        let grants = Grants {
+            role_names,
+            ..Grants::default()
+        };
+        let shiro = Shiro::parse(text, &grants).unwrap();
+        assert_eq!(
+            shiro.warnings.concat().contains("role-names-grant"),
+            is_warned
+        );
+        assert_eq!(
+            shiro.accept(&member, &grants, "ldap").unwrap().permissions,
+            granted
+        );
+    }
+}
+
+#[test]
 fn a_stored_hash_is_not_a_password() {
     let digest = Sha256::digest("secret");
     for (encoding, stored) in [

@@ -45,6 +45,7 @@ pub struct CredentialStatus {
     /// The key of each file of logins, and whether the file can be used.
     pub files: Vec<(&'static str, bool)>,
     pub expiries: Vec<(Credential, OffsetDateTime)>,
+    provider_warnings: Vec<String>,
 }
 
 impl CredentialStatus {
@@ -60,7 +61,8 @@ impl CredentialStatus {
             let at = timestamp(*at).unwrap_or_default();
             format!("{} expires at {at}; replace it", credential.description())
         });
-        invalid.chain(expiring).collect()
+        let providers = self.provider_warnings.iter().cloned();
+        invalid.chain(expiring).chain(providers).collect()
     }
 }
 
@@ -74,6 +76,7 @@ pub async fn watch(
         let mut status = CredentialStatus::default();
         if let Some(logins) = &logins {
             status.files = logins.check_files().await;
+            status.provider_warnings = logins.provider_warnings();
             if let Some(at) = logins.next_token_expiry().await {
                 status.expiries.push((Credential::Token, at));
             }

@@ -12,7 +12,7 @@ use doyen_auth::sign_on::SignOn;
 use doyen_service::browser_logins::BrowserLogin;
 use doyen_service::{Error, Service};
 
-/// A browser drops a cookie of more than 4,096 bytes, and proxies limit a request's head.
+/// A browser drops a cookie of more than 4,096 bytes. Only a login with its tokens needs several.
 const PART_BYTES: usize = 3_800;
 const PARTS: [&str; 3] = ["login", "login-2", "login-3"];
 
@@ -50,28 +50,32 @@ impl Cookies<'_> {
     /// The browser's login, unless it has ended. Its token is not checked yet.
     pub(crate) async fn login(self, headers: &HeaderMap) -> Result<BrowserLogin, Rejection> {
         let unavailable = |error: Error| Rejection::Unavailable(error.to_string());
+        let login = self.last_login(headers).await.map_err(unavailable)?;
+        let login = login.ok_or(Rejection::Missing)?;
+        let holds = login.holds(self.service).await.map_err(unavailable)?;
+        holds.then_some(login).ok_or(Rejection::Expired)
+    }
+
+    /// The same, even if it has ended.
+    pub(crate) async fn last_login(
+        self,
+        headers: &HeaderMap,
+    ) -> Result<Option<BrowserLogin>, Error> {
         let text: String = PARTS
             .iter()
             .map_while(|name| self.get(headers, name))
             .collect();
-        let seal = self.service.seal().await.map_err(unavailable)?;
-        let login: BrowserLogin = seal.open(&text).ok_or(Rejection::Missing)?;
-        let holds = login.holds(self.service).await.map_err(unavailable)?;
-        holds.then_some(login).ok_or(Rejection::Expired)
+        BrowserLogin::of_cookie(self.service, &text).await
     }
 
     pub(crate) async fn keep(
         self,
         login: &BrowserLogin,
+        user: &str,
         response: &mut Response,
     ) -> Result<(), Error> {
-        let text = self.service.seal().await?.close(login);
-        if text.len() > PARTS.len() * PART_BYTES {
-            let text =
-                "Your tokens are larger than 8 KB: the provider must put fewer claims into them.";
-            return Err(Error::Invalid(text.to_owned()));
-        }
-        self.set_parts(response, &text);
+        let saved = login.save(self.service, self.sign_on, user, PARTS.len() * PART_BYTES);
+        self.set_parts(response, &Box::pin(saved).await?);
         Ok(())
     }
 

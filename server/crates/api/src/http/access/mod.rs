@@ -6,6 +6,7 @@ mod refusals;
 pub(crate) mod rules;
 pub(crate) mod streams;
 
+use super::error_code::ErrorCode;
 use super::operation::Operation;
 use super::reply::{Failure, Refusal};
 use super::request::{ApiRequest, Params};
@@ -85,6 +86,7 @@ pub struct Access {
     policy: Policy,
     service: OnceLock<Arc<Service>>,
     warned: Mutex<Option<Instant>>,
+    warned_of_refusal: Mutex<Option<Instant>>,
 }
 
 impl Access {
@@ -200,6 +202,7 @@ impl Access {
             _ if request.method.is_safe() => return response,
             status if status.is_success() => Outcome::Ok,
             status if status.is_server_error() && !is_overloaded => Outcome::Unknown,
+            _ if ErrorCode::OutcomeUnknown.is_of(&response) => Outcome::Unknown,
             _ => Outcome::Failed,
         };
         let submitted = response.extensions().get::<Submitted>();
@@ -283,10 +286,25 @@ impl Access {
     }
 
     pub(crate) fn warn_unavailable(&self, reason: &str) {
-        let mut warned = lock(&self.warned);
-        if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            *warned = Some(Instant::now());
+        if is_due(&self.warned) {
             tracing::warn!(reason, "logins cannot be checked and are answered with 503");
         }
     }
+
+    /// Anybody can cause it. The audit log has every one.
+    pub(crate) fn warn_refused(&self, reason: &str) {
+        if is_due(&self.warned_of_refusal) {
+            tracing::warn!(reason, "a single sign-on has failed");
+        }
+    }
+}
+
+/// Whether a warning may be logged now, which it records.
+fn is_due(warned: &Mutex<Option<Instant>>) -> bool {
+    let mut warned = lock(warned);
+    let is_due = warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+    if is_due {
+        *warned = Some(Instant::now());
+    }
+    is_due
 }

@@ -92,6 +92,18 @@ pub(in crate::features) const KEYS: &[KeyDoc] = &[
         "A token's aud claim must contain this. Required for OIDC.",
     ),
     key(
+        "doyen.access.oidc.audience-claim",
+        Choice(&["aud", "client_id", "scope"]),
+        "aud",
+        "The claim with the audience: aud, or for tokens without one, such as Cognito's, client_id or scope.",
+    ),
+    key(
+        "doyen.access.oidc.required-claims",
+        Object,
+        "{}",
+        "Claims that a token must have, each with a value or a list of alternatives, e.g. { hd = example.org }.",
+    ),
+    key(
         "doyen.access.oidc.user-claim",
         Name,
         "sub",
@@ -126,6 +138,18 @@ pub(in crate::features) const KEYS: &[KeyDoc] = &[
          choose their address.",
     ),
     key(
+        "doyen.access.signing-keys.refresh-interval",
+        Duration,
+        "4m",
+        "How often the public keys of OIDC and Keycloak are fetched. A withdrawn key works until then.",
+    ),
+    key(
+        "doyen.access.signing-keys.max-age",
+        Duration,
+        "24h",
+        "While those keys cannot be fetched, the known ones are used up to this age.",
+    ),
+    key(
         "doyen.access.client-certificates",
         Switch,
         "off",
@@ -139,10 +163,23 @@ pub(in crate::features) const KEYS: &[KeyDoc] = &[
          authentication on.",
     ),
     key(
+        "doyen.access.spnego-ignore-case",
+        Switch,
+        "off",
+        "Principals that differ only in case are one user, as in Active Directory.",
+    ),
+    key(
         "doyen.access.roles",
         Object,
         "{}",
         "Permissions by role, e.g. { analyst = [\"jobs\", \"contexts:read\"] }.",
+    ),
+    key(
+        "doyen.access.role-names-grant",
+        Switch,
+        "on",
+        "A role or group of OIDC, Keycloak or LDAP that is named like a permission grants it. Turn it off \
+         if others can name groups.",
     ),
     key(
         "doyen.access.users",

@@ -11,7 +11,9 @@ use super::urls::web_url;
 use crate::checks::{self, Context};
 use crate::report::{Problem, Source};
 use anyhow::Context as _;
-use doyen_auth::settings::{Grants, KeycloakSettings, LoginSettings, OidcSettings, Secret};
+use doyen_auth::settings::{
+    ClaimSource, Grants, KeyTimes, KeycloakSettings, LoginSettings, OidcSettings, RoleNames, Secret,
+};
 use doyen_auth::{Logins, Permissions, is_confidential};
 use doyen_core::records::ownership::UploadPolicy;
 use ipnet::IpNet;
@@ -27,6 +29,7 @@ const ALLOW_ALL: &str = "spark.jobserver.auth.AllowAllAccessControl";
 const SHIRO: &str = "spark.jobserver.auth.ShiroAccessControl";
 const KEYCLOAK: &str = "spark.jobserver.auth.KeycloakAccessControl";
 const PROXY_USER: &str = "access-control.shiro.use-as-proxy-user";
+const ROLE_NAMES: &str = "doyen.access.role-names-grant";
 const UPLOADS: &str = "doyen.access.uploads";
 const SHIRO_FILE: &str = "access-control.shiro.config.path";
 const KEYCLOAK_URL: &str = "access-control.keycloak.authServerUrl";
@@ -87,6 +90,7 @@ pub(crate) fn read(context: &mut Context<'_>) -> AccessSettings {
     };
     if settings.logins.is_on() {
         check_transport(context, &settings.logins);
+        check_role_names(context, &settings.logins);
     } else {
         check_open_server(context, &settings);
     }
@@ -125,10 +129,44 @@ fn logins(context: &mut Context<'_>) -> LoginSettings {
         oidc: oidc(context),
         client_certificates: values.switch("doyen.access.client-certificates"),
         spnego_keytab: checks::path(context, "doyen.access.spnego-keytab"),
+        spnego_ignores_case: values.switch("doyen.access.spnego-ignore-case"),
         ca_file: checks::path(context, "doyen.access.ca-file"),
         timeout: values.time("access-control.auth-timeout"),
         cache_ttl,
+        signing_keys: key_times(context),
         grants: grants(context),
+    }
+}
+
+fn key_times(context: &mut Context<'_>) -> KeyTimes {
+    let key = "doyen.access.signing-keys.max-age";
+    let max_age = context.values.time(key);
+    let refresh_interval = context
+        .values
+        .time("doyen.access.signing-keys.refresh-interval");
+    if max_age < refresh_interval {
+        context.refuse(
+            key,
+            "expected at least doyen.access.signing-keys.refresh-interval",
+        );
+    }
+    KeyTimes {
+        refresh_interval,
+        max_age,
+    }
+}
+
+/// Keycloak's provider reads only the roles of Doyen's own client, and `shiro.ini` lists its groups.
+fn check_role_names(context: &mut Context<'_>, logins: &LoginSettings) {
+    if let Some(oidc) = &logins.oidc
+        && logins.grants.role_names == RoleNames::GrantByDefault
+    {
+        let message = format!(
+            "a role or group in the claim {} that is named like a permission, such as all-users or \
+             jobs, grants it: set this key to off, or to on if only you can name them",
+            oidc.roles_claim
+        );
+        context.note(ROLE_NAMES, &message);
     }
 }
 
@@ -200,6 +238,8 @@ fn oidc(context: &mut Context<'_>) -> Option<OidcSettings> {
         "token-type",
         "clients",
         "require-verified-email",
+        "audience-claim",
+        "required-claims",
     ]
     .map(|key| format!("doyen.access.oidc.{key}"));
     let console = sign_on::read(context);
@@ -214,6 +254,8 @@ fn oidc(context: &mut Context<'_>) -> Option<OidcSettings> {
         token_type,
         clients,
         verified_email,
+        audience_claim,
+        claims,
     ] = keys;
     let client_list = values.json(&clients);
     let client_names = texts(&client_list).unwrap_or_else(|| {
@@ -224,6 +266,7 @@ fn oidc(context: &mut Context<'_>) -> Option<OidcSettings> {
         Vec::new()
     });
     if let Some(console) = console.as_ref().filter(|_| !client_names.is_empty())
+        && console.claims_from == ClaimSource::AccessToken
         && !client_names.contains(&console.client.as_str())
     {
         context.refuse(&clients, "it lacks doyen.access.oidc.console.client");
@@ -237,6 +280,8 @@ fn oidc(context: &mut Context<'_>) -> Option<OidcSettings> {
     Some(OidcSettings {
         issuer: required(context, &issuer, "OIDC"),
         audience: required(context, &audience, "OIDC"),
+        audience_claim: values.text(&audience_claim),
+        required_claims: required_claims(context, &claims),
         user_claim: values.text(&user_claim),
         roles_claim: values.text(&roles_claim),
         token_type: values.maybe_text(&token_type),
@@ -244,6 +289,32 @@ fn oidc(context: &mut Context<'_>) -> Option<OidcSettings> {
         requires_verified_email: values.switch(&verified_email),
         console,
     })
+}
+
+fn required_claims(context: &mut Context<'_>, key: &str) -> BTreeMap<String, Vec<String>> {
+    let mut claims = BTreeMap::new();
+    for (name, value) in context.values.json(key).as_object().into_iter().flatten() {
+        let items = value
+            .as_array()
+            .map_or(std::slice::from_ref(value), Vec::as_slice);
+        let values: Option<Vec<String>> = items.iter().map(scalar).collect();
+        match values.filter(|values| !values.is_empty()) {
+            Some(values) => drop(claims.insert(name.clone(), values)),
+            None => context.refuse(
+                key,
+                format!("{name}: expected one or more values; put a name with dots in quotes"),
+            ),
+        }
+    }
+    claims
+}
+
+fn scalar(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
+        _ => None,
+    }
 }
 
 fn grants(context: &mut Context<'_>) -> Grants {
@@ -260,6 +331,11 @@ fn grants(context: &mut Context<'_>) -> Grants {
         .map(|(user, list)| (user.clone(), roles_in(list)))
         .collect();
     Grants {
+        role_names: match context.values.switch(ROLE_NAMES) {
+            true if is_set(context, ROLE_NAMES) => RoleNames::Grant,
+            true => RoleNames::GrantByDefault,
+            false => RoleNames::GrantNothing,
+        },
         roles_of_users,
         roles_of_everyone: roles_in(&context.values.json(key)),
         users: table(context, "doyen.access.users", &roles),

@@ -1,0 +1,102 @@
+//! Where the tokens of a login are kept.
+
+use super::{COOKIE_BYTES_MAX, Site};
+use doyen::store::embedded::EmbeddedStore;
+use doyen_core::records::cluster::ClusterRecord;
+use doyen_core::records::layout::{Layout, cluster_key};
+use doyen_core::store::encode;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{
+    CommitOutcome, Query, ReadOutcome, Snapshot, Transaction, TransactionId,
+};
+use doyen_runtime::store::MetaDataDao;
+use doyen_tests::fixtures::SOON;
+use doyen_tests::services::openid::{Provider, Vendor};
+use doyen_tests::wait;
+use serde_json::json;
+
+#[needs(Heavy)]
+#[tokio::test]
+async fn a_login_moves_into_the_store_once_all_servers_read_it_and_outlasts_its_server() {
+    let mut site = Site::prepare(2);
+    let provider = Provider::start(Vendor::Entra, &site.url(0, "")).await;
+    let config = site.server.cluster.server(0).config.clone();
+    let without_sign_on = std::fs::read(&config).unwrap();
+    // Server 1 does not register as a reader, just like one of an older release.
+    site.configure(0, &provider.settings());
+    site.start_servers(&[0, 1]).await;
+    provider.set_groups(90);
+    let mut agent = site.log_in().await;
+    let whole = agent.clone();
+    assert!(whole.cookies().contains("doyen-login-2="));
+
+    site.server.cluster.stop(1).await.unwrap();
+    site.configure(1, &provider.settings());
+    site.start_servers(&[1]).await;
+    assert_eq!(site.status(1, &whole).await, 200);
+    let small = wait::until("a small cookie", SOON, async || {
+        assert_eq!(site.renew(0, &mut agent).await, 200);
+        let bytes = agent.cookies().len();
+        (bytes < COOKIE_BYTES_MAX).then_some(()).ok_or(bytes)
+    });
+    small.await.unwrap();
+
+    site.server.cluster.stop(0).await.unwrap();
+    std::fs::write(&config, without_sign_on).unwrap();
+    site.start_servers(&[0]).await;
+    assert_eq!(site.renew(1, &mut agent).await, 200);
+    assert!(agent.cookies().len() < COOKIE_BYTES_MAX, "it stays there");
+    assert_eq!(site.status(1, &agent).await, 200);
+    agent.post(&site.url(1, "/console/logout"), "").await;
+    assert_eq!(site.status(1, &whole).await, 401);
+}
+
+async fn read(store: &EmbeddedStore, key: &Key) -> Snapshot {
+    let read = wait::until("a read", SOON, async || {
+        match store.read(Query::keys([key.clone()])).await {
+            ReadOutcome::Snapshot(found) => Ok(found),
+            ReadOutcome::Failed { reason } => Err(reason),
+        }
+    });
+    read.await.unwrap()
+}
+
+#[needs(Heavy)]
+#[tokio::test]
+async fn stored_logins_are_limited_in_number_size_and_age() {
+    let (mut site, provider) = Site::start(Vendor::Entra, "").await;
+    let first = site.log_in().await;
+    let second = site.log_in().await;
+    for _ in 0..15 {
+        site.log_in().await;
+    }
+    assert_eq!(site.status(0, &first).await, 401);
+    provider.change(|mock| mock.access_token = json!({"large": "x".repeat(100_000)}));
+    assert!(
+        site.try_login()
+            .await
+            .1
+            .text()
+            .contains("larger than 96 KB")
+    );
+
+    let store = EmbeddedStore::open(&site.server.cluster.data_dir(), "false".into()).unwrap();
+    let found = read(&store, &cluster_key()).await;
+    let cluster: ClusterRecord = found.records[&cluster_key()].value.read().unwrap();
+    // It sorts last, so the cleanup has then seen all others.
+    let old = Layout::new(&cluster.id).report("login", "z-0");
+    let content = encode(&json!({"ends": 1, "tokens": ""}));
+    let create = Transaction::new(TransactionId("old".to_owned())).create(old.clone(), content);
+    assert!(matches!(
+        store.commit(create).await,
+        CommitOutcome::Committed { .. }
+    ));
+    site.server.cluster.stop(0).await.unwrap();
+    site.start_servers(&[0]).await;
+    let cleaned = wait::until("the cleanup", SOON, async || {
+        let found = read(&store, &old).await;
+        found.records.is_empty().then_some(()).ok_or("it is there")
+    });
+    cleaned.await.unwrap();
+    assert_eq!(site.status(0, &second).await, 200);
+}

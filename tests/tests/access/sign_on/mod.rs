@@ -1,0 +1,171 @@
+//! Single sign-on without a browser, with the book's recipes.
+
+mod certified;
+mod checks;
+mod cookies;
+mod provider;
+
+use super::support::{Server, TokenFile, status};
+use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::fixtures::SOON;
+use doyen_tests::http::Reply;
+use doyen_tests::program::find_doyen;
+use doyen_tests::services::openid::{Provider, UserAgent, Vendor};
+use doyen_tests::wait;
+use futures_util::future::join_all;
+use std::fs::File;
+use std::io::Write;
+
+const COOKIE_BYTES_MAX: usize = 400;
+
+/// Server 0 has the console's address.
+struct Site {
+    server: Server,
+    _tokens: TokenFile,
+}
+
+impl Site {
+    fn prepare(servers: usize) -> Self {
+        let tokens = TokenFile::new();
+        let mut options = Options::new(find_doyen(), servers);
+        options.authorization = Some(format!("Bearer {}", tokens.add("admin", &["*"])));
+        options.extra = format!(
+            "{}doyen.engine = process\ndoyen.access.roles.analysts = [jobs, contexts, cluster]",
+            tokens.settings()
+        );
+        let cluster = Cluster::prepare(options).unwrap();
+        Self {
+            server: Server { cluster },
+            _tokens: tokens,
+        }
+    }
+
+    /// One server, with further settings in `doyen.access`.
+    async fn start(vendor: Vendor, settings: &str) -> (Self, Provider) {
+        let mut site = Self::prepare(1);
+        let provider = Provider::start(vendor, &site.url(0, "")).await;
+        site.configure(
+            0,
+            &format!("{}doyen.access {{ {settings} }}", provider.settings()),
+        );
+        site.start_servers(&[0]).await;
+        (site, provider)
+    }
+
+    fn configure(&self, index: usize, settings: &str) {
+        let path = &self.server.cluster.server(index).config;
+        let mut file = File::options().append(true).open(path).unwrap();
+        writeln!(
+            file,
+            "\ndoyen.console-url = {:?}\n{settings}",
+            self.url(0, "")
+        )
+        .unwrap();
+    }
+
+    /// Starts these, and waits for all.
+    async fn start_servers(&mut self, indices: &[usize]) {
+        let cluster = &mut self.server.cluster;
+        for index in indices {
+            cluster.start_server(*index).unwrap();
+        }
+        let all = Vec::from_iter(0..cluster.len());
+        cluster.wait_up(&all).await.unwrap();
+    }
+
+    fn url(&self, index: usize, path: &str) -> String {
+        self.server.cluster.api(index).client().url(path)
+    }
+
+    /// A new browser, and its response to `GET /jobs` or the refusal of its login.
+    async fn try_login(&self) -> (UserAgent, Reply) {
+        let mut agent = UserAgent::default();
+        let reply = agent
+            .open(&self.url(0, "/console/login?return=/jobs"))
+            .await;
+        (agent, reply)
+    }
+
+    async fn log_in(&self) -> UserAgent {
+        let (agent, reply) = self.try_login().await;
+        reply.expect(&[200]).unwrap();
+        agent
+    }
+
+    async fn assert_refused(&self, words: &str) {
+        let (_, reply) = self.try_login().await;
+        assert!(
+            reply.status == 403 && reply.text().contains(words),
+            "{words}: {}",
+            reply.brief()
+        );
+    }
+
+    async fn status(&self, index: usize, agent: &UserAgent) -> u16 {
+        agent.clone().open(&self.url(index, "/jobs")).await.status
+    }
+
+    async fn renew(&self, index: usize, agent: &mut UserAgent) -> u16 {
+        agent
+            .post(&self.url(index, "/console/login/renew"), "")
+            .await
+            .status
+    }
+
+    async fn api_status(&self, token: &str) -> u16 {
+        status(&self.server.bearer(token)).await
+    }
+
+    async fn wait_for_log(&self, words: &str) {
+        let logged = wait::until(words, SOON, async || {
+            let logs = self.server.cluster.logs(1_000);
+            logs.contains(words).then_some(()).ok_or(logs)
+        });
+        logged.await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn each_recipe_logs_in_renews_and_logs_out() {
+    let version_1 =
+        "oidc { audience = \"api://API_ID\", console.parameters.resource = \"api://API_ID\" }";
+    // The last column is what the API answers to the access token and to the ID token.
+    let cases = [
+        (Vendor::Entra, "", "alice", [200, 401]),
+        (Vendor::EntraV1, version_1, "alice", [200, 401]),
+        (Vendor::Okta, "", "alice", [401, 401]),
+        (Vendor::Google, "", "alice@example.org", [401, 401]),
+        (Vendor::Auth0, "", "1234", [200, 401]),
+        (Vendor::Cognito, "", "alice", [200, 401]),
+    ];
+    join_all(cases.map(async |(vendor, settings, user, expected)| {
+        let (site, provider) = Site::start(vendor, settings).await;
+        provider.set_groups(200);
+        let mut agent = site.log_in().await;
+        assert_eq!(site.server.last_audited()["user"], user);
+        let tokens =
+            ["access_token", "id_token", "refresh_token"].map(|name| provider.issued(name));
+        for (token, expected) in tokens.iter().zip(expected) {
+            assert_eq!(site.api_status(token).await, expected, "{vendor:?}");
+        }
+        provider.set_groups(40);
+        for _ in 0..2 {
+            assert!(agent.cookies().len() < COOKIE_BYTES_MAX, "{vendor:?}");
+            assert_eq!(site.renew(0, &mut agent).await, 200, "{vendor:?}");
+        }
+        let copy = agent.clone();
+        let page = agent.log_out(&site.url(0, "")).await.text();
+        assert!(page.contains("Logged out"), "{vendor:?}: {page}");
+        assert_eq!(provider.has_session(), vendor == Vendor::Google);
+        assert_eq!(page.contains("still be logged in"), provider.has_session());
+        assert_eq!(site.status(0, &copy).await, 401);
+        assert_eq!(
+            agent.log_out(&site.url(0, "")).await.status,
+            200,
+            "another tab"
+        );
+        site.server
+            .assert_nowhere(&tokens.each_ref().map(|token| &token[..token.len().min(80)]));
+    }))
+    .await;
+}
