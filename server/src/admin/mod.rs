@@ -1,6 +1,7 @@
 //! An operator's tools, which work on a site's stores and hosts directly.
 
 pub(crate) mod backup;
+pub(crate) mod certificates;
 pub(crate) mod doctor;
 pub(crate) mod import;
 pub(crate) mod ownership;

@@ -1,7 +1,7 @@
 //! `doyen config check` and `doyen config keys`.
 
 use super::args::{CheckArgs, JsonArgs};
-use crate::admin::preflight;
+use crate::admin::{certificates, preflight};
 use doyen_config::effective::effective;
 use doyen_config::report::Report;
 use doyen_config::{BinaryKind, Configuration, Effect, Input, KeyDoc, Scope, Source, key_table};
@@ -23,7 +23,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 /// Longer keys and values are cut in tables; `--json` has them whole.
 const CELL_MAX: usize = 300;
 
-/// Says what a configuration means; exit 2 when a server would not start with it.
+/// Says what a configuration means; exit 2 when a server would not start with it, or not join.
 pub(super) fn check(args: &CheckArgs) -> ExitCode {
     let file = args.config.config.as_deref();
     let scope = match args.skip_host_checks {
@@ -44,6 +44,17 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
             .notes
             .extend(preflight::foreign_addresses(&read.settings()));
     }
+    let starts = report.errors.is_empty();
+    let on_host = read.iter().filter(|_| starts && scope == Scope::Server);
+    for certificate in on_host.flat_map(certificates::examine) {
+        let problems = certificate.problems();
+        match certificate.is_of_cluster() {
+            true => report.errors.extend(problems),
+            false => report
+                .notes
+                .extend(problems.iter().map(ToString::to_string)),
+        }
+    }
     let ok = report.errors.is_empty();
     let settings = read.filter(|_| ok).map(|read| read.settings());
     let effective = settings.as_ref().map(effective);
@@ -61,6 +72,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         line(&value.to_string());
     } else {
         line(&for_people(&report, file, args.all, width()));
+        line(&format!("\n{}", conclusion(report.errors.len(), starts)));
         if args.skip_host_checks {
             line("The host's files, accounts and credentials were not checked.");
         } else if ok {
@@ -144,13 +156,17 @@ pub(super) fn for_people(report: &Report, file: Option<&Path>, all: bool, width:
         width,
     ));
     parts.push(remarks(report, width));
-    parts.push(match report.errors.len() {
-        0 => "A server starts with this configuration.".to_owned(),
-        1 => "A server does not start with this configuration: 1 error.".to_owned(),
-        count => format!("A server does not start with this configuration: {count} errors."),
-    });
     parts.retain(|part| !part.is_empty());
     parts.join("\n\n")
+}
+
+fn conclusion(errors: usize, starts: bool) -> String {
+    match errors {
+        0 => "A server starts with this configuration.".to_owned(),
+        _ if starts => "Servers and drivers would refuse this server's certificate.".to_owned(),
+        1 => "A server does not start with this configuration: 1 error.".to_owned(),
+        count => format!("A server does not start with this configuration: {count} errors."),
+    }
 }
 
 fn short(place: &str, file: Option<&Path>) -> String {

@@ -6,6 +6,7 @@ use super::http::Client;
 use super::message::{CHECK_URL, Response};
 use doyen_support::errors::{has_cause, root_cause};
 use doyen_support::net::request::RequestFailure;
+use doyen_support::net::tls::flaw::{Flaw, refusal};
 use doyen_support::retry::{Retry, RetryPolicy};
 use reqwest::StatusCode;
 use std::io::{self, ErrorKind};
@@ -55,21 +56,17 @@ impl Failure {
         let is_not_tls = has_cause(error, |cause: &rustls::Error| {
             matches!(cause, rustls::Error::InvalidMessage(_))
         });
-        // The signature is bad if a trusted authority has the same name, such as `localhost`.
-        let untrusted = [
-            rustls::CertificateError::UnknownIssuer,
-            rustls::CertificateError::BadSignature,
-        ];
-        let untrusted = untrusted.into_iter().find(|kind| {
-            has_cause(error, |cause: &rustls::Error| {
-                matches!(cause, rustls::Error::InvalidCertificate(found) if found == kind)
-            })
-        });
-        let reason = if let Some(kind) = untrusted {
-            format!(
-                "TLS to {server} failed: its certificate is from an authority that is not trusted \
-                 ({kind:?}); give that authority's certificate with --ca-file or DOYEN_CA_FILE"
-            )
+        let reason = if let Some(flaw) = Flaw::behind(error) {
+            let remedy = match flaw {
+                Flaw::Untrusted(_) => {
+                    "give that authority's certificate with --ca-file or DOYEN_CA_FILE, and check \
+                     that the server sends its intermediates"
+                }
+                _ => flaw.remedy(),
+            };
+            format!("TLS to {server} failed: its certificate {flaw}; {remedy}")
+        } else if let Some(refusal) = refusal(error) {
+            format!("TLS to {server} failed: {refusal}; check --cert-file")
         } else if is_not_tls {
             format!("{server} does not speak TLS; use http://, or {CHECK_URL}")
         } else if is_tls {

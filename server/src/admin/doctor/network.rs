@@ -4,11 +4,13 @@ use super::finding::Finding;
 use doyen_config::Settings;
 use doyen_core::identity::Address;
 use doyen_support::net::dial::{self, DialError};
+use doyen_support::net::tls::cluster::{ClusterTlsSettings, explained};
 use futures_util::future::join_all;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -21,15 +23,20 @@ pub(super) async fn is_free(address: &Address) -> io::Result<bool> {
     }
 }
 
-pub(super) async fn peers(settings: &Settings) -> Vec<Finding> {
+pub(super) async fn peers(settings: &Settings, tls: Option<&ClusterTlsSettings>) -> Vec<Finding> {
     let own = &settings.cluster.address;
     let is_local = resolve(own).await.is_ok_and(|found| is_loopback(&found));
     let others = settings.cluster.seeds.iter().filter(|seed| *seed != own);
-    join_all(others.map(|seed| peer(seed, own, is_local))).await
+    join_all(others.map(|seed| peer(seed, own, is_local, tls))).await
 }
 
 /// `is_local` says that this server listens on loopback only.
-async fn peer(peer: &Address, own: &Address, is_local: bool) -> Finding {
+async fn peer(
+    peer: &Address,
+    own: &Address,
+    is_local: bool,
+    tls: Option<&ClusterTlsSettings>,
+) -> Finding {
     let found = match resolve(peer).await {
         Ok(found) => found,
         Err(error) => {
@@ -43,12 +50,50 @@ async fn peer(peer: &Address, own: &Address, is_local: bool) -> Finding {
                       correct its entry in /etc/hosts";
         return Finding::failed("peer", evidence, remedy);
     }
-    let why = match dial::connect_to(peer.host(), &found, CONNECT_TIMEOUT).await {
-        Ok(_) => return Finding::ok("peer", format!("{peer} accepts connections")),
-        Err(error) => error.cause().to_string(),
+    let connected = dial::connect_to(peer.host(), &found, CONNECT_TIMEOUT).await;
+    let why = match (connected, tls) {
+        (Ok(stream), Some(tls)) => return secured(peer, stream, tls).await,
+        (Ok(_), None) => return Finding::ok("peer", format!("{peer} accepts connections")),
+        (Err(error), _) => error.cause().to_string(),
     };
     let remedy = "start that server; if it runs, open its cluster port in the firewall";
     Finding::warning("peer", format!("cannot connect to {peer}: {why}"), remedy)
+}
+
+/// Whether this server and its peer accept each other's certificates.
+async fn secured(peer: &Address, stream: TcpStream, tls: &ClusterTlsSettings) -> Finding {
+    let handshake = async {
+        let encryption = tls.open().map_err(io::Error::other)?;
+        let mut stream = encryption.connect(peer.host(), Box::new(stream)).await?;
+        // In TLS 1.3 a refusal of our certificate follows the handshake. Otherwise the peer just closes.
+        let _ = stream.shutdown().await;
+        match stream.read_u8().await {
+            Err(error) if error.kind() == ErrorKind::InvalidData => Err(explained(error)),
+            _ => Ok(()),
+        }
+    };
+    let Ok(result) = tokio::time::timeout(CONNECT_TIMEOUT, handshake).await else {
+        let evidence = format!("{peer} does not answer the TLS handshake");
+        return Finding::warning(
+            "peer",
+            evidence,
+            "check whether that server is paused or overloaded",
+        );
+    };
+    let Err(error) = result else {
+        return Finding::ok("peer", format!("{peer} accepts connections with TLS"));
+    };
+    if error.kind() == ErrorKind::InvalidData {
+        let remedy = "run `doyen config check` on both hosts, and give both the same \
+                      doyen.cluster-tls.ca-file";
+        return Finding::failed("peer", format!("TLS with {peer} fails: {error}"), remedy);
+    }
+    let evidence = format!("{peer} breaks off the TLS handshake: {error}");
+    let remedy = "set doyen.cluster-tls on that server too";
+    match tls.is_required {
+        true => Finding::failed("peer", evidence, remedy),
+        false => Finding::warning("peer", evidence, remedy),
+    }
 }
 
 async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, DialError> {

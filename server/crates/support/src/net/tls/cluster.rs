@@ -1,6 +1,7 @@
 //! TLS 1.3 on the cluster port. It is mutual, except from a driver that has only the credential of
 //! its attempt.
 
+use super::flaw::{Flaw, refusal};
 use super::provider;
 use super::reload::Reloading;
 use super::source::{Identity, Trust};
@@ -97,18 +98,27 @@ impl Encryption for ClusterTls {
     async fn connect(&self, host: &str, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
         let name = ServerName::try_from(host.to_owned());
         let name = name.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        Ok(Box::new(
-            self.sides.get().client.connect(name, stream).await?,
-        ))
+        let connected = self.sides.get().client.connect(name, stream);
+        Ok(Box::new(connected.await.map_err(explained)?))
     }
 
     async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
         let accepted = self.sides.get().acceptors()?.of_members.accept(stream);
-        Ok(Box::new(accepted.await?))
+        Ok(Box::new(accepted.await.map_err(explained)?))
     }
 
     async fn accept_attempt(&self, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
         let accepted = self.sides.get().acceptors()?.of_attempts.accept(stream);
-        Ok(Box::new(accepted.await?))
+        Ok(Box::new(accepted.await.map_err(explained)?))
     }
+}
+
+/// Puts a refused certificate into plain words. The error keeps its kind.
+pub fn explained(error: io::Error) -> io::Error {
+    let message = match (Flaw::behind(&error), refusal(&error)) {
+        (Some(flaw), _) => flaw.of_peer(),
+        (None, Some(refusal)) => format!("{refusal} ({error})"),
+        (None, None) => return error,
+    };
+    io::Error::new(error.kind(), message)
 }

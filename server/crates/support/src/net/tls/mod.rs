@@ -4,10 +4,12 @@
 
 pub mod cluster;
 pub mod expiry;
+pub mod flaw;
 pub mod https;
 mod keystore;
 pub mod pem;
 mod reload;
+pub mod self_check;
 pub mod source;
 pub mod verifier;
 

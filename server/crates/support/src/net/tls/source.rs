@@ -1,5 +1,6 @@
 //! Where a port's own certificate and its trust anchors come from.
 
+use super::flaw::Flaw;
 pub use super::keystore::Keystore;
 use super::{pem, provider};
 use anyhow::{anyhow, bail};
@@ -25,6 +26,13 @@ pub enum Trust {
 }
 
 impl Identity {
+    pub fn certificate_file(&self) -> &Path {
+        match self {
+            Self::Pem { certificate, .. } => certificate,
+            Self::Keystore(keystore) => &keystore.file,
+        }
+    }
+
     pub(super) fn files(&self) -> Vec<PathBuf> {
         match self {
             Self::Pem { certificate, key } => vec![certificate.clone(), key.clone()],
@@ -38,12 +46,10 @@ impl Identity {
     }
 
     pub(super) fn certified_key(&self) -> anyhow::Result<CertifiedKey> {
-        let (file, (chain, key)) = match self {
-            Self::Pem { certificate, key } => (
-                certificate,
-                (pem::certificates(certificate)?, pem::key(key)?),
-            ),
-            Self::Keystore(keystore) => (&keystore.file, keystore.identity()?),
+        let file = self.certificate_file();
+        let (chain, key) = match self {
+            Self::Pem { certificate, key } => (pem::certificates(certificate)?, pem::key(key)?),
+            Self::Keystore(keystore) => keystore.identity()?,
         };
         if let Some(own) = chain.first() {
             check_dates(file, own)?;
@@ -54,7 +60,13 @@ impl Identity {
             Err(rustls::Error::InconsistentKeys(_)) => Err(anyhow!(
                 "the private key does not belong to the first certificate of {shown}"
             )),
-            Err(error) => Err(anyhow!("cannot use {shown} and its key: {error}")),
+            Err(error) => Err(match Flaw::behind(&error) {
+                Some(flaw) => anyhow!("the certificate in {shown} {flaw}; {}", flaw.remedy()),
+                None => anyhow!(
+                    "cannot use {shown} and its key: {error}; use RSA with 2048 to 8192 bits, or \
+                     ECDSA with P-256 or P-384"
+                ),
+            }),
         }
     }
 }
