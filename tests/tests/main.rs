@@ -51,6 +51,7 @@ mod preflight;
 mod process_table;
 mod recorder;
 mod restart;
+mod secured_site;
 mod shards;
 mod silence;
 mod site;

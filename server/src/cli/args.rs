@@ -54,7 +54,8 @@ Examples:
   doyen config check --config site.conf --all
   doyen config check --config site.conf --json | jq .errors
 
-Exit codes: 0 a server would start with it, 2 it would not.";
+Exit codes: 0 a server would start with it, 2 it would not, or its peers would
+refuse its certificate.";
 
 const MEMBERS_EXAMPLES: &str = "\
 Examples:
@@ -133,6 +134,9 @@ pub(crate) struct Cli {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
+    /// Write a secured site: configurations, certificates and a token
+    #[command(after_help = super::init::EXAMPLES)]
+    Init(Box<super::init::InitArgs>),
     /// Run a job server
     #[command(after_help = SERVER_EXAMPLES)]
     Server(ServerArgs),

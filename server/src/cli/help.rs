@@ -15,7 +15,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Jobs", &["jobs", "logs", "wait", "kill", "rerun"]),
     ("Files", &["upload", "binaries", "versions", "data", "application-files"]),
     ("Access", &["share", "unshare", "grants", "hand-over", "quotas", "token"]),
-    ("Servers", &["server", "config", "doctor", "members", "drain", "leave", "jvm", "store"]),
+    ("Servers", &["init", "server", "config", "doctor", "members", "drain", "leave", "jvm", "store"]),
     ("Backup and migration", &["backup", "restore", "repair", "import"]),
     ("Help", &["help", "completions", "man-pages", "version"]),
 ];

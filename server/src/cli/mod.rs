@@ -8,6 +8,7 @@ mod config_verbs;
 mod data_file;
 mod help;
 mod import;
+mod init;
 mod jvm_verbs;
 pub mod logging;
 mod manuals;
@@ -77,6 +78,7 @@ pub fn main() -> ExitCode {
         Verb::Leave(args) => cluster_verbs::leave(&args),
         Verb::Config(ConfigVerb::Check(args)) => config_verbs::check(&args),
         Verb::Config(ConfigVerb::Keys(args)) => config_verbs::keys(&args),
+        Verb::Init(args) => init::run(&args),
         Verb::Doctor(args) => doctor::run(&args),
         Verb::Jvm(verb) => with_settings(&verb.arguments().config, BTreeMap::new(), |settings| {
             jvm_verbs::run(&verb, &settings)
@@ -137,7 +139,8 @@ fn driver(args: crate::app::DriverArgs) -> io::Result<ExitCode> {
     };
     let secret = variables::take_secret(&mut given);
     let scope = secret.as_ref().map_or(Scope::Stores, |_| Scope::Attempt);
-    let go = |configuration| app::driver_of(configuration, args, secret);
+    let policy = variables::take_policy(&mut given);
+    let go = |configuration| app::driver_of(configuration, args, secret, policy);
     Ok(load(input, &config.set, given, scope, go))
 }
 
@@ -170,6 +173,9 @@ fn load(
                 for warning in report.warnings() {
                     tracing::warn!("{warning}");
                 }
+            }
+            if scope == Scope::Server {
+                crate::admin::certificates::log_flaws(&configuration);
             }
             go(configuration)
         }
