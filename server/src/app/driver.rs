@@ -17,7 +17,7 @@ use doyen_core::records::layout::Layout;
 use doyen_core::records::ownership::UploadPolicy;
 use doyen_engine::attempt::take_lock;
 use doyen_engine::driver_launcher::{DriverLauncher, DriverSetup, EngineDefaults, KeeperCommand};
-use doyen_engine::environment::{DATA_FILES, PROGRAM, UI_ADDRESS};
+use doyen_engine::environment::{self, DATA_FILES, PROGRAM, UI_ADDRESS};
 use doyen_engine::files::data_files::{DataFiles, FileCheck};
 use doyen_engine::files::fetch::{Fetcher, Results};
 use doyen_engine::files::url::Downloader;
@@ -27,6 +27,7 @@ use doyen_engine::observed::{ObservedLauncher, Publication};
 use doyen_engine::paths::DriverFolder;
 use doyen_engine::process_table::process_id_of_self;
 use doyen_engine::spark::tables::Spread;
+use doyen_engine::target::TargetPolicy;
 use doyen_relay::driver::Routed;
 use doyen_runtime::host::HostParts;
 use doyen_stores::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
@@ -34,12 +35,14 @@ use doyen_stores::binaries::hdfs::HdfsOptions;
 use doyen_stores::logs::SharedStores;
 use doyen_support::exit;
 use doyen_support::exit::Failure;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) async fn run(
     config: Configuration,
     args: DriverArgs,
     secret: Option<Secret>,
+    policy: Option<TargetPolicy>,
 ) -> Result<u8, Failure> {
     let context = ContextId::new(args.context.clone());
     // E2: the lock first, then the record, then the engine.
@@ -57,6 +60,7 @@ pub(super) async fn run(
         context: context.clone(),
     };
     let launcher = launcher(&config, &args, &folder, lock, &stores)?;
+    launcher.set_target_policy(policy.unwrap_or_else(|| TargetPolicy::of_driver(&config)));
     let launcher = ObservedLauncher::new(launcher, publication);
 
     let process = process_id_of_self().map_err(Failure::failed)?;
@@ -116,6 +120,15 @@ fn locked_folder(
     folder.make().map_err(Failure::failed)?;
     let lock = take_lock(&args.data_dir, &folder, args.incarnation).map_err(Failure::failed)?;
     Ok((folder, lock))
+}
+
+/// What the configuration adds to the environment of jobs.
+fn job_variables(config: &Configuration) -> BTreeMap<String, String> {
+    let mut variables = environment::named(&config.security.isolation.job_environment);
+    if let BinaryKind::Hdfs(options) = &config.storage.binaries {
+        variables.extend(options.environment_of_jobs());
+    }
+    variables
 }
 
 fn succession(config: &Configuration, args: &DriverArgs) -> Succession {
@@ -199,10 +212,7 @@ fn launcher(
             },
         },
     };
-    let mut variables = match &config.storage.binaries {
-        BinaryKind::Hdfs(options) => options.environment_of_jobs(),
-        BinaryKind::Files | BinaryKind::S3(_) | BinaryKind::Postgres(_) => Default::default(),
-    };
+    let mut variables = job_variables(config);
     variables.extend(spread(config, args).variable());
     let data_files = DataFiles::new(
         Layout::new(&ClusterId::new(args.cluster.clone())),

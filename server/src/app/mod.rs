@@ -29,6 +29,7 @@ use doyen_core::records::cluster::Secret;
 use doyen_engine::cluster::sidecar::{self, SidecarArgs};
 use doyen_engine::keeper;
 use doyen_engine::launcher::own_session;
+use doyen_engine::target::TargetPolicy;
 use doyen_metadata::embedded::run_store;
 use doyen_support::exit;
 use doyen_support::exit::Failure;
@@ -55,7 +56,7 @@ pub(crate) fn server_of(configuration: Configuration) -> ExitCode {
 #[must_use]
 pub fn driver(settings: Settings, args: DriverArgs) -> ExitCode {
     match Configuration::complete(settings, Scope::Stores) {
-        Ok(configuration) => driver_of(configuration, args, None),
+        Ok(configuration) => driver_of(configuration, args, None, None),
         Err(error) => fail(exit::USAGE, &format!("{error:#}")),
     }
 }
@@ -65,11 +66,12 @@ pub(crate) fn driver_of(
     configuration: Configuration,
     args: DriverArgs,
     secret: Option<Secret>,
+    policy: Option<TargetPolicy>,
 ) -> ExitCode {
     // Its own session: what stops the server's terminal or unit does not stop it (E1). It fails
     // only for the leader of a group, which a shell makes of it; then it is detached as well.
     let _ = own_session();
-    in_runtime(driver::run(configuration, args, secret))
+    in_runtime(driver::run(configuration, args, secret, policy))
 }
 
 /// Watches over an engine process.

@@ -1,10 +1,11 @@
-//! SIGHUP: applies the quotas, roles, locks and pools of the configuration file, all or none.
+//! SIGHUP: applies the quotas, roles, locks, masters and pools of the configuration file, all or none.
 //!
-//! Drivers use none of these, and keep getting the texts that the server started with.
+//! Drivers keep getting the texts that the server started with.
 
 use super::server::Site;
 use doyen_config::Configuration;
 use doyen_config::reload::ReloadStatus;
+use doyen_engine::target::TargetPolicy;
 use doyen_service::Extras;
 use doyen_support::exit::Failure;
 use doyen_support::reloadable::Reloadable;
@@ -24,7 +25,7 @@ pub(super) fn start(
     published: Reloadable<ReloadStatus>,
 ) {
     let at_start = Arc::new(site.config.clone());
-    let apply = applier(service);
+    let apply = applier(site, service);
     site.tasks
         .spawn("the reload of the configuration", async move {
             let mut status = ReloadStatus::default();
@@ -45,12 +46,18 @@ pub(super) fn start(
         });
 }
 
-fn applier(service: &Extras) -> impl Fn(Configuration) + use<> {
+fn applier(site: &Site<'_>, service: &Extras) -> impl Fn(Configuration) + use<> {
     let logins = service.logins.clone();
     let quotas = service.quotas.settings.clone();
     let locks = service.locks.clone();
     let pools = service.spares.pools.clone();
+    let (at_start, policy) = (site.config.clone(), site.target_policy.clone());
     move |config| {
+        let mut in_force = at_start.clone();
+        in_force.contexts.locks.clone_from(&config.contexts.locks);
+        in_force.contexts.spares.clone_from(&config.contexts.spares);
+        in_force.security.isolation.allowed_masters = config.security.isolation.allowed_masters;
+        policy.set(TargetPolicy::of_server(&in_force));
         if let Some(logins) = &logins {
             logins.set_grants(config.security.access.logins.grants);
         }

@@ -12,6 +12,7 @@ use doyen_api::rest::metrics::Meters;
 use doyen_api::{Gateway, Http, HttpSettings, ServeLimits};
 use doyen_config::drivers::without_stores;
 use doyen_config::features::driver_access::DriverAccess;
+use doyen_config::features::isolation::{self, Isolation};
 use doyen_config::{BinaryKind, Configuration, StoreKind, is_loopback, parse_untrusted};
 use doyen_core::identity::{ContextId, JobId, Role};
 use doyen_core::input::{EffectReport, NewCall, NewJob};
@@ -24,6 +25,7 @@ use doyen_engine::cluster::{ClusterLauncher, ClusterMode, ClusterSetup};
 use doyen_engine::container::lock_as_main_process;
 use doyen_engine::launcher::{ServerLauncher, Surroundings};
 use doyen_engine::shutdown::stop_drivers;
+use doyen_engine::target::TargetPolicy;
 use doyen_jobs::warehouse::Warehouses;
 use doyen_metadata::folders::FolderList;
 use doyen_runtime::host::{self, Decider, HostHandle, HostParts};
@@ -65,6 +67,7 @@ pub(super) struct Site<'a> {
     pub(super) folders: Arc<dyn FolderList>,
     pub(super) handle: &'a HostHandle,
     pub(super) tasks: Supervisor,
+    pub(super) target_policy: Reloadable<TargetPolicy>,
     requests: RequestThread,
     connections: ConnectionLimit,
 }
@@ -177,6 +180,7 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
         binaries: &binaries,
         handle: &handle,
         tasks: Supervisor::default(),
+        target_policy: cluster_mode.target_policy(),
         requests: RequestThread::start("requests")?,
         connections,
     };
@@ -254,7 +258,10 @@ fn launcher(
     };
     let local = ServerLauncher::new(&program, file, data_dir, surroundings.clone());
     let local = local.map_err(Failure::failed)?;
+    let target_policy = Reloadable::new(TargetPolicy::of_server(config));
+    let job_environment = config.security.isolation.job_environment.clone();
     let local = local
+        .with_isolation(target_policy.clone(), job_environment.clone())
         .with_overrides(overrides, variables)
         .with_issuer(issuer.clone());
     let mode = ClusterMode::new(ClusterSetup {
@@ -266,6 +273,8 @@ fn launcher(
         metadata: Arc::clone(metadata),
         surroundings,
         issuer,
+        target_policy,
+        job_environment,
     });
     let local = Arc::new(local);
     Ok(ClusterLauncher { mode, local })
@@ -460,6 +469,11 @@ fn http_settings(config: &Configuration, data_dir: &Path) -> Result<HttpSettings
             "HTTP listens on {} without authentication: anyone who reaches it can run code",
             config.api.http.bind
         );
+        tracing::warn!("{text}");
+        http.warnings.push(text);
+    }
+    if config.isolation() == Some(Isolation::Missing) {
+        let text = format!("{}; {}", isolation::WARNING, isolation::REMEDY);
         tracing::warn!("{text}");
         http.warnings.push(text);
     }

@@ -6,9 +6,9 @@ use doyen_config::ConfigArgs;
 use doyen_config::Settings;
 use doyen_config::features::connect;
 use doyen_engine::environment;
+use doyen_engine::request_settings::RequestSettings;
 use doyen_engine::spark::class_archive::{self, Urgency};
 use doyen_engine::spark::{Installation, JvmFolders, default_python, fetch_libraries};
-use doyen_jobs::settings;
 use doyen_support::exit;
 use doyen_support::text;
 use std::path::PathBuf;
@@ -108,7 +108,8 @@ async fn output(verb: &JvmVerb, server: &Settings) -> anyhow::Result<String> {
             defaults[key] = path.to_string_lossy().into();
         }
     }
-    let context = settings::Settings::parse(&defaults.to_string()).map_err(anyhow::Error::msg)?;
+    let context =
+        RequestSettings::of_operator(&defaults.to_string()).map_err(anyhow::Error::msg)?;
     let environment = environment::allowed();
     let spark = Installation::find(&context, &default_python(server), &environment).await;
     let spark = spark.map_err(anyhow::Error::msg)?;

@@ -23,7 +23,7 @@ touch own "$TMPDIR/own" || exit 1
 echo "{\"user\": \"$(id -un) $USER $LOGNAME\", \"home\": \"$HOME\", \"readable\": \"$readable\"}" >&3
 "#;
 
-async fn isolated(options: Options) -> Cluster {
+pub(super) async fn isolated(options: Options) -> Cluster {
     let extra = format!("doyen.engine-user = nobody\n{}", options.extra);
     let mut cluster = Cluster::prepare(Options { extra, ..options }).unwrap();
     fs::set_permissions(cluster.path(), Permissions::from_mode(0o755)).unwrap();
@@ -62,19 +62,21 @@ async fn a_job_cannot_read_what_the_server_can() {
     );
 
     // Nor does the driver read a file for it.
-    let class_path = format!("file://{}", config.display());
-    let query = [
-        ("context", "c"),
-        ("cp", &class_path),
-        ("mainClass", "main"),
-        ("sync", "true"),
-    ];
-    let refused = api.submit(&query, &json!({})).await.unwrap();
-    assert!(
-        refused.text().contains("Permission denied"),
-        "{}",
-        refused.brief()
-    );
+    for (file, words) in [
+        (config, "Permission denied"),
+        (data.join("binaries/absent"), "Permission denied"),
+        ("/proc/self/maps".into(), "not a regular file"),
+    ] {
+        let class_path = format!("file://{}", file.display());
+        let query = [
+            ("context", "c"),
+            ("cp", &class_path),
+            ("mainClass", "main"),
+            ("sync", "true"),
+        ];
+        let refused = api.submit(&query, &json!({})).await.unwrap();
+        assert!(refused.text().contains(words), "{}", refused.brief());
+    }
     for setting in [
         ("python.executable", "/tmp/own"),
         ("spark.home", "/tmp/own"),

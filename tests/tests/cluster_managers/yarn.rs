@@ -28,7 +28,7 @@ class Variable(SparkJob):
     def validate(self, context, runtime, config):
         return None
     def run_job(self, context, runtime, data):
-        return os.environ.get('DB_PASSWORD', 'missing')
+        return [os.environ.get('DB_PASSWORD'), 'CONTAINER_ID' in os.environ, 'NM_HOST' in os.environ]
 ";
 
 struct Site {
@@ -75,6 +75,7 @@ impl Site {
         // Whoever runs the ResourceManager is its administrator.
         let user = ("HADOOP_USER_NAME".to_owned(), "doyen".to_owned());
         options.environment.push(user);
+        options.extra += "\ndoyen.job-environment = [CONTAINER_ID]\n";
         adapt(&mut options);
         let server = Cluster::start(options).await.unwrap();
         let api = server.api(0);
@@ -183,7 +184,7 @@ async fn scala_and_python_jobs_run_in_one_application_although_its_submitter_was
         .api
         .run_job("words", "variable", "Variable", &json!({}))
         .await;
-    assert_eq!(seen.unwrap(), SECRET.1);
+    assert_eq!(seen.unwrap(), json!([SECRET.1, true, false]));
 
     let application = &site.wait_for_applications("words", &["RUNNING"]).await[0];
     let tags = application["applicationTags"].as_str().unwrap();

@@ -6,7 +6,8 @@
 use anyhow::{anyhow, bail};
 use command_fds::FdMapping;
 use doyen_support::errors::named;
-use rustix::fs::OFlags;
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
+use rustix::io::Errno;
 use rustix::process::{Gid, Uid};
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -92,17 +93,35 @@ impl EngineUser {
         ])
     }
 
-    /// Opens a file with the rights of the account, on a thread that gives up root's and then ends.
+    /// Opens a regular file with the account's rights, on a thread that gives up root's and then ends.
     pub fn open(&self, path: &Path) -> io::Result<File> {
         let open = || {
             rustix::thread::set_thread_groups(&[])?;
             rustix::thread::set_thread_gid(Gid::from_raw(self.gid))?;
             rustix::thread::set_thread_uid(Uid::from_raw(self.uid))?;
-            File::open(path)
+            open_regular(path)
         };
         let opened = std::thread::scope(|scope| scope.spawn(open).join());
         opened.unwrap_or_else(|_| Err(io::Error::other("the thread that opens it has failed")))
     }
+}
+
+/// Any thread may follow its process's links in `/proc`, which lead past closed folders.
+fn open_regular(path: &Path) -> io::Result<File> {
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
+    let opened = rustix::fs::openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_MAGICLINKS);
+    let file = File::from(match opened {
+        // Before Linux 5.6, or under a filter of system calls.
+        Err(Errno::NOSYS | Errno::PERM) => {
+            rustix::fs::open(fs::canonicalize(path)?, flags, Mode::empty())?
+        }
+        opened => opened?,
+    });
+    let is_in_proc = rustix::fs::fstatfs(&file)?.f_type == rustix::fs::PROC_SUPER_MAGIC;
+    if is_in_proc || !file.metadata()?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    Ok(file)
 }
 
 /// The account of this driver's engine, if it is not the driver's own.

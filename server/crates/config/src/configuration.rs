@@ -2,8 +2,8 @@
 
 use super::checks::{self, Context};
 use super::features::{
-    access, callbacks, cluster_mode, connect, downing, engine_user, lifecycle, locks, observe,
-    quotas, recorder, spares, tls,
+    access, callbacks, cluster_mode, connect, downing, engine_user, isolation, lifecycle, locks,
+    observe, quotas, recorder, spares, tls,
 };
 use super::hocon::{Input, Parsed, parse};
 use super::key::Kind;
@@ -179,6 +179,7 @@ fn build(
     let stops_drivers = lifecycle::stops_drivers(context);
     let mut security = SecurityConfig {
         access,
+        isolation: isolation::read(context),
         quotas,
         tls: match scope {
             Scope::Attempt => tls::read_for_attempt(context),

@@ -9,6 +9,7 @@ use super::features::connect::{self, ConnectSettings};
 use super::features::data::{self, DataSettings};
 use super::features::driver_access::{self, DriverAccess};
 use super::features::engine_user;
+use super::features::isolation::IsolationSettings;
 use super::features::livy::{self, LivySettings};
 use super::features::locks::Locks;
 use super::features::memory::{self, RequestMemory};
@@ -102,6 +103,7 @@ pub struct JobsConfig {
 #[derive(Clone, Debug)]
 pub struct SecurityConfig {
     pub access: AccessSettings,
+    pub isolation: IsolationSettings,
     pub quotas: QuotaSettings,
     pub tls: TlsSettings,
     /// Only for library users: the program reads `access`.

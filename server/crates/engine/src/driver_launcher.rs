@@ -17,11 +17,12 @@ pub use super::keeper_client::KeeperCommand;
 use super::managers::executors::Succession;
 use super::output::Capture;
 use super::paths::DriverFolder;
+use super::request_settings::RequestSettings;
 use super::result::keep_result;
-use super::settings::Settings;
 use super::spark::placed::PLACED;
 use super::spark::{ConnectService, SparkEngine, Submitter, grace_of, has_proxy_user};
 use super::spark_view::SparkView;
+use super::target::TargetPolicy;
 use super::{application, environment, held, host_fault, job_defaults, kerberos, process_engine};
 use async_trait::async_trait;
 use doyen_config::context_settings::restart;
@@ -67,8 +68,9 @@ struct Shared {
     /// Keys of the server's file that jobs get, as JSON.
     job_defaults: OnceLock<Arc<str>>,
     /// What the server's file gives to every context.
-    context_defaults: OnceLock<Settings>,
+    context_defaults: OnceLock<RequestSettings>,
     succession: OnceLock<Succession>,
+    target_policy: OnceLock<TargetPolicy>,
     view: Arc<SparkView>,
     clock: OnceLock<Clock>,
     /// When the lease expires, by `CLOCK_BOOTTIME` (E7).
@@ -121,6 +123,7 @@ impl DriverLauncher {
                 job_defaults: OnceLock::new(),
                 context_defaults: OnceLock::new(),
                 succession: OnceLock::new(),
+                target_policy: OnceLock::new(),
                 view: Arc::default(),
                 clock: OnceLock::new(),
                 lease: watch::Sender::new(None),
@@ -154,10 +157,16 @@ impl DriverLauncher {
         let _ = self.shared.succession.set(succession);
     }
 
+    /// Limits the masters and logins that this driver uses itself.
+    #[doc(hidden)]
+    pub fn set_target_policy(&self, policy: TargetPolicy) {
+        let _ = self.shared.target_policy.set(policy);
+    }
+
     /// The settings that the server gives to every context, as JSON. A Spark that they name is the host's.
     #[doc(hidden)]
     pub fn set_context_defaults(&self, defaults: &str) {
-        let defaults = Settings::parse(defaults).unwrap_or_default();
+        let defaults = RequestSettings::of_operator(defaults).unwrap_or_default();
         let _ = self.shared.context_defaults.set(defaults);
     }
 
@@ -239,13 +248,13 @@ impl Shared {
             }
             Err(error) => (false, Some(error)),
         };
+        let report = EffectReport::EngineEnded { orderly, error };
+        let report = host_fault::publish(report, self.folder.path());
         // Sockets, shuffle files, copies of binaries and the like; logs stay.
         for folder in [self.folder.temporary(), self.folder.packages()] {
             let _ = std::fs::remove_dir_all(folder);
         }
-        let _ = reports
-            .send(EffectReport::EngineEnded { orderly, error })
-            .await;
+        let _ = reports.send(report).await;
     }
 
     fn prepare(
@@ -254,7 +263,9 @@ impl Shared {
         reports: mpsc::Sender<EffectReport>,
     ) -> Result<EngineBase, JobError> {
         let refuse = |message: String| JobError::new("doyen.EngineFailed", message);
-        let settings = Settings::parse(&context.settings).map_err(refuse)?;
+        let target_policy = self.target_policy.get().cloned().unwrap_or_default();
+        let settings =
+            RequestSettings::of_record(&context.settings, &target_policy).map_err(refuse)?;
         let setup = Arc::clone(&self.setup);
         let mut environment = self.variables.clone();
         environment.extend(environment::of_attempt(&setup.context, setup.incarnation));
@@ -267,12 +278,14 @@ impl Shared {
         let started = job::make_folders(&self.folder)
             .and_then(|()| Keeper::start(&setup.keeper, &setup.lock, &environment));
         let keeper = started.map_err(|e| {
-            host_fault::of_own_step(&e).error(format!("the engine cannot be started: {e}"))
+            let error = refuse(format!("the engine cannot be started: {e}"));
+            host_fault::tagged(Some(host_fault::of_own_step(&e)), error)
         })?;
         Ok(EngineBase {
             copies: Copies::new(self.folder.packages()),
             folder: self.folder.clone(),
             succession: self.succession.get().copied(),
+            target_policy,
             adopted: OnceLock::new(),
             view: Arc::clone(&self.view),
             setup,
@@ -400,6 +413,7 @@ impl Shared {
             }
             Err(end) => report_of(&job, end),
         };
+        let report = host_fault::publish(report, self.folder.path());
         held(&self.jobs).remove(&id);
         let _ = reports.send(report).await;
     }
@@ -520,7 +534,8 @@ impl Engine {
         let (spare, name) = (&self.base.context.name, &context.name);
         tracing::info!("the warm spare {spare} is now the context {name}");
         // A server has just made these settings.
-        let settings = Settings::parse(&context.settings).unwrap_or_default();
+        let settings = RequestSettings::of_record(&context.settings, &self.base.target_policy)
+            .unwrap_or_default();
         if let Some(spark) = self.runner.spark() {
             spark.adopt(context, &settings);
         }
@@ -577,8 +592,9 @@ async fn start_runner(base: &EngineBase) -> Result<Runner, JobError> {
     {
         tracing::info!("{reason}");
     }
-    match base.settings.text("doyen.engine").as_deref() {
-        Some("process") => Ok(Runner::Process),
+    match base.settings.engine().as_deref() {
+        Some("process") => host_fault::check_executable("doyen.EngineFailed", base.folder.path())
+            .map(|()| Runner::Process),
         Some(application::ENGINE) if std::env::var_os(PLACED).is_none() => {
             Ok(Runner::Submit(Box::new(Submitter::start(base).await?)))
         }

@@ -72,6 +72,13 @@ fn allowed_of(variables: impl IntoIterator<Item = (String, String)>) -> BTreeMap
         .collect()
 }
 
+/// The variables of this process with these names.
+#[must_use]
+pub fn named(names: &[String]) -> BTreeMap<String, String> {
+    let with_value = |name: &String| Some((name.clone(), std::env::var(name).ok()?));
+    names.iter().filter_map(with_value).collect()
+}
+
 /// The environment of a process of this attempt.
 #[must_use]
 pub fn of_attempt(context: &ContextId, driver: Incarnation) -> BTreeMap<String, String> {

@@ -1,11 +1,15 @@
 //! Tells the failures of this host from those of users (rule E10).
 //!
 //! Only the result of a system call of Doyen's own counts, never a text or an exit code of users' code.
+//! An error's stack holds users' output, so inside the engine the fault is a tag on its class.
+//! `publish` moves it to the stack, where core reads it.
 
-use crate::settings::Settings;
+use crate::request_settings::RequestSettings;
+use doyen_core::input::EffectReport;
 use doyen_core::records::host_fault::HostFault;
 use doyen_core::records::job::{JobError, JobRefusal};
 use doyen_support::errors::{has_cause, named, os_error};
+use rustix::fs::StatVfsMountFlags;
 use rustix::io::Errno;
 use serde::{Deserialize, Deserializer};
 use std::error::Error;
@@ -13,7 +17,68 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
 /// A disk with less room counts as full.
-const ROOM_MIN: usize = 4 * 1024 * 1024;
+const ROOM_MIN: u64 = 4 * 1024 * 1024;
+/// Once a file has not fitted, so does one with less than this, and less than a twentieth of its size.
+const AMPLE_ROOM: u64 = 1024 * 1024 * 1024;
+
+/// The error with this cause, or with none.
+pub(crate) fn tagged(fault: Option<HostFault>, mut error: JobError) -> JobError {
+    take_tag(&mut error);
+    if let Some(fault) = fault {
+        error.error_class = fault.tag(&error.error_class);
+    }
+    error
+}
+
+pub(crate) fn tag_of(error: &JobError) -> Option<HostFault> {
+    HostFault::untag(&error.error_class).map(|(fault, _)| fault)
+}
+
+fn take_tag(error: &mut JobError) -> Option<HostFault> {
+    let fault = tag_of(error);
+    while let Some((_, class)) = HostFault::untag(&error.error_class) {
+        error.error_class.truncate(class.len());
+    }
+    fault
+}
+
+/// Every report of an error passes this on its way to core. `folder` is the driver's.
+pub(crate) fn publish(mut report: EffectReport, folder: &Path) -> EffectReport {
+    if let EffectReport::EngineEnded {
+        error: Some(error), ..
+    }
+    | EffectReport::JobFailed { error, .. }
+    | EffectReport::JobExited { error, .. }
+    | EffectReport::JobRefused {
+        refusal: JobRefusal::LoadingFailed { error } | JobRefusal::ValidationFailed { error },
+        ..
+    } = &mut report
+    {
+        HostFault::unmark(error);
+        let fault = match take_tag(error) {
+            Some(HostFault::DiskFull) if !is_nearly_full(folder) => HostFault::NoRoom,
+            Some(fault) => fault,
+            None => return report,
+        };
+        *error = fault.mark(std::mem::take(error));
+    }
+    report
+}
+
+fn is_nearly_full(folder: &Path) -> bool {
+    check_room(folder).is_err()
+        || rustix::fs::statvfs(folder).is_ok_and(|disk| {
+            disk.f_bavail < disk.f_blocks / 20
+                && disk.f_bavail.saturating_mul(disk.f_frsize) < AMPLE_ROOM
+        })
+}
+
+/// What keeps drivers from writing into this folder, if its disk does.
+#[must_use]
+pub fn of_disk(folder: &Path) -> Option<HostFault> {
+    let fault = of(&check_room(folder).err()?)?;
+    matches!(fault, HostFault::DiskFull | HostFault::DiskUnusable).then_some(fault)
+}
 
 /// A missing or forbidden file is not among them: a user may have named it.
 pub(crate) fn of(error: &(dyn Error + 'static)) -> Option<HostFault> {
@@ -39,12 +104,9 @@ pub(crate) fn of_own_step(error: &io::Error) -> HostFault {
     })
 }
 
-/// An error of this class, unless its cause is the host's.
+/// An error of this class, tagged if its cause is the host's.
 pub(crate) fn error_or(class: &str, message: String, cause: &(dyn Error + 'static)) -> JobError {
-    match of(cause) {
-        Some(fault) => fault.error(message),
-        None => JobError::new(class, message),
-    }
+    tagged(of(cause), JobError::new(class, message))
 }
 
 /// The same for the copy of a file that a user has named by its URI. An unreadable source is not the
@@ -54,10 +116,7 @@ pub(crate) fn copy_error_or(
     message: String,
     cause: &(dyn Error + 'static),
 ) -> JobError {
-    match of_copy(cause) {
-        Some(fault) => fault.error(message),
-        None => JobError::new(class, message),
-    }
+    tagged(of_copy(cause), JobError::new(class, message))
 }
 
 /// Leaves out the errors that the source of a copy may have caused.
@@ -68,16 +127,10 @@ pub(crate) fn of_copy(error: &(dyn Error + 'static)) -> Option<HostFault> {
     }
 }
 
-fn rename_forged(error: &mut JobError) {
-    if HostFault::of(error).is_some() {
-        error.error_class = error.error_class.replace('/', ".");
-    }
-}
-
 /// Reads an error that a child reports. Users' code chooses its class, so it is never the host's.
 pub(crate) fn childs_error<'de, D: Deserializer<'de>>(field: D) -> Result<JobError, D::Error> {
     let mut error = JobError::deserialize(field)?;
-    rename_forged(&mut error);
+    take_tag(&mut error);
     Ok(error)
 }
 
@@ -87,26 +140,41 @@ pub(crate) fn childs_refusal<'de, D: Deserializer<'de>>(field: D) -> Result<JobR
     if let JobRefusal::LoadingFailed { error } | JobRefusal::ValidationFailed { error } =
         &mut refusal
     {
-        rename_forged(error);
+        take_tag(error);
     }
     Ok(refusal)
 }
 
 /// The error of a child that the keeper could not start.
-pub(crate) fn of_keeper(reason: &str) -> Option<JobError> {
-    HostFault::untag(reason).map(|(fault, message)| fault.error(message))
+pub(crate) fn of_keeper(class: &str, reason: &str) -> Option<JobError> {
+    HostFault::untag(reason)
+        .map(|(fault, message)| tagged(Some(fault), JobError::new(class, message)))
 }
 
 /// Checks that a new file of [`ROOM_MIN`] fits into a folder.
 pub(crate) fn check_room(folder: &Path) -> io::Result<()> {
-    // Only a write shows quotas, and the blocks that are reserved for root.
-    let disk = rustix::fs::statvfs(folder);
-    let has_room =
-        disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= ROOM_MIN as u64);
-    let bytes = if has_room { 4096 } else { ROOM_MIN };
-    let written =
-        tempfile::tempfile_in(folder).and_then(|mut file| file.write_all(&vec![1; bytes]));
+    // Root may use the reserved blocks. Some file systems state no size.
+    let is_full = rustix::fs::statvfs(folder).is_ok_and(|disk| {
+        let is_root = rustix::process::geteuid().is_root();
+        let free = if is_root { disk.f_bfree } else { disk.f_bavail };
+        disk.f_blocks > 0 && free.saturating_mul(disk.f_frsize) < ROOM_MIN
+    });
+    let written = match is_full {
+        true => Err(Errno::NOSPC.into()),
+        // Only a write shows a local quota, or a disk that has become read-only.
+        false => tempfile::tempfile_in(folder).and_then(|mut file| file.write_all(&[1; 4096])),
+    };
     written.map_err(|error| named(&error, "cannot write into", folder))
+}
+
+/// Checks that the programs of jobs can run from a folder.
+pub(crate) fn check_executable(class: &str, folder: &Path) -> Result<(), JobError> {
+    let disk = rustix::fs::statvfs(folder);
+    if disk.is_ok_and(|disk| disk.f_flag.contains(StatVfsMountFlags::NOEXEC)) {
+        let error = JobError::new(class, "doyen.data-dir is mounted with noexec");
+        return Err(tagged(Some(HostFault::NoExec), error));
+    }
+    Ok(())
 }
 
 /// Tests the host after an engine has failed to start: a JVM or a compiler gives its cause only as
@@ -115,10 +183,7 @@ pub(crate) fn diagnose(error: JobError, folder: &Path) -> JobError {
     let start_thread = || std::thread::Builder::new().spawn(|| ()).map(drop);
     let tested = check_room(folder).and_then(|()| start_thread());
     match tested.err().and_then(|cause| of(&cause)) {
-        Some(fault) => JobError {
-            stack: error.stack,
-            ..fault.error(error.message)
-        },
+        fault @ Some(_) => tagged(fault, error),
         None => error,
     }
 }
@@ -126,21 +191,14 @@ pub(crate) fn diagnose(error: JobError, folder: &Path) -> JobError {
 /// A missing Spark or Python is the user's error if the context does not use those of the server.
 pub(crate) fn unless_chosen(
     mut error: JobError,
-    context: &Settings,
-    server: Option<&Settings>,
+    context: &RequestSettings,
+    server: Option<&RequestSettings>,
 ) -> JobError {
-    if HostFault::of(&error) != Some(HostFault::NoSpark) {
+    if tag_of(&error) != Some(HostFault::NoSpark) {
         return error;
     }
-    let of_server = server.map(Settings::flattened).unwrap_or_default();
-    let is_chosen = context.flattened().iter().any(|(name, value)| {
-        (name.ends_with("spark.home") || name.to_lowercase().contains("python"))
-            && of_server.get(name) != Some(value)
-    });
-    if is_chosen
-        || context.get("python.paths") != server.and_then(|server| server.get("python.paths"))
-    {
-        "doyen.EngineFailed".clone_into(&mut error.error_class);
+    if context.chooses_programs(server.unwrap_or(&RequestSettings::default())) {
+        take_tag(&mut error);
     }
     error
 }
@@ -178,16 +236,38 @@ mod tests {
 
     #[test]
     fn an_exception_cannot_pose_as_a_fault_of_the_host() {
-        let error = HostFault::DiskFull.error("raised");
+        let error = JobError::new(HostFault::DiskFull.tag("Mine"), "raised");
         let read = childs_error(serde_json::json!(error)).unwrap();
-        assert_eq!(HostFault::of(&read), None);
+        assert_eq!(tag_of(&read), None);
         let refusal = childs_refusal(serde_json::json!(JobRefusal::LoadingFailed { error }));
         assert_eq!(refusal.unwrap(), JobRefusal::LoadingFailed { error: read });
     }
 
     #[test]
+    fn a_report_has_the_plain_class_and_no_fault_from_users_output() {
+        for (fault, stack) in [
+            (None, "out"),
+            (Some(HostFault::NoMemory), "out\nhost fault: no-memory"),
+        ] {
+            let error = |stack| JobError {
+                stack,
+                ..JobError::new("doyen.EngineFailed", "why")
+            };
+            let report = |error| EffectReport::EngineEnded {
+                orderly: false,
+                error: Some(error),
+            };
+            let found = tagged(fault, error(HostFault::DiskFull.tag("out")));
+            assert_eq!(
+                publish(report(found), Path::new("")),
+                report(error(stack.to_owned()))
+            );
+        }
+    }
+
+    #[test]
     fn a_spark_that_the_user_chose_is_not_the_hosts() {
-        let server = Settings::parse(r#"{"spark":{"home":"/opt/spark"}}"#).unwrap();
+        let server = RequestSettings::of_operator(r#"{"spark":{"home":"/opt/spark"}}"#).unwrap();
         for (context, is_hosts) in [
             (r#"{"spark.home":"/opt/spark","num-cpu-cores":2}"#, true),
             (r#"{"spark":{"home":"/mine"}}"#, false),
@@ -195,9 +275,10 @@ mod tests {
             (r#"{"python":{"paths":["/mine"]}}"#, false),
             (r#"{"spark.pyspark.driver.python":"mine"}"#, false),
         ] {
-            let settings = Settings::parse(context).unwrap();
-            let error = unless_chosen(HostFault::NoSpark.error("none"), &settings, Some(&server));
-            assert_eq!(HostFault::of(&error).is_some(), is_hosts, "{context}");
+            let settings = RequestSettings::of_operator(context).unwrap();
+            let error = tagged(Some(HostFault::NoSpark), JobError::default());
+            let error = unless_chosen(error, &settings, Some(&server));
+            assert_eq!(tag_of(&error).is_some(), is_hosts, "{context}");
         }
     }
 }

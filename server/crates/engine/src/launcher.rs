@@ -5,6 +5,7 @@ use super::checks::{Check, Checks};
 use super::environment;
 use super::host_fault;
 use super::paths::DriverFolder;
+use super::target::TargetPolicy;
 use super::variables;
 use async_trait::async_trait;
 use doyen_core::identity::{Address, ClusterId, ContextId, Incarnation};
@@ -15,6 +16,7 @@ use doyen_core::records::context::IntentNumber;
 use doyen_core::records::job::JobError;
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::transport::attempts::AttemptPort;
+use doyen_support::reloadable::Reloadable;
 use doyen_support::rotated::append;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -41,6 +43,9 @@ pub struct ServerLauncher {
     surroundings: watch::Receiver<Surroundings>,
     /// Issues the credentials of drivers that reach the stores through servers.
     issuer: Option<AttemptPort>,
+    target_policy: Reloadable<TargetPolicy>,
+    /// `doyen.job-environment`.
+    job_environment: Vec<String>,
     checks: Checks,
 }
 
@@ -112,6 +117,8 @@ impl ServerLauncher {
             data_dir: std::path::absolute(data_dir)?,
             surroundings,
             issuer: None,
+            target_policy: Reloadable::default(),
+            job_environment: Vec::new(),
             checks: Checks::new(),
         })
     }
@@ -136,6 +143,15 @@ impl ServerLauncher {
         self
     }
 
+    /// Drivers follow this policy, and get the variables of these names for their jobs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_isolation(mut self, policy: Reloadable<TargetPolicy>, names: Vec<String>) -> Self {
+        self.target_policy = policy;
+        self.job_environment = names;
+        self
+    }
+
     fn launch(&self, context: &ContextId, intent: IntentNumber) -> io::Result<()> {
         let surroundings = self.surroundings.borrow().clone();
         let Some(cluster) = surroundings.cluster else {
@@ -152,6 +168,8 @@ impl ServerLauncher {
             servers: surroundings.servers,
         };
         let mut given = self.environment.clone();
+        variables::add_policy(&mut given, &self.target_policy.get());
+        variables::add_addresses(&mut given);
         if let Some(issuer) = &self.issuer {
             let attempt = AttemptId::new(context.clone(), intent, command.incarnation);
             variables::add_secret(&mut given, issuer.issue(&attempt)?);
@@ -166,6 +184,7 @@ impl ServerLauncher {
         let mut child = tokio::process::Command::new(&self.program)
             .args(command.arguments())
             .env_clear()
+            .envs(environment::named(&self.job_environment))
             .envs(environment::of_attempt(context, command.incarnation))
             .stdin(variables::give(&given)?)
             .stdout(log.try_clone()?)
@@ -188,9 +207,10 @@ impl Launcher for ServerLauncher {
             Effect::Launch { context, intent } => {
                 let error = self.launch(&context.id, intent).err().map(|e| {
                     let what = format!("the driver of `{}` was not started: {e}", context.name);
+                    let error = JobError::new("doyen.LaunchFailed", what);
                     match self.surroundings.borrow().cluster {
-                        Some(_) => host_fault::of_own_step(&e).error(what),
-                        None => JobError::new("doyen.LaunchFailed", what),
+                        Some(_) => host_fault::of_own_step(&e).mark(error),
+                        None => error,
                     }
                 });
                 let report = EffectReport::Launched {

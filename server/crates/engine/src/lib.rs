@@ -26,7 +26,7 @@ pub mod driver_launcher;
 mod driver_setup;
 pub mod environment;
 pub mod files;
-mod host_fault;
+pub mod host_fault;
 mod java_options;
 mod job;
 mod job_defaults;
@@ -42,15 +42,17 @@ mod output;
 pub mod paths;
 mod process_engine;
 pub mod process_table;
+pub mod request_settings;
 mod result;
 mod shared_scan;
 pub mod shutdown;
 pub mod spark;
 mod spark_view;
 mod store_wait;
+pub mod target;
 pub mod variables;
 
-use doyen_jobs::{application, settings};
+use doyen_jobs::application;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Locks a mutex. A task that panicked with it leaves nothing half-changed here.

@@ -3,7 +3,9 @@
 //! Not by the environment: every process of the same user reads what another was started with, so jobs
 //! of other contexts would. They lie in memory that is the driver's standard input, until it took them.
 
+use crate::target::TargetPolicy;
 use doyen_core::records::cluster::Secret;
+use doyen_runtime::dial::SITE_NAMES;
 use rustix::fs::{MemfdFlags, memfd_create};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,6 +14,31 @@ use std::os::fd::AsFd;
 
 /// Among the variables of a driver that reaches the stores through servers.
 const ATTEMPT_SECRET: &str = "doyen.attempt-secret";
+const ADDRESSES: &str = "doyen.known-addresses";
+/// Among the variables of a driver that has more rights than its jobs.
+const TARGET_POLICY: &str = "doyen.target-policy";
+
+/// Adds the addresses of the site's hosts: one slow look-up would use up the time of a launch (E10).
+pub(super) fn add_addresses(variables: &mut BTreeMap<String, String>) {
+    let known = serde_json::to_string(&SITE_NAMES.known());
+    variables.insert(ADDRESSES.to_owned(), known.unwrap_or_default());
+}
+
+/// Adds the server's policy, since a driver lacks parts of the configuration and its reloads.
+pub(super) fn add_policy(variables: &mut BTreeMap<String, String>, of_server: &TargetPolicy) {
+    if let Some(policy) = of_server.for_drivers() {
+        variables.insert(
+            TARGET_POLICY.to_owned(),
+            serde_json::json!(policy).to_string(),
+        );
+    }
+}
+
+/// Removes that policy.
+#[doc(hidden)]
+pub fn take_policy(variables: &mut BTreeMap<String, String>) -> Option<TargetPolicy> {
+    serde_json::from_str(&variables.remove(TARGET_POLICY)?).ok()
+}
 
 /// Adds the secret of an attempt to its driver's variables.
 pub(super) fn add_secret(variables: &mut BTreeMap<String, String>, secret: Secret) {
@@ -36,7 +63,8 @@ pub(super) fn give(variables: &BTreeMap<String, String>) -> io::Result<File> {
     Ok(memory)
 }
 
-/// What the server gave to this driver; none for one that was started by hand.
+/// What the server gave to this driver; none for one that was started by hand. The addresses that
+/// came with it go to the resolver.
 ///
 /// # Errors
 /// Standard input cannot be read, or is something else.
@@ -45,7 +73,11 @@ pub fn take() -> io::Result<BTreeMap<String, String>> {
     if input.is_terminal() {
         return Ok(BTreeMap::new());
     }
-    read(File::from(input.as_fd().try_clone_to_owned()?))
+    let mut variables = read(File::from(input.as_fd().try_clone_to_owned()?))?;
+    if let Some(known) = variables.remove(ADDRESSES) {
+        SITE_NAMES.adopt(serde_json::from_str(&known).unwrap_or_default());
+    }
+    Ok(variables)
 }
 
 fn read(mut input: File) -> io::Result<BTreeMap<String, String>> {

@@ -11,6 +11,7 @@ pub mod connect;
 pub mod context_files;
 pub mod description;
 mod driver_variables;
+pub mod host_path;
 pub mod settings;
 pub mod statement;
 pub mod warehouse;

@@ -1,4 +1,6 @@
 //! A context's settings: JSON, nested or with dotted keys.
+//!
+//! This is only the parser. Code that acts on settings uses the engine's `RequestSettings`.
 
 use doyen_core::config::switch;
 use doyen_core::records::server_state::ServerState;

@@ -5,9 +5,9 @@ use anyhow::anyhow;
 use doyen_config::Settings;
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_engine::environment;
+use doyen_engine::request_settings::RequestSettings;
 use doyen_engine::spark::class_archive::{Sharing, Unusable};
 use doyen_engine::spark::{Installation, JvmFolders, default_python, site_files};
-use doyen_jobs::settings;
 use doyen_support::text::cut;
 use std::path::Path;
 use std::process::Stdio;
@@ -25,7 +25,7 @@ pub(super) async fn spark(server: &Settings, has_connect: bool) -> Vec<Finding> 
     } else {
         Verdict::Warn
     };
-    let context = match settings::Settings::parse(&server.context_defaults.to_string()) {
+    let context = match RequestSettings::of_operator(&server.context_defaults.to_string()) {
         Ok(context) => context,
         Err(why) => {
             return vec![Finding::failed(

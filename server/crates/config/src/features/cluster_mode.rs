@@ -153,10 +153,9 @@ fn impersonation(context: &mut Context<'_>, locks: &Locks) -> Option<KeytabLogin
             return None;
         }
     };
-    let rules = locks.of_roles(std::iter::empty());
-    let is_locked = (rules.get("spark.submit.deployMode"))
-        .is_some_and(|rules| rules.iter().all(|rule| !rule.allows("client")));
-    if !is_locked || driver_access::read(context.values) != DriverAccess::Servers {
+    if !locks.requires_cluster_mode()
+        || driver_access::read(context.values) != DriverAccess::Servers
+    {
         let message = "any job could get this file: set doyen.driver-access = servers, and \
                        doyen.locks.default.fixed { \"spark.submit.deployMode\" = cluster }";
         context.refuse(IMPERSONATION_KEYTAB, message);

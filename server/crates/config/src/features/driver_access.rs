@@ -33,6 +33,7 @@ pub(crate) const SHIPPED: &[&str] = &[
     "doyen.engine-user",
     "doyen.http-client.ca-file",
     "doyen.job-config-roots",
+    "doyen.job-environment",
     "doyen.max-log-size",
     "doyen.max-queued-jobs-per-context",
     "doyen.spark-ui",

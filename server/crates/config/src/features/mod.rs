@@ -9,6 +9,7 @@ pub mod data;
 pub(crate) mod downing;
 pub mod driver_access;
 pub mod engine_user;
+pub mod isolation;
 pub(crate) mod lifecycle;
 pub mod livy;
 pub mod locks;
@@ -49,6 +50,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         spark_ui::KEYS,
         store_budget::KEYS,
         engine_user::KEYS,
+        isolation::KEYS,
         tls::KEYS,
     ]
     .into_iter()

@@ -25,9 +25,12 @@ pub(super) struct Cluster {
     used: Mutex<Instant>,
 }
 
-/// By the names of their managers, and by whether these have the settings of client mode.
+/// A manager's name, whether it has the settings of client mode, and its login: that of one user must
+/// not serve the contexts of others.
+type Key = (String, bool, Vec<String>);
+
 #[derive(Default)]
-pub(super) struct Clusters(Mutex<BTreeMap<(String, bool), Arc<Cluster>>>);
+pub(super) struct Clusters(Mutex<BTreeMap<Key, Arc<Cluster>>>);
 
 impl Clusters {
     /// The cluster of a target, and a manager with this target's own settings to submit with.
@@ -41,7 +44,7 @@ impl Clusters {
         });
         let mut known = held(&self.0);
         let known = known
-            .entry((manager.name(), target.is_in_client_mode()))
+            .entry((manager.name(), target.is_in_client_mode(), login(target)))
             .or_insert_with(|| Arc::clone(&cluster));
         // Its manager may have had wrong credentials.
         if known
@@ -60,6 +63,15 @@ impl Clusters {
         known.retain(|_, cluster| held(&cluster.used).elapsed() < FORGET_AFTER);
         known.values().cloned().collect()
     }
+}
+
+fn login(target: &Target) -> Vec<String> {
+    let names = [".oauthToken", ".oauthTokenFile", ".clientKeyFile"];
+    let settings = target.properties.iter();
+    settings
+        .filter(|(key, _)| names.iter().any(|name| key.ends_with(name)))
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect()
 }
 
 impl Cluster {
@@ -110,5 +122,22 @@ impl Cluster {
             Ok(()) => tracing::info!(application = id, cluster, "killed an application: {why}"),
             Err(error) => tracing::warn!(application = id, cluster, "cannot kill yet: {error:#}"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_contexts_with_one_login_share_a_client() {
+        let clusters = Clusters::default();
+        for token in ["of-ann", "of-the-site", "of-the-site"] {
+            let key = "spark.kubernetes.authenticate.submission.oauthToken";
+            let properties = [(key.to_owned(), token.to_owned())].into();
+            let target = Target::for_tests("k8s://http://a.invalid", properties, BTreeMap::new());
+            clusters.of(&target).unwrap();
+        }
+        assert_eq!(clusters.in_use().len(), 2);
     }
 }

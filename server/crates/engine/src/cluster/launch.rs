@@ -14,10 +14,11 @@ use crate::managers::executors::end_executors;
 use crate::managers::manager::{
     Application, HOST_JAR, Manager, State, Submission, SubmitError, Tag, Target,
 };
-use crate::settings::Settings;
+use crate::request_settings::RequestSettings;
 use crate::spark::secrets::Split;
 use crate::spark::site_files;
 use crate::spark::{Installation, JvmFolders, JvmPart, admits_python, is_for_application};
+use crate::target::Purpose;
 use anyhow::{Context, anyhow};
 use doyen_config::BinaryKind;
 use doyen_config::drivers::DriverConfig;
@@ -53,7 +54,7 @@ pub(super) struct Launch {
     context: ContextId,
     name: String,
     intent: IntentNumber,
-    settings: Settings,
+    settings: RequestSettings,
 }
 
 /// What all submissions of a launch have in common.
@@ -133,7 +134,7 @@ impl Launch {
         mode: Arc<ClusterMode>,
         context: &ContextRecord,
         intent: IntentNumber,
-        settings: Settings,
+        settings: RequestSettings,
     ) -> Self {
         let launch = Self {
             mode,
@@ -179,7 +180,8 @@ impl Launch {
         let setup = &self.mode.setup;
         let id = setup.surroundings.borrow().cluster.clone();
         let id = id.context("this server knows no cluster yet")?;
-        let (target, spark) = self.mode.target(&self.settings).await?;
+        let spark = self.mode.spark(&self.settings).await?;
+        let target = self.mode.target(&self.settings, &spark, Purpose::Launch)?;
         let impersonators = Impersonators::of(&target.environment, target.impersonation.as_ref());
         if let Some(login) = setup.store_login() {
             impersonators.check_store_login(&login)?;
@@ -369,7 +371,7 @@ impl Launch {
             variables,
             withheld: prepared.split.withheld.clone(),
             executor_variables: prepared.split.executor_variables.keys().cloned().collect(),
-            jvm_variables: prepared.split.variable_names.clone(),
+            jvm_variables: [&prepared.split.variable_names[..], &setup.job_environment].concat(),
             warnings: prepared.split.warnings.clone(),
             needs: prepared.needs.clone(),
             work_dir: setup.own.work_dir.clone(),

@@ -5,10 +5,11 @@ use super::clusters::{Cluster, Clusters};
 use super::launch::{Launch, describe};
 use super::staging::Staging;
 use crate::launcher::Surroundings;
-use crate::managers::executors::end_executors;
+use crate::managers::executors::{end_executors, unconfirmed};
 use crate::managers::manager::Target;
-use crate::settings::Settings;
+use crate::request_settings::RequestSettings;
 use crate::spark::{Installation, JvmFolders, placed};
+use crate::target::{OwnSettings, Purpose, TargetPolicy};
 use crate::{environment, held, kerberos, managers};
 use anyhow::anyhow;
 use async_trait::async_trait;
@@ -24,21 +25,25 @@ use doyen_core::records::context::{ContextRecord, ContextState, IntentNumber};
 use doyen_core::records::layout::Layout;
 use doyen_core::store::decode;
 use doyen_core::store::transaction::{Query, ReadOutcome};
+use doyen_jobs::host_path::HostPath;
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::store::MetaDataDao;
 use doyen_runtime::transport::attempts::AttemptPort;
 use doyen_stores::binaries::hdfs::KeytabLogin;
+use doyen_support::reloadable::Reloadable;
 use doyen_support::task_runner::run_task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OnceCell, mpsc, watch};
+use tokio::time::Instant;
 
 /// How long a proof of death waits for the manager to say how the driver ended.
 const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a REST request waits for the cluster manager's word on a launch.
 const DESCRIBE_WITHIN: Duration = Duration::from_secs(2);
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What cluster mode needs of its server.
 pub struct ClusterSetup {
@@ -52,6 +57,9 @@ pub struct ClusterSetup {
     pub surroundings: watch::Receiver<Surroundings>,
     /// Issues the credentials of drivers that reach the stores through servers.
     pub issuer: Option<AttemptPort>,
+    pub target_policy: Reloadable<TargetPolicy>,
+    /// `doyen.job-environment`.
+    pub job_environment: Vec<String>,
 }
 
 impl ClusterSetup {
@@ -79,6 +87,7 @@ pub struct ClusterMode {
     checks: Mutex<BTreeSet<(Incarnation, bool)>>,
     /// By `spark.home`: finding PySpark starts a Python.
     installations: Mutex<BTreeMap<Option<String>, Installation>>,
+    refusal_logged: Mutex<Option<Instant>>,
 }
 
 impl ClusterMode {
@@ -90,7 +99,13 @@ impl ClusterMode {
             waiting: Mutex::default(),
             checks: Mutex::default(),
             installations: Mutex::default(),
+            refusal_logged: Mutex::default(),
         })
+    }
+
+    /// A reload replaces its value.
+    pub fn target_policy(&self) -> Reloadable<TargetPolicy> {
+        self.setup.target_policy.clone()
     }
 
     /// What the start of a context waits for, as a noun phrase; `None` in client mode.
@@ -106,7 +121,7 @@ impl ClusterMode {
         }
         let asked = async {
             let cluster = self
-                .cluster_of(&cluster_settings(&context.settings)?)
+                .cluster_of(&self.cluster_settings(&context.settings)?)
                 .await?;
             let applications = match cluster.applications().await {
                 Ok(applications) => applications,
@@ -126,13 +141,10 @@ impl ClusterMode {
             .map(|(_, what)| what.clone())
     }
 
-    /// Where a context's driver runs, and this server's Spark for it.
-    pub(super) async fn target(
-        &self,
-        context: &Settings,
-    ) -> anyhow::Result<(Target, Installation)> {
+    /// This server's Spark for a context.
+    pub(super) async fn spark(&self, context: &RequestSettings) -> anyhow::Result<Installation> {
         let (server, environment) = (&self.setup.settings, environment::allowed());
-        let home = context.text("spark.home");
+        let home = context.host_path(HostPath::SPARK_HOME);
         let known = held(&self.installations).get(&home).cloned();
         let spark = match known.filter(|spark| spark.home.is_dir()) {
             Some(spark) => spark,
@@ -141,35 +153,57 @@ impl ClusterMode {
                 .map_err(|why| anyhow!("cluster mode needs Spark on the servers too. {why}"))?,
         };
         held(&self.installations).insert(home, spark.clone());
+        Ok(spark)
+    }
+
+    /// Where a context's driver runs.
+    pub(super) fn target(
+        &self,
+        context: &RequestSettings,
+        spark: &Installation,
+        purpose: Purpose,
+    ) -> anyhow::Result<Target> {
+        let server = &self.setup.settings;
+        let is_sent = !(self.setup.own.worker_files).contains_key(kerberos::STORE_KEYTAB);
         let master = match server.is_set("spark.master") {
             true => server.spark_master.as_str(),
             false => "",
         };
-        let mut properties = placed::properties(context, master, &spark, &environment)?;
-        let is_sent = !(self.setup.own.worker_files).contains_key(kerberos::STORE_KEYTAB);
-        let of_store = self.setup.store_login().filter(|_| is_sent);
-        kerberos::choose_login(&mut properties, of_store);
-        let target = Target {
-            master: properties
-                .get("spark.master")
-                .unwrap_or(&server.spark_master)
-                .clone(),
-            properties,
-            environment,
+        let own = OwnSettings {
+            policy: &self.setup.target_policy.get(),
+            environment: &environment::allowed(),
+            store_login: self.setup.store_login().filter(|_| is_sent),
             impersonation: self.setup.own.impersonation.clone(),
-            spark_home: spark.home.clone(),
-            spark_version: spark.version.clone(),
         };
-        Ok((target, spark))
+        placed::target(context, master, spark, own, purpose)
     }
 
-    async fn cluster_of(&self, context: &Settings) -> Option<Arc<Cluster>> {
-        let (target, _) = self.target(context).await.ok()?;
+    async fn cluster_of(&self, context: &RequestSettings) -> Option<Arc<Cluster>> {
+        let spark = self.spark(context).await.ok()?;
+        let target = self.target(context, &spark, Purpose::Supervise);
+        let target = target.inspect_err(|why| self.log_refusal(why)).ok()?;
         Some(self.clusters.of(&target).ok()?.0)
     }
 
-    fn default_settings(&self) -> Option<Settings> {
-        cluster_settings(&self.setup.settings.context_defaults.to_string())
+    fn settings(&self, text: &str) -> Option<RequestSettings> {
+        RequestSettings::of_record(text, &self.setup.target_policy.get()).ok()
+    }
+
+    /// The settings of a context in cluster mode.
+    fn cluster_settings(&self, text: &str) -> Option<RequestSettings> {
+        is_cluster_mode(text).then(|| self.settings(text))?
+    }
+
+    fn log_refusal(&self, why: &anyhow::Error) {
+        let mut last = held(&self.refusal_logged);
+        if last.is_none_or(|at| at.elapsed() >= REFUSAL_LOG_INTERVAL) {
+            *last = Some(Instant::now());
+            tracing::warn!("a context's driver cannot be checked or killed: {why:#}");
+        }
+    }
+
+    fn default_settings(&self) -> Option<RequestSettings> {
+        self.cluster_settings(&self.setup.settings.context_defaults.to_string())
     }
 
     pub(super) async fn use_default_cluster(&self) {
@@ -184,9 +218,10 @@ impl ClusterMode {
             return;
         };
         let built = async {
-            let (target, spark) = self.target(&defaults).await?;
+            let spark = self.spark(&defaults).await?;
+            let environment = environment::allowed();
             let data_dir = &self.setup.data_dir;
-            let folders = JvmFolders::new(&defaults, data_dir, &spark, &target.environment);
+            let folders = JvmFolders::new(&defaults, data_dir, &spark, &environment);
             let part = folders.prepare(&|step| tracing::info!("{step}")).await;
             part.map_err(|error| anyhow!("{error}"))
         };
@@ -210,12 +245,16 @@ impl ClusterMode {
     /// now on. If no attempt follows that would end its executors, they are ended here (rule E14).
     async fn end_lost_attempt(&self, context: &ContextId) -> Option<()> {
         let record = self.record(context).await?;
-        let settings = Settings::parse(&record.settings).ok()?;
-        if settings.text("doyen.engine").as_deref() == Some("process") {
+        let settings = self.settings(&record.settings)?;
+        if settings.engine().as_deref() == Some("process") {
             return None;
         }
+        let spark = self.spark(&settings).await.ok()?;
+        let target = self.target(&settings, &spark, Purpose::Supervise);
+        let warn =
+            |why: anyhow::Error| tracing::warn!(context = record.name, "{}", unconfirmed(&why));
         let target = match (
-            self.target(&settings).await.ok()?.0,
+            target.map_err(warn).ok()?,
             is_cluster_mode(&record.settings),
         ) {
             (target, _) if !managers::has_manager(&target.master) => return None,
@@ -236,7 +275,7 @@ impl ClusterMode {
     async fn proof(&self, context: &ContextId, driver: Incarnation, kill: bool) -> Option<String> {
         let record = self.record(context).await?;
         let cluster = self
-            .cluster_of(&cluster_settings(&record.settings)?)
+            .cluster_of(&self.cluster_settings(&record.settings)?)
             .await?;
         // A kill that is slow does not hold up the proof.
         let is_new = |kills: &bool| held(&self.checks).insert((driver, *kills));
@@ -259,11 +298,6 @@ impl ClusterMode {
         held(&self.checks).remove(&(driver, kills));
         how
     }
-}
-
-/// The settings of a context in cluster mode.
-fn cluster_settings(settings: &str) -> Option<Settings> {
-    is_cluster_mode(settings).then(|| Settings::parse(settings).ok())?
 }
 
 /// Carries out the effects of a server in both deploy modes.
@@ -306,7 +340,7 @@ impl ClusterLauncher {
 impl Launcher for ClusterLauncher {
     async fn begin(&self, effect: Effect, reports: mpsc::Sender<EffectReport>) {
         if let Effect::Launch { context, intent } = &effect
-            && let Some(settings) = cluster_settings(&context.settings)
+            && let Some(settings) = self.mode.cluster_settings(&context.settings)
         {
             let launch = Launch::new(Arc::clone(&self.mode), context, *intent, settings);
             tokio::spawn(launch.run(reports));

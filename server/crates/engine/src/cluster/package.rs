@@ -52,7 +52,7 @@ pub(super) struct Package {
     pub(super) withheld: BTreeMap<String, String>,
     /// The variables that executors' pods take from the launch's Secret.
     pub(super) executor_variables: Vec<String>,
-    /// The variables that the context's settings give to the JVM.
+    /// The JVM's variables that Python jobs get too.
     pub(super) jvm_variables: Vec<String>,
     /// Of Spark's settings.
     pub(super) warnings: Vec<String>,

@@ -153,11 +153,12 @@ impl BinaryFetcher for Fetcher {
         });
         let (fetched, waited) = fetched.await;
         fetched.map_err(|error| {
-            if let (Some(fault), BinaryError::Backend(cause)) =
+            if let (fault @ Some(_), BinaryError::Backend(cause)) =
                 (host_fault::of_copy(&error), &error)
             {
                 let message = format!("{} cannot be copied to the host: {cause}", entry.name);
-                return NotFetched::Refused(fault.error(message));
+                let error = JobError::new("java.io.IOException", message);
+                return NotFetched::Refused(host_fault::tagged(fault, error));
             }
             let message = format!("{}: {error}", entry.name);
             let error = JobError::new("java.io.IOException", message);
@@ -180,7 +181,12 @@ fn local_file(entry: &ClassPathEntry) -> Result<PathBuf, JobError> {
         .name
         .strip_prefix("file://")
         .or_else(|| entry.name.strip_prefix("file:"));
-    match path.map(PathBuf::from).filter(|path| path.is_file()) {
+    // With another account for jobs, only its rights may tell what exists.
+    let is_checked_later = doyen_auth::engine_user::current().is_some();
+    match path
+        .map(PathBuf::from)
+        .filter(|path| is_checked_later || path.is_file())
+    {
         Some(path) => Ok(path),
         None => {
             let message = format!("{} is not a file on this host", entry.name);

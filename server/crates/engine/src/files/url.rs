@@ -53,6 +53,7 @@ impl Downloader {
     /// No server answers, or not with the binary, or it is too large; the folder cannot be written into.
     pub(crate) async fn download(&self, uri: &str, folder: &Path) -> io::Result<PathBuf> {
         if let Some(options) = self.in_hdfs(uri) {
+            check_login(&options)?;
             return save(read_file(options), folder).await;
         }
         let failed = |error: RequestFailure| io::Error::other(describe(error));
@@ -86,6 +87,23 @@ impl Downloader {
         let mut options = self.hdfs.clone();
         options.dir = format!("hdfs://{place}");
         scheme.eq_ignore_ascii_case("hdfs").then_some(options)
+    }
+}
+
+/// With `doyen.engine-user`, a job's URI is read only with a Kerberos login that the job has too.
+fn check_login(options: &HdfsOptions) -> io::Result<()> {
+    let account = doyen_auth::engine_user::current();
+    let Some(account) = account.filter(|_| options.has_kerberos()) else {
+        return Ok(());
+    };
+    let cache = std::env::var("KRB5CCNAME").unwrap_or_default();
+    let cache = Path::new(cache.strip_prefix("FILE:").unwrap_or(&cache));
+    match account.open(options.kerberos_keytab.as_deref().unwrap_or(cache)) {
+        Ok(_) => Ok(()),
+        Err(_) => Err(io::Error::other(
+            "that needs the server's Kerberos login, which doyen.engine-user may not read: upload \
+             the file instead",
+        )),
     }
 }
 

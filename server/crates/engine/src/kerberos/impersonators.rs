@@ -3,6 +3,7 @@
 use super::{KEYTAB, PRINCIPAL, Properties, STORE_KEYTAB};
 use anyhow::{Context, bail};
 use bytes::Buf;
+use doyen_auth::engine_user::{self, EngineUser};
 use doyen_config::features::cluster_mode::IMPERSONATION_KEYTAB;
 use doyen_stores::binaries::hdfs::{KeytabLogin, impersonating_users};
 use std::collections::BTreeSet;
@@ -33,14 +34,14 @@ impl<'a> Impersonators<'a> {
             |keys: [&'static str; 2]| keys.into_iter().filter_map(|key| properties.get(key));
         let in_files = values(KEYTAB).flat_map(|uri| {
             let path = uri.strip_prefix("local:").or(uri.strip_prefix("file:"));
-            users_of_keytab(Path::new(path.unwrap_or(uri)))
+            users_of_keytab(Path::new(path.unwrap_or(uri)), engine_user::current())
         });
         let named = values(PRINCIPAL).map(|principal| user_of(principal));
         self.check(KEYTAB[0], &named.chain(in_files).collect())
     }
 
     pub(crate) fn check_store_login(&self, login: &KeytabLogin) -> anyhow::Result<()> {
-        let mut users = users_of_keytab(&login.keytab);
+        let mut users = users_of_keytab(&login.keytab, None);
         users.insert(user_of(&login.principal));
         self.check(STORE_KEYTAB, &users)
     }
@@ -82,11 +83,12 @@ fn user_of(principal: &str) -> String {
 }
 
 /// Empty for a file that only workers have. Spark reports one that it cannot use.
-fn users_of_keytab(path: &Path) -> BTreeSet<String> {
+/// It is read with the rights of `account`, if there is one.
+fn users_of_keytab(path: &Path, account: Option<&EngineUser>) -> BTreeSet<String> {
     let mut bytes = Vec::new();
     if path.is_file() {
-        let _ =
-            File::open(path).and_then(|file| file.take(KEYTAB_BYTES_MAX).read_to_end(&mut bytes));
+        let file = account.map_or_else(|| File::open(path), |account| account.open(path));
+        let _ = file.and_then(|file| file.take(KEYTAB_BYTES_MAX).read_to_end(&mut bytes));
     }
     let mut rest = bytes.strip_prefix(&[5, 2]).unwrap_or_default();
     let mut users = BTreeSet::new();

@@ -3,10 +3,10 @@
 //! A manager decides nothing and remembers nothing. Applications are found by their [`Tag`], so any
 //! server can continue what another one began.
 
+pub(crate) use crate::target::Target;
 use async_trait::async_trait;
 use doyen_core::jobs::application::executors::{Earlier, Executors};
 pub(crate) use doyen_core::jobs::application::{Application, State, SubmitError, Tag};
-use doyen_stores::binaries::hdfs::KeytabLogin;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,8 +16,6 @@ pub(crate) const BOOTSTRAP_CLASS: &str = "doyen.host.Bootstrap";
 
 /// The name of the jar with that class.
 pub(crate) const HOST_JAR: &str = "doyen-host.jar";
-
-const DEPLOY_MODE: &str = "spark.submit.deployMode";
 
 /// One cluster. Every method bounds its own time; errors are sentences for operators.
 #[async_trait]
@@ -56,37 +54,6 @@ pub(crate) trait Manager: Send + Sync {
     /// is about the application's master; other nodes get the kill with their next heartbeat.
     fn kill_settles_in(&self) -> Duration {
         Duration::from_secs(3)
-    }
-}
-
-/// Where a context's driver is to run. No `Debug`: properties may hold secrets.
-#[derive(Clone)]
-pub(crate) struct Target {
-    /// `spark.master`.
-    pub(crate) master: String,
-    /// The context's Spark settings over this server's `spark-defaults.conf`, with secrets.
-    pub(crate) properties: BTreeMap<String, String>,
-    /// The environment for `spark-submit`, as `HADOOP_CONF_DIR` and `JAVA_HOME`.
-    pub(crate) environment: BTreeMap<String, String>,
-    /// The login of a `spark-submit` that acts for a proxy user, if not the ticket cache.
-    pub(crate) impersonation: Option<KeytabLogin>,
-    /// This server's Spark.
-    pub(crate) spark_home: PathBuf,
-    /// Its version, as `3.5.6`.
-    pub(crate) spark_version: String,
-}
-
-impl Target {
-    /// Doyen's settings decide the deploy mode, whatever `spark-defaults.conf` says.
-    pub(crate) fn in_client_mode(mut self) -> Self {
-        self.properties.insert(DEPLOY_MODE.into(), "client".into());
-        self
-    }
-
-    pub(crate) fn is_in_client_mode(&self) -> bool {
-        self.properties
-            .get(DEPLOY_MODE)
-            .is_some_and(|mode| mode == "client")
     }
 }
 

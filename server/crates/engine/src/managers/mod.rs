@@ -10,7 +10,7 @@ mod yarn;
 use anyhow::anyhow;
 use manager::{Manager, Target};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 /// Whether executors of this master are processes of their own, which a manager can kill.
@@ -25,14 +25,8 @@ pub async fn list_once(
     properties: BTreeMap<String, String>,
     hadoop_conf: &Path,
 ) -> anyhow::Result<()> {
-    let target = Target {
-        master: master.to_owned(),
-        properties,
-        environment: [("HADOOP_CONF_DIR".into(), hadoop_conf.display().to_string())].into(),
-        impersonation: None,
-        spark_home: PathBuf::new(),
-        spark_version: String::new(),
-    };
+    let environment = [("HADOOP_CONF_DIR".into(), hadoop_conf.display().to_string())];
+    let target = Target::for_tests(master, properties, environment.into());
     of(&target)?.applications().await.map(drop)
 }
 

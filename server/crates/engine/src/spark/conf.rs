@@ -3,7 +3,7 @@
 use super::secrets::{check_in_client_mode, exposure, variable_exposure};
 use super::site_files::{self, SiteDefaults};
 use crate::kerberos::{self, Impersonators, is_login_setting};
-use crate::settings::Settings;
+use crate::request_settings::RequestSettings;
 use doyen_config::spark_settings::{SparkKey, spark_key};
 use doyen_stores::binaries::hdfs::KeytabLogin;
 use std::collections::BTreeMap;
@@ -28,10 +28,10 @@ pub(super) struct SparkConf {
 
 impl SparkConf {
     /// `master` is that of the server's file, if it names one.
-    pub(super) fn of(settings: &Settings, master: &str) -> Self {
+    pub(super) fn of(settings: &RequestSettings, master: &str) -> Self {
         let mut conf = Self::default();
         let mut found = Vec::new();
-        for (spelling, value) in settings.flattened() {
+        for (spelling, value) in settings.for_jobs().flattened() {
             match spark_key(&spelling) {
                 // It selects a restart policy. Spark would restart the driver a second time.
                 Some(SparkKey { key, .. }) if key == "spark.driver.supervise" => {}
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     fn conf_of(settings: &str) -> SparkConf {
-        SparkConf::of(&Settings::parse(settings).unwrap(), "local[4]")
+        SparkConf::of(&RequestSettings::of_operator(settings).unwrap(), "local[4]")
     }
 
     #[test]

@@ -3,13 +3,13 @@
 //!
 //! These are there to be read. They are not stored, and Spark does not get them.
 
-use crate::settings::Settings;
+use crate::request_settings::RequestSettings;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::server_state::hide_spare_notes;
 use serde_json::{Map, Value, json};
 
 /// As JSON text.
-pub(super) fn of(context: &ContextRecord, settings: &Settings) -> String {
+pub(super) fn of(context: &ContextRecord, settings: &RequestSettings) -> String {
     let mut config = visible(&context.settings);
     let factory = "spark.jobserver.context.DefaultSparkContextFactory";
     for (path, default) in [
@@ -34,7 +34,7 @@ pub(super) fn of(context: &ContextRecord, settings: &Settings) -> String {
         ("streaming.stopSparkContext", json!(true)),
     ] {
         // Typesafe Config does not find a path that was written as one key with dots.
-        let value = settings.get(path).cloned().unwrap_or(default);
+        let value = settings.for_jobs().get(path).cloned().unwrap_or(default);
         add(&mut config, path, value);
     }
     Value::Object(config).to_string()

@@ -1,7 +1,8 @@
 //! The Spark and the Java that a context runs on.
 
-use crate::settings::Settings;
+use crate::request_settings::RequestSettings;
 use doyen_config::Settings as ServerSettings;
+use doyen_jobs::host_path::HostPath;
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::RangeInclusive;
@@ -62,12 +63,13 @@ impl Installation {
     /// # Errors
     /// What is missing or does not fit, with the remedy.
     pub async fn find(
-        settings: &Settings,
+        settings: &RequestSettings,
         python: &str,
         environment: &BTreeMap<String, String>,
     ) -> Result<Self, InstallationError> {
         let variable = |name: &str| environment.get(name).filter(|value| !value.is_empty());
-        let (home, source) = match (settings.text("spark.home"), variable("SPARK_HOME")) {
+        let named = settings.host_path(HostPath::SPARK_HOME);
+        let (home, source) = match (named, variable("SPARK_HOME")) {
             (Some(home), _) => (PathBuf::from(home), "the setting spark.home"),
             (None, Some(home)) => (PathBuf::from(home), "SPARK_HOME"),
             (None, None) => (pyspark_home(python, environment).await?, "PySpark"),
@@ -338,7 +340,12 @@ mod tests {
         }
         let home = folder.path().to_string_lossy().into_owned();
         let environment = ["SPARK_HOME", "JAVA_HOME"].map(|name| (name.to_owned(), home.clone()));
-        Installation::find(&Settings::default(), "no-python", &environment.into()).await
+        Installation::find(
+            &RequestSettings::default(),
+            "no-python",
+            &environment.into(),
+        )
+        .await
     }
 
     #[tokio::test]

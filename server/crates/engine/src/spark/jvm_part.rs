@@ -7,10 +7,11 @@
 use super::compiler::{self, Compiler, scratch_in};
 use super::connect;
 use super::installation::Installation;
-use crate::settings::Settings;
+use crate::request_settings::RequestSettings;
 use doyen_core::identity::ContextId;
 use doyen_core::input::EffectReport;
 use doyen_core::jobs::compilation::TIMEOUT;
+use doyen_jobs::host_path::HostPath;
 use doyen_support::hex::hex;
 use doyen_support::net::download::{download, without_login};
 use sha2::{Digest, Sha256};
@@ -183,12 +184,12 @@ impl<'a> JvmFolders<'a> {
     /// The setting `doyen.jvm-dir`; else `jvm` in this data folder, in the user's default one, and in
     /// the package.
     pub fn new(
-        settings: &Settings,
+        settings: &RequestSettings,
         data_dir: &Path,
         spark: &'a Installation,
         environment: &'a BTreeMap<String, String>,
     ) -> Self {
-        let folders = match settings.text("doyen.jvm-dir") {
+        let folders = match settings.host_path(HostPath::JVM_DIR) {
             Some(folder) => vec![PathBuf::from(folder)],
             None => {
                 let user = directories::ProjectDirs::from("", "", "doyen");
@@ -367,7 +368,7 @@ impl<'a> JvmFolders<'a> {
         jar: &Path,
     ) -> io::Result<()> {
         let hadoop = self.spark.provided_jars(self.environment).await;
-        let lock = compiler::lock(self.first()).await?;
+        let lock = compiler::lock(self.first(), TIMEOUT).await?;
         if jar.is_file() {
             return Ok(());
         }

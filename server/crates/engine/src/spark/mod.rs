@@ -42,7 +42,7 @@ use super::base::EngineBase;
 use super::copies::{CopyForm, UsedCopy};
 use super::driver_setup::ResultStore;
 use super::job::{JobControl, JobEnd, JobFiles, unless_over};
-use super::settings::Settings;
+use super::request_settings::RequestSettings;
 use application::OwnContext;
 use command::{Attempt, CodeFile, Command, ConnectSetup, JobTask};
 use conf::SparkConf;
@@ -158,7 +158,7 @@ impl SparkEngine {
             python.of_workers(&ready),
         );
         let python = PythonJobs::new(base, python, &spark, &ready, Arc::clone(&host));
-        let factory = settings.text("context-factory");
+        let factory = settings.factory();
         if own.is_none() {
             if factory.is_some_and(|factory| factory.starts_with(PYTHON_FACTORIES)) {
                 python.warm_up().await?;
@@ -186,7 +186,7 @@ impl SparkEngine {
     }
 
     /// Gives later jobs the name and the settings of the spare's owner.
-    pub(super) fn adopt(&self, context: &ContextRecord, settings: &Settings) {
+    pub(super) fn adopt(&self, context: &ContextRecord, settings: &RequestSettings) {
         let config = context_config::of(context, settings);
         self.host.send(&Command::Adopt {
             context_config: &config,
@@ -313,17 +313,17 @@ impl ClassPath {
 }
 
 /// Whether a context is made for one application, which starts Spark itself.
-pub(crate) fn is_for_application(settings: &Settings) -> bool {
-    settings.text("doyen.engine").as_deref() == Some(ENGINE)
+pub(crate) fn is_for_application(settings: &RequestSettings) -> bool {
+    settings.engine().as_deref() == Some(ENGINE)
 }
 
-pub(crate) fn has_proxy_user(settings: &Settings) -> bool {
+pub(crate) fn has_proxy_user(settings: &RequestSettings) -> bool {
     SparkConf::of(settings, "").proxy_user().is_some()
 }
 
 /// Whether a context is made for Python jobs: it chooses no factory, or one for Python.
-pub(crate) fn admits_python(settings: &Settings) -> bool {
-    let factory = settings.text("context-factory");
+pub(crate) fn admits_python(settings: &RequestSettings) -> bool {
+    let factory = settings.factory();
     factory.is_none_or(|factory| factory.starts_with(PYTHON_FACTORIES))
         || settings.state().is_defaulted("context-factory")
 }
@@ -342,9 +342,10 @@ async fn installed(
     python: &Python,
 ) -> Result<(Installation, JvmPart), JobError> {
     let spark = python.find_spark(base).await.map_err(|why| {
-        HostFault::NoSpark.error(format!(
+        let error = failed(format!(
             "{why} A context with the setting doyen.engine = process needs no Spark."
-        ))
+        ));
+        crate::host_fault::tagged(Some(HostFault::NoSpark), error)
     })?;
     let folders = JvmFolders::new(
         &base.settings,

@@ -8,10 +8,11 @@ use super::installation::Installation;
 use super::jvm_part::JvmPart;
 use super::secrets::EXECUTOR_VARIABLE;
 use super::site_files::SiteDefaults;
-use super::submit::{JAVA_OPTIONS, engine_child};
+use super::submit::{DEFAULT_MASTER, JAVA_OPTIONS, engine_child};
 use crate::base::EngineBase;
 use crate::keeper::protocol::ChildSpec;
-use crate::settings::Settings;
+use crate::request_settings::RequestSettings;
+use crate::target::{OwnSettings, Purpose, Target, Unchecked};
 use anyhow::Context;
 use doyen_core::records::job::JobError;
 use serde::{Deserialize, Serialize};
@@ -39,7 +40,8 @@ pub(crate) struct Placed {
     pub(crate) withheld: Properties,
     /// The variables that executors' pods take from the launch's Secret.
     pub(crate) executor_variables: Vec<String>,
-    /// The JVM's variables that the context's settings name. Python jobs get them too.
+    /// The JVM's variables that the context's settings or `doyen.job-environment` name.
+    /// Python jobs get them too.
     pub(crate) variables: Properties,
     /// What the server found in the settings.
     pub(crate) warnings: Vec<String>,
@@ -109,10 +111,28 @@ pub(super) fn without_exit_code(error: JobError) -> JobError {
     }
 }
 
+/// The cluster manager of a context, if this process may contact it with these settings.
+pub(crate) fn target(
+    settings: &RequestSettings,
+    master: &str,
+    spark: &Installation,
+    own: OwnSettings<'_>,
+    purpose: Purpose,
+) -> anyhow::Result<Target> {
+    let asked = Unchecked {
+        properties: properties(settings, master, spark, own.environment)?,
+        site: SiteDefaults::read(&spark.home, own.environment)?.properties,
+        default_master: DEFAULT_MASTER,
+        spark_home: spark.home.clone(),
+        spark_version: spark.version.clone(),
+    };
+    Target::checked(asked, own, purpose)
+}
+
 /// The context's Spark settings over `spark-defaults.conf`, as `spark-submit` would merge them.
 /// `master` is that of the server's file, if it names one.
-pub(crate) fn properties(
-    settings: &Settings,
+pub(super) fn properties(
+    settings: &RequestSettings,
     master: &str,
     spark: &Installation,
     environment: &BTreeMap<String, String>,

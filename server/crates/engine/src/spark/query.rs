@@ -103,7 +103,7 @@ impl<'a> Run<'a> {
         job: &'a JobId,
         files: &'a JobFiles,
     ) -> io::Result<Self> {
-        let bytes_max = result_limit::of(base.job_settings().get(result_limit::SETTING));
+        let bytes_max = base.job_settings().result_limit();
         let bytes_max = bytes_max.map_err(io::Error::other)?;
         // Readers of JSON keep 53 bits.
         let number = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))? >> 11;

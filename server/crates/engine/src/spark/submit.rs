@@ -177,10 +177,10 @@ impl Submission<'_> {
             default_master: conf.get("spark.master").is_none().then_some(DEFAULT_MASTER),
             class_path,
             files: context_files::fetch(base).await?,
-            factory: settings.text("context-factory"),
+            factory: settings.factory(),
             factory_is_default: settings.state().is_defaulted("context-factory"),
             job_api_missing: self.part.libraries.is_empty().then_some(missing),
-            hive: settings.get(hive).map(|_| settings.flag(hive)),
+            hive: settings.for_jobs().get(hive).map(|_| settings.flag(hive)),
             restarts: base.context.restart_policy().is_some(),
             keeps_caches: settings.flag("doyen.sql.keep-caches"),
             packages: base.folder.packages(),
@@ -196,7 +196,7 @@ impl Submission<'_> {
 
     pub(super) fn defaults(&self) -> BTreeMap<String, String> {
         let temporary = text_of(&self.base.folder.temporary());
-        let factory = self.base.settings.text("context-factory");
+        let factory = self.base.settings.factory();
         let runs_python = factory.is_none_or(|factory| factory.starts_with(PYTHON_FACTORIES));
         let has_pyspark = self.spark.home.join("python/lib/pyspark.zip").is_file();
         let mut defaults = vec![
@@ -253,7 +253,7 @@ impl Submission<'_> {
     }
 
     fn named_object_timeout(&self) -> Result<Duration, JobError> {
-        let Some(text) = self.base.settings.text(NAMED_OBJECT_TIMEOUT) else {
+        let Some(text) = self.base.settings.for_jobs().text(NAMED_OBJECT_TIMEOUT) else {
             return Ok(Duration::from_secs(60));
         };
         doyen_config::duration(&text).ok_or_else(|| {

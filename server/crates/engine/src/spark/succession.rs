@@ -3,9 +3,8 @@
 use super::installation::Installation;
 use super::placed;
 use crate::base::EngineBase;
-use crate::kerberos;
 use crate::managers::executors::{end_executors, unconfirmed};
-use crate::managers::manager::Target;
+use crate::target::{OwnSettings, Purpose};
 use doyen_core::jobs::application::executors::Earlier;
 use doyen_stores::binaries::hdfs::KeytabLogin;
 use std::collections::BTreeMap;
@@ -19,21 +18,18 @@ pub(super) async fn clear(base: &EngineBase, spark: &Installation) -> Option<Str
     let earlier = Earlier::before(succession.tag, &base.context)?;
     let (settings, environment) = (&base.settings, &base.environment);
     let master = &base.setup.defaults.spark_master;
-    let mut properties = match placed::properties(settings, master, spark, environment) {
-        Ok(properties) => properties,
+    let own = OwnSettings {
+        policy: &base.target_policy,
+        environment,
+        store_login: KeytabLogin::of_variables(environment),
+        impersonation: None,
+    };
+    let target = match placed::target(settings, master, spark, own, Purpose::Supervise) {
+        Ok(target) => target,
         Err(why) => return Some(unconfirmed(why)),
     };
-    kerberos::choose_login(&mut properties, KeytabLogin::of_variables(environment));
-    let target = Target {
-        master: properties.get("spark.master").cloned().unwrap_or_default(),
-        properties,
-        environment: environment.clone(),
-        impersonation: None,
-        spark_home: spark.home.clone(),
-        spark_version: spark.version.clone(),
-    };
     let warning = end_executors(&target.in_client_mode(), &earlier, succession.start_timeout).await;
-    let provider = settings.text(PROVIDER);
+    let provider = settings.for_jobs().text(PROVIDER);
     let is_own = |name: &String| !name.is_empty() && !name.ends_with(".DefaultSparkMasterProvider");
     let elsewhere = |_| {
         unconfirmed(format!(

@@ -2,7 +2,7 @@
 //! judges by what Spark really got, in `Warehouse.scala`.
 
 use super::{Installation, placed, site_files};
-use crate::settings::Settings;
+use crate::request_settings::RequestSettings;
 use doyen_core::identity::Address;
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_jobs::warehouse::wants_hive;
@@ -72,7 +72,7 @@ impl Places {
         spark: &Installation,
         environment: &Properties,
     ) -> anyhow::Result<Self> {
-        let parsed = Settings::parse(settings).map_err(anyhow::Error::msg)?;
+        let parsed = RequestSettings::of_operator(settings).map_err(anyhow::Error::msg)?;
         let of_spark = placed::properties(&parsed, "", spark, environment)?;
         let hadoop = ["YARN_CONF_DIR", "HADOOP_CONF_DIR"].into_iter();
         let folders = hadoop.filter_map(|name| environment.get(name).map(PathBuf::from));
@@ -89,7 +89,7 @@ impl Places {
         }
         all.retain(|_, value| !value.is_empty());
         let kind = all.get("spark.sql.catalogImplementation");
-        let has_hive = kind.map_or_else(|| wants_hive(&parsed), |kind| kind == "hive");
+        let has_hive = kind.map_or_else(|| wants_hive(parsed.for_jobs()), |kind| kind == "hive");
         let default = match has_hive && !is_configured && !is_cluster_mode(settings) {
             true => Place::DataDirectory,
             false => Place::DriverFolder,

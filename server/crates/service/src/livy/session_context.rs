@@ -17,7 +17,6 @@ use doyen_core::records::server_state::ClassPathItem;
 use doyen_core::store::decode;
 use doyen_core::store::transaction::Query;
 use doyen_jobs::context_files::{ARCHIVES, LINK_FILES, StoredFile};
-use doyen_jobs::settings::Settings;
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -111,8 +110,7 @@ async fn existing(
         )));
     }
     let (context, _) = names::find_live(service, caller, name).await?;
-    let engine = Settings::parse(&context.settings).map_err(Error::Internal)?;
-    if context.adhoc || (engine.text("doyen.engine")).is_some_and(|engine| engine != "spark") {
+    if doyen_jobs::connect::unsuitable(&context).is_some() {
         return Err(Error::Invalid(format!(
             "context {name} takes no session: it is ad hoc, or its engine is not spark"
         )));

@@ -73,6 +73,21 @@ impl Locks {
         all
     }
 
+    /// Whether the default rules forbid client mode.
+    pub(crate) fn requires_cluster_mode(&self) -> bool {
+        let rule = self.default.get(spark::DEPLOY_MODE);
+        rule.is_some_and(|rule| !rule.allows("client"))
+    }
+
+    /// The settings that are fixed for anybody, with their values.
+    pub fn fixed(&self) -> impl Iterator<Item = (&str, &str)> {
+        let of_roles = self.roles.values().flat_map(|role| &role.rules);
+        let rules = self.default.iter().chain(of_roles);
+        rules
+            .filter(|(_, rule)| rule.is_fixed())
+            .map(|(key, rule)| (key.as_str(), rule.value()))
+    }
+
     /// The rules of a misspelt role would bind nobody.
     pub(crate) fn verify(&self, access: &AccessSettings, report: &mut Report) {
         if self.roles.is_empty() || !report.errors.is_empty() {

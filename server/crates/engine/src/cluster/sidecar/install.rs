@@ -142,9 +142,7 @@ pub(super) async fn start(server: &Server, args: &SidecarArgs) -> io::Result<(In
             .await?,
         withheld: package.withheld.clone(),
         executor_variables: package.executor_variables.clone(),
-        variables: (package.jvm_variables.iter())
-            .filter_map(|name| Some((name.clone(), std::env::var(name).ok()?)))
-            .collect(),
+        variables: environment::named(&package.jvm_variables),
         warnings: package.warnings.clone(),
     };
     let placed_file = root.path().join("placed.json");

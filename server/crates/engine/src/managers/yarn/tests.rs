@@ -55,14 +55,11 @@ fn manager(address: &str) -> Yarn {
         ("YARN_CONF_DIR", folder.path().to_str().unwrap()),
         ("HADOOP_USER_NAME", "anna"),
     ];
-    let target = Target {
-        master: "yarn".to_owned(),
-        properties: BTreeMap::from([(key, address.replace("http://", ""))]),
-        environment: environment.map(|(n, v)| (n.into(), v.into())).into(),
-        impersonation: None,
-        spark_home: folder.path().to_owned(),
-        spark_version: "3.5.6".to_owned(),
-    };
+    let target = Target::for_tests(
+        "yarn",
+        BTreeMap::from([(key, address.replace("http://", ""))]),
+        environment.map(|(n, v)| (n.into(), v.into())).into(),
+    );
     Yarn::new(&target).unwrap()
 }
 

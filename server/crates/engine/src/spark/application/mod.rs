@@ -30,7 +30,7 @@ pub(crate) fn grace_of(base: &EngineBase, job: &JobRecord, files: &JobFiles) -> 
     // The engine refuses a configuration that cannot be read.
     let spec = job.kind().is_application().then(|| spec_of(files))?.ok()?;
     let of_context = || {
-        grace::of(base.job_settings().get(grace::SETTING)).unwrap_or_else(|error| {
+        base.job_settings().grace_period().unwrap_or_else(|error| {
             tracing::warn!("{error}; the default is used");
             None
         })

@@ -2,7 +2,7 @@
 
 use super::stored::{Archive, Origin, Unusable};
 use crate::java_options::quoted;
-use crate::settings::Settings;
+use crate::request_settings::RequestSettings;
 use crate::spark::conf::SparkConf;
 use crate::spark::installation::Installation;
 use crate::spark::site_files::{self, SiteDefaults};
@@ -46,14 +46,14 @@ pub struct Sharing {
 }
 
 /// Whether a context with these settings wants an archive.
-pub fn is_on(settings: &Settings) -> bool {
-    settings.text(SETTING).is_none() || settings.flag(SETTING)
+pub fn is_on(settings: &RequestSettings) -> bool {
+    !settings.has(SETTING) || settings.flag(SETTING)
 }
 
 impl Sharing {
     /// Looks for an archive in `folders` that fits a context.
     pub fn find(
-        settings: &Settings,
+        settings: &RequestSettings,
         spark: &Installation,
         folders: &[PathBuf],
         environment: &BTreeMap<String, String>,
@@ -205,7 +205,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn find(site: &Site, settings: &Value) -> Result<Sharing, Unusable> {
-        let settings = Settings::parse(&settings.to_string()).unwrap();
+        let settings = RequestSettings::of_operator(&settings.to_string()).unwrap();
         let folders = [site.root.join("jvm")];
         Sharing::find(&settings, &site.spark, &folders, &BTreeMap::new())
     }

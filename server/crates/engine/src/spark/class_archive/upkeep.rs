@@ -4,7 +4,7 @@ use super::fit::{Sharing, is_on};
 use super::make::{Urgency, ensure};
 use super::stored::Unusable;
 use crate::environment;
-use crate::settings::Settings;
+use crate::request_settings::RequestSettings;
 use crate::spark::installation::{Installation, default_python};
 use crate::spark::jvm_part::JvmFolders;
 use doyen_config::Settings as ServerSettings;
@@ -23,7 +23,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(24 * 3_600);
 /// Runs for ever, unless this server's contexts start no JVM here or want no archive.
 pub async fn keep_archive(server: ServerSettings) {
     let defaults = server.context_defaults.to_string();
-    let Ok(context) = Settings::parse(&defaults) else {
+    let Ok(context) = RequestSettings::of_operator(&defaults) else {
         return;
     };
     if server.engine != "spark" || is_cluster_mode(&defaults) || !is_on(&context) {
@@ -46,7 +46,7 @@ pub async fn keep_archive(server: ServerSettings) {
 }
 
 /// Returns when to look again.
-async fn renew(server: &ServerSettings, context: &Settings) -> std::io::Result<Duration> {
+async fn renew(server: &ServerSettings, context: &RequestSettings) -> std::io::Result<Duration> {
     let environment = environment::allowed();
     // A context's start and `doyen doctor` report a Spark that is missing.
     let Ok(spark) = Installation::find(context, &default_python(server), &environment).await else {

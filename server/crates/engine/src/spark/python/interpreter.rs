@@ -6,9 +6,10 @@ use crate::spark::host::Ready;
 use crate::spark::installation::{Installation, InstallationError};
 use anyhow::Context;
 use doyen_auth::engine_user;
+use doyen_jobs::host_path::HostPath;
 use std::collections::BTreeMap;
 
-const EXECUTABLE: &str = "python.executable";
+const EXECUTABLE: &str = HostPath::PYTHON.key();
 
 /// The interpreters of one context, and what they import from.
 pub(in crate::spark) struct Python {
@@ -31,11 +32,11 @@ impl Python {
         let package = package::unpack(&base.setup.data_dir)
             .context("cannot unpack the Python package sparkjobserver")?;
         let mut paths = vec![package];
-        for path in settings.texts("python.paths") {
+        for path in settings.for_jobs().texts("python.paths") {
             paths.push(std::path::absolute(&path).context("python.paths")?);
         }
         let path = std::env::join_paths(&paths).context("python.paths")?;
-        let named = settings.text(EXECUTABLE);
+        let named = settings.host_path(HostPath::PYTHON);
         let is_explicit = named.is_some() && !settings.state().is_defaulted(EXECUTABLE);
         let of_environment = base
             .environment

@@ -3,13 +3,12 @@
 use super::Layer;
 use crate::Error;
 use doyen_core::jobs::application::is_cluster_mode;
-
-/// The driver itself runs programs from these places, or writes there.
-const SERVERS_OWN: [&str; 3] = ["python.executable", "spark.home", "doyen.jvm-dir"];
+use doyen_jobs::host_path::HostPath;
 
 /// `asked` is what a client gave; `settings` is all of the context's, as JSON.
 pub(super) fn check(asked: &Layer, settings: &str) -> Result<(), Error> {
-    if let Some(name) = SERVERS_OWN.iter().find(|name| asked.get(name).is_some()) {
+    let names = HostPath::ALL.map(HostPath::key);
+    if let Some(name) = names.iter().find(|name| asked.get(name).is_some()) {
         return Err(Error::Invalid(format!(
             "this server runs jobs as doyen.engine-user, so only its configuration may set {name}"
         )));

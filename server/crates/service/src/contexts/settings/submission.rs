@@ -8,6 +8,7 @@ use super::{Layer, NAME_CHARS_MAX};
 use crate::Error;
 use doyen_config::features::cluster_mode::ALLOWED_SETTINGS;
 use doyen_config::features::locks::spark::canonical;
+use doyen_jobs::host_path::HostPath;
 use doyen_support::text::cut;
 
 /// Settings, and with a last dot their beginnings.
@@ -60,8 +61,6 @@ const FILE_LISTS: [&str; 4] = [
     "spark.submit.pyFiles",
 ];
 const DEFAULT_FILE_SYSTEM: &str = "hdfs:///";
-/// The server builds Doyen's jars there.
-const JVM_DIR: &str = "doyen.jvm-dir";
 
 /// `allowed` is what the operator adds; `None` if drivers have the stores' logins anyway.
 pub(super) fn check(
@@ -76,7 +75,7 @@ pub(super) fn check(
     for (path, text) in values(asked) {
         let is_allowed = match canonical(path.trim_start_matches('.')) {
             Some(key) => policy.has_rule(&key) || is_harmless(allowed, &key, &text),
-            None => path.trim_start_matches('.') != JVM_DIR,
+            None => !HostPath::is_used_by_servers(path.trim_start_matches('.')),
         };
         if !is_allowed {
             return Err(Error::SettingLocked(format!(
