@@ -86,7 +86,11 @@ async fn a_ticket_logs_in_its_principal_once() {
         site.assert_refused_for("replay");
     }
 
-    for (name, user) in [("bob", "bob"), ("alice/x", "alice/x@DOYEN.TEST")] {
+    for (name, user) in [
+        ("bob", "bob"),
+        ("Alice", "Alice"),
+        ("alice/x", "alice/x@DOYEN.TEST"),
+    ] {
         assert_eq!(site.curl(&site.log_in(name, HOUR), "/jobs", &[]).0, 403);
         let line = server.last_audited();
         assert_eq!(line["user"], user);
@@ -96,6 +100,22 @@ async fn a_ticket_logs_in_its_principal_once() {
     for token in ["!", "AAAA", "YAA=", "TlRMTVNTUAABAAAAB4IIogAAAAAAAAAA"] {
         let sender = server.with(&format!("Negotiate {token}"));
         assert_eq!(status(&sender).await, 401, "{token}");
+    }
+    site.assert_refused_for("sent NTLM");
+}
+
+#[needs(Kerberos, Curl)]
+#[tokio::test]
+async fn the_spellings_of_a_principal_can_be_one_user() {
+    let site = Site::start("doyen.access.spnego-ignore-case = on").await;
+    for (name, user, jobs) in [
+        ("ALice", "alice", 200),
+        ("Alice/X", "alice/x@DOYEN.TEST", 403),
+    ] {
+        let ticket = site.log_in(name, HOUR);
+        assert_eq!(site.curl(&ticket, "/jobs", &[]).0, jobs);
+        assert_eq!(site.curl(&ticket, "/contexts", &[]).0, 403);
+        assert_eq!(site.server.last_audited()["user"], user);
     }
 }
 

@@ -33,6 +33,7 @@ pub(crate) struct Ticket {
 #[derive(Clone)]
 pub(super) struct Kerberos {
     keytab: CString,
+    ignores_case: bool,
     calls: Arc<Semaphore>,
     path: PathBuf,
     /// The file's inode and change time when it was last found usable.
@@ -40,9 +41,10 @@ pub(super) struct Kerberos {
 }
 
 impl Kerberos {
-    pub(super) fn open(keytab: &Path) -> anyhow::Result<Self> {
+    pub(super) fn open(keytab: &Path, ignores_case: bool) -> anyhow::Result<Self> {
         let kerberos = Self {
             keytab: CString::new([b"FILE:", keytab.as_os_str().as_bytes()].concat())?,
+            ignores_case,
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
             path: keytab.to_owned(),
             checked: Arc::default(),
@@ -58,12 +60,16 @@ impl Kerberos {
         let accepted = tokio::task::spawn_blocking(move || {
             let _call = call;
             let acceptor = kerberos.acceptor().map_err(unavailable)?;
-            acceptor.accept(&token).map_err(|error| {
-                Rejection::InvalidTicket(cut(&format!("Kerberos: {error}"), REASON_CHARS_MAX))
-            })
+            acceptor
+                .accept(&token)
+                .map_err(|error| refusal(&token, error))
         });
         let accepted = accepted.await.map_err(unavailable)??;
-        let name = UserName::exact(accepted.local_name.as_ref().unwrap_or(&accepted.principal));
+        let typed = accepted.local_name.as_ref().unwrap_or(&accepted.principal);
+        let name = match self.ignores_case {
+            true => UserName::principal_in_any_case(typed),
+            false => UserName::exact(typed),
+        };
         let ticket = Ticket {
             principal: accepted.principal,
             expires: Instant::now() + accepted.valid_for,
@@ -95,6 +101,18 @@ impl Kerberos {
             format!("cannot get the key of a principal HTTP/HOST from {keytab}")
         })
     }
+}
+
+/// The library calls NTLM only an unsupported mechanism. Its message comes bare, or inside SPNEGO.
+fn refusal(token: &[u8], error: impl std::fmt::Display) -> Rejection {
+    const NTLM: &[u8] = b"NTLMSSP\0";
+    if token.windows(NTLM.len()).any(|bytes| bytes == NTLM) {
+        return Rejection::Invalid(
+            "the client sent NTLM, so it got no Kerberos ticket: call this server by a host name \
+             whose principal HTTP/HOST is registered (setspn -S), from a login of the domain",
+        );
+    }
+    Rejection::InvalidTicket(cut(&format!("Kerberos: {error}"), REASON_CHARS_MAX))
 }
 
 fn unavailable(error: impl std::fmt::Display) -> Rejection {
