@@ -1,4 +1,6 @@
-//! The files in `docs/deploy`, run for real: HAProxy before three servers, monit over one.
+//! The files in `docs/deploy`, run for real: HAProxy and nginx before servers, monit over one.
+
+mod nginx;
 
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{
@@ -17,6 +19,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,12 +32,20 @@ const EVERY: Duration = Duration::from_millis(50);
 #[needs(HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn behind_haproxy_nobody_notices_that_the_oldest_server_is_killed() {
+    kill_the_oldest_behind(async |address, servers, folder| {
+        HaProxy::start(address, servers, folder, &mut |_| ())
+            .await
+            .unwrap()
+    })
+    .await;
+}
+
+async fn kill_the_oldest_behind<P>(start: impl AsyncFnOnce(SocketAddr, &[SocketAddr], &Path) -> P) {
     let slots = "spark.jobserver.max-jobs-per-context = 500";
     let mut cluster = cluster_with(3, slots).await;
     let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
     let servers: Vec<_> = (0..3).map(|i| cluster.server(i).http_address()).collect();
-    let proxy = HaProxy::start(address, &servers, cluster.path(), &mut |_| ()).await;
-    let proxy = proxy.unwrap();
+    let proxy = start(address, &servers, cluster.path()).await;
     let orders = Orders::start(address, cluster.path(), EVERY).await.unwrap();
     let answered = async |since: Instant| {
         wait::until("100 calls sent since then are answered", SOON, async || {

@@ -15,7 +15,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 /// What an operator needs, below the prefix of either package.
-const EXPECTED: [&str; 18] = [
+const EXPECTED: [&str; 19] = [
     "bin/doyen",
     "bin/doyen-sim",
     "share/bash-completion/completions/doyen",
@@ -26,6 +26,7 @@ const EXPECTED: [&str; 18] = [
     "share/doyen/deploy/grafana-dashboard.json",
     "share/doyen/deploy/haproxy-connect.cfg",
     "share/doyen/deploy/haproxy.cfg",
+    "share/doyen/deploy/nginx.conf",
     "share/doyen/deploy/prometheus-rules.yml",
     "share/doyen/jvm/config-1.4.1.jar",
     "share/doyen/jvm/scalactic_2.12-3.1.4.jar",

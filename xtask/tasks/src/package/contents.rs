@@ -16,7 +16,7 @@ const LOCAL_PROGRAM: &str = "/usr/local/bin/doyen";
 const JVM: &str = "share/doyen/jvm";
 
 /// Files and folders of the repository that are copied unchanged, and their places.
-const COPIED: [(&str, &str); 13] = [
+const COPIED: [(&str, &str); 14] = [
     (CONFIGURATION, "share/doyen/deploy/doyen.conf"),
     (
         "docs/deploy/haproxy-connect.cfg",
@@ -27,6 +27,7 @@ const COPIED: [(&str, &str); 13] = [
         "share/doyen/deploy/haproxy-spark-ui.cfg",
     ),
     ("docs/deploy/haproxy.cfg", "share/doyen/deploy/haproxy.cfg"),
+    ("docs/deploy/nginx.conf", "share/doyen/deploy/nginx.conf"),
     (
         "docs/deploy/prometheus-rules.yml",
         "share/doyen/deploy/prometheus-rules.yml",

@@ -5,7 +5,7 @@ use axum::http::header::AUTHORIZATION;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use doyen_auth::{Credentials, Rejection, tokens};
 use ipnet::IpNet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// The header comes first, so that a proxy with a certificate of its own can pass on its users' logins.
 pub(super) fn of<'a>(
@@ -67,13 +67,21 @@ pub(super) fn client_address(peer: IpAddr, headers: &HeaderMap, trusted: &[IpNet
     }
     let values = headers.get_all("x-forwarded-for").iter().rev();
     let entries = values.flat_map(|value| value.to_str().unwrap_or_default().rsplit(','));
-    for entry in entries.map_while(|entry| entry.trim().parse::<IpAddr>().ok()) {
+    for entry in entries.map_while(|entry| forwarded_address(entry.trim())) {
         address = entry.to_canonical();
         if !is_trusted(address) {
             break;
         }
     }
     address
+}
+
+/// Some proxies, such as Azure's Application Gateway, add the client's port.
+fn forwarded_address(entry: &str) -> Option<IpAddr> {
+    let with_port = entry.parse().map(|socket: SocketAddr| socket.ip());
+    with_port
+        .or_else(|_| entry.trim_matches(['[', ']']).parse())
+        .ok()
 }
 
 #[cfg(test)]
@@ -88,6 +96,10 @@ mod tests {
             ("192.0.2.1", "192.0.2.9", "192.0.2.1"),
             ("::ffff:10.0.0.1", "192.0.2.9, 192.0.2.1", "192.0.2.1"),
             ("10.0.0.1", "192.0.2.1, 10.0.0.2", "192.0.2.1"),
+            ("10.0.0.1", "192.0.2.1:50123, 10.0.0.2:80", "192.0.2.1"),
+            ("10.0.0.1", "[2001:db8::1]:50123", "2001:db8::1"),
+            ("10.0.0.1", "[2001:db8::1]", "2001:db8::1"),
+            ("10.0.0.1", "2001:db8::1:80", "2001:db8::1:80"),
             ("10.0.0.4", "192.0.2.1", "10.0.0.4"),
             ("10.0.0.1", "192.0.2.9, unknown", "10.0.0.1"),
         ] {

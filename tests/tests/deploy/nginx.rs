@@ -1,0 +1,155 @@
+//! The shipped configuration of nginx. `console::spark_ui` runs Spark's UI through it.
+
+use super::{dying, kill_the_oldest_behind};
+use crate::access::support::TokenFile;
+use doyen_tests::api::Api;
+use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::http::{Call, Client};
+use doyen_tests::ports;
+use doyen_tests::program::find_doyen;
+use doyen_tests::services::nginx::Nginx;
+use doyen_tests::services::openid::{Provider, UserAgent, Vendor};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+
+fn free_address() -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into()
+}
+
+#[needs(Heavy, Nginx)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nobody_notices_that_the_oldest_server_is_killed() {
+    kill_the_oldest_behind(async |address, servers, folder| {
+        Nginx::start(address, servers, folder).await.unwrap()
+    })
+    .await;
+}
+
+#[needs(Nginx)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_post_is_repeated_only_if_it_has_a_key() {
+    let posts = Arc::default();
+    let servers = [dying(&posts), dying(&posts)];
+    let folder = tempfile::tempdir().unwrap();
+    let address = free_address();
+    let _proxy = Nginx::start(address, &servers, folder.path())
+        .await
+        .unwrap();
+    let post = |bytes: usize| Call::post("/jobs", format!("{{{}}}", " ".repeat(bytes - 2)));
+    let keyed = |bytes| post(bytes).header("idempotency-key", "k");
+    for (call, expected) in [
+        (post(2), 1),
+        (keyed(2), 2),
+        (keyed(999_999), 2),
+        (keyed(1_000_000), 1),
+        (keyed(2).header("authorization", "Negotiate AAAA"), 1),
+    ] {
+        assert_eq!(Client::new(address).call(call).await.unwrap().status, 502);
+        assert_eq!(posts.swap(0, Ordering::SeqCst), expected);
+    }
+}
+
+/// A server that answers 503, and counts its requests.
+async fn refusing(requests: Arc<AtomicUsize>) -> SocketAddr {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        loop {
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            let mut head = String::new();
+            while stream.read_line(&mut head).await.unwrap() > 2 {}
+            requests.fetch_add(1, Ordering::SeqCst);
+            let code = if head.contains("/flood") {
+                "overloaded"
+            } else {
+                "other"
+            };
+            let refusal = format!(
+                "HTTP/1.1 503 Busy\r\ndoyen-error: {code}\r\nretry-after: 7\r\n\r\nno slots"
+            );
+            stream.write_all(refusal.as_bytes()).await.unwrap();
+        }
+    });
+    address
+}
+
+#[needs(Nginx)]
+#[tokio::test]
+async fn refusals_mark_no_server_down_and_an_overload_is_not_multiplied() {
+    let requests = Arc::new(AtomicUsize::new(0));
+    let servers = [
+        refusing(requests.clone()).await,
+        refusing(requests.clone()).await,
+    ];
+    let folder = tempfile::tempdir().unwrap();
+    let address = free_address();
+    let _proxy = Nginx::start(address, &servers, folder.path())
+        .await
+        .unwrap();
+    for (call, expected) in [
+        (Call::post("/jobs", "").header("idempotency-key", "k"), 3),
+        (Call::get("/jobs"), 3),
+        (Call::post("/jobs", ""), 1),
+        (Call::delete("/jobs/a"), 1),
+    ] {
+        let reply = Client::new(address).call(call).await.unwrap();
+        assert_eq!((reply.status, reply.text().as_str()), (503, "no slots"));
+        assert_eq!(requests.swap(0, Ordering::SeqCst), expected);
+    }
+    let reply = Client::new(address)
+        .call(Call::get("/flood"))
+        .await
+        .unwrap();
+    assert_eq!((reply.status, reply.code()), (503, "overloaded"));
+    assert_eq!(reply.headers["retry-after"], "7");
+    assert_eq!(requests.load(Ordering::SeqCst), 1);
+}
+
+#[needs(Nginx)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_logins_and_uploads_pass_while_a_server_is_down() {
+    let address = free_address();
+    let console = format!("http://{address}");
+    let provider = Provider::start(Vendor::Entra, &console).await;
+    provider.set_groups(200);
+    let tokens = TokenFile::new();
+    let login = format!("Bearer {}", tokens.add("admin", &["*"]));
+    let mut options = Options::new(find_doyen(), 1);
+    options.authorization = Some(login.clone());
+    options.extra = format!(
+        "{}{}\ndoyen.console-url = {console:?}\ndoyen.access.roles.analysts = [jobs]",
+        tokens.settings(),
+        provider.settings()
+    );
+    let cluster = Cluster::start(options).await.unwrap();
+    let servers = [free_address(), cluster.server(0).http_address()];
+    let _proxy = Nginx::start(address, &servers, cluster.path())
+        .await
+        .unwrap();
+    let jobs_with = async |name, value: &str| {
+        let call = Call::get("/jobs").header(name, value);
+        Client::new(address).call(call).await.unwrap().status
+    };
+
+    let mut browser = UserAgent::default();
+    browser.open(&format!("{console}/console/login")).await;
+    let cookies = browser.cookies();
+    assert_eq!(jobs_with("cookie", &cookies).await, 200);
+    let page = browser.log_out(&console).await;
+    assert!(page.text().contains("Logged out"), "{}", page.brief());
+    assert_eq!(jobs_with("cookie", &cookies).await, 401);
+
+    // The largest token of Windows, 48,000 bytes, reaches the server.
+    let ticket = format!("Negotiate {}", "A".repeat(64_000));
+    assert_eq!(jobs_with("authorization", &ticket).await, 401);
+
+    let admin = Api::new(Client::new(address).authorized(&login));
+    let script = format!("#!/bin/sh\n#{}\n", "x".repeat(3 << 20));
+    for name in ["large", "a/b c"] {
+        admin.upload_executable(name, script.clone()).await.unwrap();
+    }
+    assert_eq!(admin.get("/binaries/a%2Fb%20c").await.unwrap().status, 200);
+}
