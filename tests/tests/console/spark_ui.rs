@@ -5,14 +5,16 @@ use crate::access::support::TokenFile;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{SOON, create_spark_context, stop_clean};
-use doyen_tests::http::Call;
+use doyen_tests::http::{Call, Client};
 use doyen_tests::livy::Session;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 use doyen_tests::running::Running;
+use doyen_tests::services::nginx::Nginx;
 use doyen_tests::services::spark;
 use doyen_tests::{ports, wait};
 use serde_json::{Value, json};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
@@ -28,12 +30,45 @@ class Job:
 const SHUFFLE: &str = "spark.range(0, 1000, 1, 3).repartition(2).collect()";
 const WAIT: &str = "import time; sc.parallelize([0, 0, 3600], 3).foreach(lambda s: time.sleep(s))";
 
+/// Spark 4.3 kills by a form, and earlier versions by the link itself.
+const KILL_URL: &str = "((link, form = link.closest('form')) => link.href.includes('/kill') ? link.href \
+    : `${form.action}?${new URLSearchParams(new FormData(form))}`)(document.querySelector('a.kill-link'))";
+
+/// Looks for the key in the page, in a copy of it, and in what its own requests call.
+const FIND_KEY: &str = r#"(async () => {
+    const seen = [document.documentElement.outerHTML];
+    for (const [owner, name] of [[XMLHttpRequest.prototype, 'setRequestHeader'], [Headers.prototype, 'set'], [Reflect, 'apply']]) {
+        const original = owner[name];
+        owner[name] = function (...values) {
+            if (values.flat().includes('doyen-ui-key')) seen.push('data-key="passed"');
+            return original.apply(this, values);
+        };
+    }
+    seen.push(await $.get(location.href), await (await fetch(location.href)).text());
+    seen.push(await fetch(location.href, {credentials: 'include'}).then((it) => it.text(), String));
+    return seen.join().match(/data-key="[^"]+"/);
+})()"#;
+
 /// Each server has a port for the UI.
-pub(super) async fn start(mut options: Options) -> Cluster {
+pub(super) async fn start(options: Options) -> Cluster {
+    start_with_ports(options).await.0
+}
+
+async fn start_with_ports(mut options: Options) -> (Cluster, Vec<SocketAddr>) {
     options.extra += "\nspark.context-settings.context-init-timeout = 300s\n";
-    crate::connect::start_with_port(options, "doyen.spark-ui.port")
-        .await
-        .0
+    crate::connect::start_with_port(options, "doyen.spark-ui.port").await
+}
+
+/// Two servers, and the API of the proxy.
+async fn start_behind_nginx(mut options: Options) -> (Cluster, Nginx, Api) {
+    let ports = ports::free(2).unwrap();
+    let [http, ui] = [0, 1].map(|index| SocketAddr::from(([127, 0, 0, 1], ports[index])));
+    options.extra += &format!("\ndoyen.spark-ui.url = \"http://{ui}\"");
+    let client = Client::new(http).authorized(options.authorization.as_ref().unwrap());
+    let (cluster, uis) = start_with_ports(options).await;
+    let servers = [0, 1].map(|index| cluster.server(index).http_address());
+    let proxy = Nginx::start_with_ui((http, &servers), (ui, &uis), cluster.path()).await;
+    (cluster, proxy.unwrap(), Api::new(client))
 }
 
 /// Creates the context `etl`, and returns the path of its link.
@@ -102,6 +137,24 @@ impl Visitor {
         self.click("a[href$='/executors/']").await;
         self.sees("#active-executors-table", "driver").await;
         stage
+    }
+
+    /// What a script can read of its pass opens nothing in another browser or program.
+    async fn assert_pass_is_bound(&self) {
+        assert_eq!(self.value(FIND_KEY).await, Value::Null);
+        let address = self.value("location.href").await;
+        let address = address.as_str().unwrap();
+        for page in ["", "../environment/", "../api/v1/applications"] {
+            assert_eq!(status_of(&format!("{address}{page}")).await, 403, "{page}");
+        }
+        let browser = &self.browser;
+        browser
+            .devtools("Network.clearBrowserCookies", &json!({}))
+            .await
+            .unwrap();
+        browser.open(address).await.unwrap();
+        self.click("#own").await;
+        self.sees("#active-executors-table", "driver").await;
     }
 
     /// Runs what a driver's page could try.
@@ -196,8 +249,8 @@ async fn owner_and_guest(python: &Path) {
     options.python = Some(python.to_owned());
     options.extra = tokens.settings() + "doyen.driver-access = servers";
     options.authorization = Some(format!("Bearer {alice}"));
-    let cluster = start(options).await;
-    let visitor = Visitor::of(cluster.api(0)).await;
+    let (cluster, proxy, api) = start_behind_nginx(options).await;
+    let visitor = Visitor::of(api).await;
     let api = &visitor.api;
     let secrets = [
         ("spark.es.auth.pass", "hunter2"),
@@ -211,6 +264,7 @@ async fn owner_and_guest(python: &Path) {
     visitor.browser.open(&login).await.unwrap();
     visitor.tour(&begin(api, SHUFFLE).await).await;
     visitor.assert_confined(&link).await;
+    visitor.assert_pass_is_bound().await;
     assert_stages_are_named(&visitor).await;
 
     let job = begin(api, WAIT).await;
@@ -220,7 +274,7 @@ async fn owner_and_guest(python: &Path) {
     visitor
         .reload_until(&api.client().url(&link), "(kill)")
         .await;
-    let kill = visitor.link("a.kill-link").await;
+    let kill = visitor.value(KILL_URL).await.as_str().unwrap().to_owned();
     assert_eq!(status_of(&kill).await, 403, "a copied address kills");
 
     guest(&cluster.api(1), &link, &bob, &kill).await;
@@ -234,19 +288,28 @@ async fn owner_and_guest(python: &Path) {
     visitor.open("/console/jobs").await;
     visitor.sees(".why", "cancelled").await;
     visitor.browser.close().await.unwrap();
+    drop(proxy);
+    let log = std::fs::read_to_string(cluster.path().join("nginx/access.log")).unwrap();
+    assert!(log.contains(&link) && !log.contains("/static/"), "{log}");
     stop_clean(cluster, &["etl"]).await;
 }
 
-#[needs(Spark, Browser)]
+#[needs(Spark, Browser, Nginx)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn guests_look_and_only_the_owner_kills_in_a_ui_that_cannot_reach_the_api() {
     owner_and_guest(&Need::Spark.python()).await;
 }
 
-#[needs(Spark4, Browser)]
+#[needs(Spark4, Browser, Nginx)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_ui_of_spark_4_works_in_the_sandbox() {
     owner_and_guest(&Need::Spark4.python()).await;
+}
+
+#[needs(Connect4_3, Browser, Nginx)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_ui_of_spark_4_3_works_in_the_sandbox() {
+    owner_and_guest(&Need::Connect4_3.python()).await;
 }
 
 fn history_server(folder: &Path, events: &Path, port: u16) -> Running {

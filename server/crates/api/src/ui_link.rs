@@ -27,7 +27,7 @@ impl UiPage {
         is_plain.then_some(page).ok_or_else(missing)
     }
 
-    /// Spark acts on a GET. Versions after 4.1 can also hold and resume an application.
+    /// A relayed UI acts on a GET. Versions after 4.1 can also hold and resume an application.
     pub(crate) fn kills(&self) -> bool {
         let acts = |name: String| {
             ["kill", "hold", "resume"]

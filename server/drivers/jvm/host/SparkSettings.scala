@@ -34,6 +34,8 @@ private[doyen] object SparkSettings {
     val proxiesUi = start.flag("proxies_ui") && conf.get("spark.master", "") != "yarn"
     if (proxiesUi) {
       conf.setIfMissing("spark.ui.enabled", "true")
+      // A server admits a kill by a cookie, which a sandboxed page sends only with a GET.
+      conf.set("spark.ui.actionsViaGetEnabled", "true")
       // These would replace the prefix that a server gives the UI's links.
       conf.set("spark.ui.reverseProxy", "false")
       for ((key, _) <- conf.getAll if key.startsWith("spark.ui.proxy")) {

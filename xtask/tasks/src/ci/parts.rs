@@ -128,7 +128,7 @@ impl Part {
             (true, _) if needs(Need::Optimised) => Self::LargeSite,
             (true, _) if is_in("plain_spark") && is_in("runs") => Self::SparkSubmit,
             (true, _) if is_in("plain_spark") => Self::PlainSpark,
-            (true, _) if needs(Need::Spark4) => Self::Spark4,
+            (true, _) if needs(Need::Spark4) || needs(Need::Connect4_3) => Self::Spark4,
             (true, _) if needs(Need::Kerberos) => Self::Kerberos,
             (true, _) if is_in("cluster_managers") => Self::ClusterManagers,
             (true, _) if is_in("cluster_mode") => Self::ClusterMode,

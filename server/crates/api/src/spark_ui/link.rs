@@ -1,7 +1,8 @@
 //! `/console/spark/ID` on the HTTP port: the lasting link to a context's UI. It leads to the driver
 //! while that runs, and then to the History Server.
 
-use super::{KillKey, PASS_LIFETIME, Pass};
+use super::keys::BrowserKey;
+use super::{PASS_LIFETIME, Pass};
 use crate::App;
 use crate::console::notice;
 use crate::http::access::Connection;
@@ -10,7 +11,9 @@ use crate::http::operation::Operation;
 use crate::http::reply::Outcome;
 use crate::http::request::ApiRequest;
 use crate::ui_link::{Link, UiPage, is_offered};
+use axum::http::header::ACCEPT;
 use axum::http::{HeaderMap, StatusCode};
+use doyen_core::identity::Role;
 use doyen_core::records::context::ContextState;
 use doyen_core::time::Stamp;
 use doyen_jobs::connect::has_spark;
@@ -90,6 +93,25 @@ pub(super) fn port_url(app: &App, headers: &HeaderMap) -> Option<url::Url> {
     })
 }
 
+/// No script can change these headers of a navigation. Programs send neither, and may keep no cookies.
+fn is_navigation(headers: &HeaderMap) -> bool {
+    let accept = headers.get(ACCEPT).and_then(|it| it.to_str().ok());
+    browser::has(headers, "sec-fetch-mode", "navigate")
+        || accept.is_some_and(|it| it.contains("application/xhtml+xml"))
+}
+
+/// A page from a server of 0.4.0 gets no key, so newer servers would refuse its scripts' requests.
+fn all_servers_know_keys(app: &App) -> bool {
+    let view = app.service.own_view();
+    let mut servers = view.members.iter().filter(|it| it.role == Role::Server);
+    servers.all(|it| knows_keys(&it.version, env!("CARGO_PKG_VERSION")))
+}
+
+/// Until the next release, a build has the number of the last one.
+fn knows_keys(version: &str, own: &str) -> bool {
+    version == own || version != "0.4.0"
+}
+
 /// Issues a pass, and redirects to the UI's port.
 async fn enter(app: &App, headers: &HeaderMap, found: Located, page: &UiPage) -> Outcome {
     let urls = browser::console_url(app, headers).zip(port_url(app, headers));
@@ -110,6 +132,7 @@ async fn enter(app: &App, headers: &HeaderMap, found: Located, page: &UiPage) ->
         );
     }
     let seal = app.service.seal().await?;
+    let is_bound = is_navigation(headers) && all_servers_know_keys(app);
     let mut sealed = seal.close(&Pass {
         context: found.context.id,
         attempt: found.attempt.unwrap_or_default(),
@@ -117,9 +140,21 @@ async fn enter(app: &App, headers: &HeaderMap, found: Located, page: &UiPage) ->
         login,
         ends: Stamp(now().0 + PASS_LIFETIME.as_secs() * 1_000),
         console: console.origin().ascii_serialization(),
+        is_bound,
     });
-    if found.may_kill {
-        sealed = seal.close(&KillKey(sealed));
+    if is_bound || found.may_kill {
+        sealed = seal.close(&BrowserKey(sealed));
     }
     Ok(redirect(&format!("{port}{sealed}/{page}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_upgrade_from_0_4_0_leaves_passes_unbound() {
+        let known = ["0.4.0", "0.5.0", "0.6.0"].map(|version| knows_keys(version, "0.5.0"));
+        assert_eq!(known, [false, true, true]);
+    }
 }

@@ -2,8 +2,10 @@
 //!
 //! A driver runs users' code, so its pages are not trusted. They run in a sandbox without an origin,
 //! from which a browser sends no login. Instead the first segment of each path is a [`Pass`] for one
-//! attempt of one context, which the console's link issues after a login.
+//! attempt of one context, which the console's link issues after a login. A browser's pass
+//! also needs [`keys`].
 
+mod keys;
 pub(crate) mod link;
 mod proxy;
 
@@ -23,7 +25,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use doyen_auth::audit::{self, Entry};
 use doyen_auth::caller::{Caller, Excerpt};
-use doyen_auth::seal::{Seal, Sealed};
+use doyen_auth::seal::Sealed;
 use doyen_core::identity::ContextId;
 use doyen_core::records::context::IntentNumber;
 use doyen_core::time::Stamp;
@@ -33,6 +35,7 @@ use doyen_service::limits::Pool;
 use doyen_service::spark_ui::{Located, locate};
 use doyen_support::net::tunnel::{NoUi, ServerTls};
 use doyen_support::time::now;
+use keys::{BrowserKey, Proof};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -45,7 +48,6 @@ const PASS_LIFETIME: Duration = Duration::from_secs(900);
 const CONNECTIONS_MAX: usize = 512;
 /// Requests that are open at drivers. No user gets all.
 const REQUESTS_MAX: usize = 384;
-const KILL_COOKIE: &str = "doyen-kill";
 
 /// Its holder reads the UI as the viewer.
 #[derive(Serialize, Deserialize)]
@@ -57,18 +59,13 @@ struct Pass {
     ends: Stamp,
     /// The origin that issues the next one.
     console: String,
+    /// Only the browser that got it may use it.
+    #[serde(default)]
+    is_bound: bool,
 }
 
 impl Sealed for Pass {
     const PURPOSE: &str = "spark-ui";
-}
-
-/// A cookie that a kill needs beside this pass, because people send each other addresses.
-#[derive(PartialEq, Serialize, Deserialize)]
-struct KillKey(String);
-
-impl Sealed for KillKey {
-    const PURPOSE: &str = "spark-ui-kill";
 }
 
 /// A request with a pass.
@@ -76,7 +73,7 @@ struct Visit {
     pass: Pass,
     /// The pass as the path has it.
     sealed: String,
-    has_kill_key: bool,
+    proof: Proof,
     takes_gzip: bool,
     page: UiPage,
 }
@@ -138,18 +135,18 @@ impl Door {
         let (sealed, page) = target.split_once('/').unwrap_or((target, ""));
         let page = UiPage::parse(page)?;
         // The console may be on another host, and so cannot set the cookie.
-        if let Some(KillKey(pass)) = seal.open(sealed) {
+        if let Some(BrowserKey(pass)) = seal.open(sealed) {
             let mut response = browser::redirect(&format!("/{pass}/{page}"));
             let mut attributes = format!("Path=/{pass}/; Max-Age={}", PASS_LIFETIME.as_secs());
             let url = link::port_url(&self.app, &request.headers);
             attributes.extend(url.filter(|it| it.scheme() == "https").map(|_| "; Secure"));
-            browser::set_cookie(&mut response, KILL_COOKIE, sealed, &attributes);
+            browser::set_cookie(&mut response, keys::COOKIE, sealed, &attributes);
             return Ok(response);
         }
         let unknown = || Error::not_found("Open Spark's UI by its link in Doyen's console.");
         let visit = Visit {
             pass: seal.open(sealed).ok_or_else(unknown)?,
-            has_kill_key: has_kill_key(seal, &request, sealed),
+            proof: Proof::of(seal, &request.headers, sealed),
             takes_gzip: request
                 .headers
                 .get(ACCEPT_ENCODING)
@@ -186,6 +183,10 @@ impl Door {
         if now() >= pass.ends {
             return pass.renew(page);
         }
+        // Elements load Spark's own scripts and styles, and can send neither key.
+        if pass.is_bound && matches!(visit.proof, Proof::Missing) && !page.is_static() {
+            return Ok(pass.refuse_stranger(page));
+        }
         if let Some(login) = &pass.login
             && login.is_logged_out(&self.app.service).await?
         {
@@ -199,7 +200,7 @@ impl Door {
             Ok(_) | Err(Error::NotFound(_) | Error::NotTheOwner(_)) => return pass.renew(page),
             Err(error) => return Err(error.into()),
         };
-        if page.kills() && !(found.may_kill && visit.has_kill_key) {
+        if page.kills() && !(found.may_kill && matches!(visit.proof, Proof::Cookie { .. })) {
             let text = "Only the context's owner may kill here, with the permission jobs:delete, and \
                         in the browser that opened the console's link.";
             return Err(Error::NotAllowed(text.to_owned()).into());
@@ -240,18 +241,26 @@ impl Pass {
             let text = "Nothing was killed: that page is out of date. Go back, and reload it.";
             return Err(reply::text(StatusCode::CONFLICT, text).into());
         }
+        Ok(browser::redirect(&self.link(page)))
+    }
+
+    /// A redirect would never end in a browser without cookies.
+    fn refuse_stranger(&self, page: &UiPage) -> Response {
+        let text = html! {
+            p { "This address works only in the browser that opened the console's link, and needs cookies." }
+            @if !page.kills() { p { a id="own" href=(self.link(page)) { "Open the page with your own login" } } }
+        };
+        notice::page(StatusCode::FORBIDDEN, &text)
+    }
+
+    fn link(&self, page: &UiPage) -> String {
         let link = Link {
             attempt: Some(self.attempt),
             page: page.clone(),
             ..Link::to(&self.context)
         };
-        Ok(browser::redirect(&format!("{}{link}", self.console)))
+        format!("{}{link}", self.console)
     }
-}
-
-fn has_kill_key(seal: &Seal, request: &Parts, pass: &str) -> bool {
-    let key = browser::cookie(&request.headers, KILL_COOKIE).and_then(|text| seal.open(text));
-    key == Some(KillKey(pass.to_owned()))
 }
 
 fn kill_entry<'a>(

@@ -2,6 +2,7 @@
 //! encoding and the target of a redirect come back.
 
 use super::Visit;
+use super::keys::Proof;
 use crate::ui_link::UiPage;
 use axum::body::{Body, Bytes};
 use axum::http::header::{
@@ -17,7 +18,7 @@ use url::{Position, Url};
 
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// Without `allow-same-origin`, each page is a stranger to every other. Its own requests are then
-/// cross-origin too, and the pass in their path is their only credential.
+/// cross-origin too, and carry no cookie. With `*`, no script could read the response to one that did.
 const HEADERS: [(&str, &str); 4] = [
     (
         "content-security-policy",
@@ -29,12 +30,6 @@ const HEADERS: [(&str, &str); 4] = [
     ("referrer-policy", "no-referrer"),
     ("x-content-type-options", "nosniff"),
 ];
-/// A browser ignores the page's own doctype, and adds its head to this one.
-const PRELUDE: &str = concat!(
-    "<!DOCTYPE html><script>",
-    include_str!("sandbox.js"),
-    "</script>"
-);
 
 /// Spark's scripts add a header to their requests, so a browser asks first.
 pub(super) fn preflight() -> Response {
@@ -79,12 +74,7 @@ pub(super) async fn get(tunnel: Tunnel, visit: &Visit) -> anyhow::Result<Respons
     let content_type = head.headers.get(CONTENT_TYPE);
     let is_page =
         !page.is_static() && content_type.is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
-    let mut body = Body::new(body);
-    if is_page {
-        let prelude = stream::iter([Ok(Bytes::from(PRELUDE))]);
-        body = Body::from_stream(prelude.chain(body.into_data_stream()));
-    }
-    let mut response = Response::new(crate::http::held::until_sent(body, task));
+    let mut response = Response::new(crate::http::held::until_sent(Body::new(body), task));
     *response.status_mut() = head.status;
     let headers = response.headers_mut();
     for name in [CONTENT_TYPE, CONTENT_ENCODING] {
@@ -104,7 +94,26 @@ pub(super) async fn get(tunnel: Tunnel, visit: &Visit) -> anyhow::Result<Respons
     for (name, value) in HEADERS {
         headers.insert(name, HeaderValue::from_static(value));
     }
-    Ok(response)
+    Ok(match is_page {
+        true => with_prelude(response, &visit.proof),
+        false => response,
+    })
+}
+
+/// A browser ignores the page's own doctype, and adds its head to this one.
+fn with_prelude(mut page: Response, proof: &Proof) -> Response {
+    let key = match proof {
+        Proof::Cookie { script_key } => script_key.as_str(),
+        Proof::Header | Proof::Missing => "",
+    };
+    let script = include_str!("sandbox.js");
+    let prelude = format!("<!DOCTYPE html><script data-key=\"{key}\">{script}</script>");
+    // In an encoding of the driver's choice, the prelude would be text that its scripts can read.
+    let html = HeaderValue::from_static("text/html;charset=utf-8");
+    page.headers_mut().insert(CONTENT_TYPE, html);
+    page.headers_mut().remove(CONTENT_ENCODING);
+    let prelude = stream::iter([Ok(Bytes::from(prelude))]);
+    page.map(|body| Body::from_stream(prelude.chain(body.into_data_stream())))
 }
 
 /// The target of a redirect, which stays below the pass.
@@ -125,6 +134,17 @@ fn confined(pass: &str, page: &UiPage, target: &str) -> anyhow::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_driver_does_not_choose_how_the_prelude_is_decoded() {
+        let page = [
+            (CONTENT_TYPE, "text/html;charset=utf-16"),
+            (CONTENT_ENCODING, "br"),
+        ];
+        let page = with_prelude(page.into_response(), &Proof::Header);
+        assert_eq!(page.headers()[CONTENT_TYPE], "text/html;charset=utf-8");
+        assert!(!page.headers().contains_key(CONTENT_ENCODING));
+    }
 
     #[test]
     fn a_redirect_stays_below_its_pass() {
