@@ -1,17 +1,23 @@
-//! Livy's batches: by hand, and with Airflow's `LivyOperator` and the `livy` package behind HAProxy.
+//! Livy's batches: by hand, and with Airflow's `LivyOperator` and the `livy` package behind a proxy.
 
 use super::support::{Started, User};
 use doyen_tests::api::Api;
-use doyen_tests::cluster::Cluster;
+use doyen_tests::cluster::{Cluster, Options, ThrottledCluster};
 use doyen_tests::fixtures::{SOON, cluster_with, drivers, stop_clean};
 use doyen_tests::http::{Call, Reply};
 use doyen_tests::needs::Need;
+use doyen_tests::program::find_doyen;
 use doyen_tests::running::Fault;
 use doyen_tests::services::haproxy::HaProxy;
+use doyen_tests::services::nginx::Nginx;
+use doyen_tests::services::throttle::Protocol;
 use doyen_tests::{ports, wait};
+use futures_util::future::join_all;
 use serde_json::{Value, json};
+use std::cell::Cell;
 use std::fs;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 /// `GATE LINES EXIT_CODE [spark]`: counts its runs in `GATE.runs`, prints numbered lines, and waits in
 /// the middle of a line until the file `GATE` exists.
@@ -379,4 +385,64 @@ async fn airflow_does_not_notice_that_the_server_of_its_batch_is_killed() {
     );
     drop(proxy);
     stop_clean(cluster, &[]).await;
+}
+
+/// 300 clients ask for missing objects without end, and count the refusals.
+async fn flood(api: &Api, call: impl Fn(u32) -> Call, refusals: &Cell<u32>) {
+    let client = async |number| {
+        loop {
+            let reply = api.client().call_within(call(number), SOON).await.unwrap();
+            if reply.status != 404 {
+                refusals.set(refusals.get() + 1);
+                tokio::time::sleep(Duration::from_secs(2)).await;
+            }
+        }
+    };
+    join_all((100..400).map(client)).await;
+}
+
+#[needs(Heavy, Spark, Airflow, Nginx)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn airflow_runs_its_batch_once_under_overload() {
+    let user = User::new(&[]);
+    let mut options = Options::new(find_doyen(), 1);
+    options.python = Some(Need::Spark.python());
+    let site = ThrottledCluster::start(options, Protocol::Embedded, 150)
+        .await
+        .unwrap();
+    let api = site.cluster.api(0);
+    api.upload("app.py", "text/x-python", SCRIPT).await.unwrap();
+    let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
+    let servers = [site.cluster.server(0).http_address()];
+    let _proxy = Nginx::start(address, &servers, site.cluster.path())
+        .await
+        .unwrap();
+    let mut command = user.script(&Need::Airflow.python(), "livy_batch_calls.py");
+    command.env("NO_PROXY", "*").env("PYTHONUNBUFFERED", "1");
+    command.args(["airflow-retry", &format!("http://{address}"), "app.py"]);
+    command.args([&user.path("gate"), "1", "0"]);
+    let airflow = Started::new(command);
+    airflow.until_it_says("Generated batch-id is 0").await;
+    log_up_to(&api, "0", "line 0 of the output").await;
+
+    // Without logins, the floods are of Airflow's own user.
+    let [refused_polls, refused_stops] = [0, 0].map(Cell::new);
+    let poll = |number| Call::get(format!("/batches/{number}/state"));
+    let stop = |number| Call::delete(format!("/contexts/c{number}"));
+    let task = async {
+        let refuses = async || (refused_stops.get() > 300).then_some(()).ok_or("too few");
+        wait::until("requests are refused", SOON, refuses)
+            .await
+            .unwrap();
+        user.write("gate", "");
+        airflow.end().await
+    };
+    let ended = tokio::select! {
+        biased;
+        ended = task => ended,
+        () = flood(&api, poll, &refused_polls) => unreachable!(),
+        () = flood(&api, stop, &refused_stops) => unreachable!(),
+    };
+    assert!(ended.ok().contains("batch 0 succeeded"), "{ended:?}");
+    assert_eq!((runs(&user, "gate"), refused_polls.get()), (1, 0));
 }

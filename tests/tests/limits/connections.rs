@@ -73,6 +73,9 @@ async fn one_user_cannot_take_all_open_requests_or_followers() {
         expect(&site.bob, Call::get(path), 200).await;
     }
     expect(&site.alice, Call::delete("/jobs/unknown"), 404).await;
+    for poll in ["/batches/0", "/batches/0/state", "/batches/0/log"] {
+        expect(&site.alice, Call::get(poll), 404).await;
+    }
     assert_overloaded(&site.alice.get("/jobs").await.unwrap());
     let ready = expect(&site.alice, Call::get("/readyz"), 200).await.text();
     assert!(ready.contains("for the cause requests"), "{ready}");

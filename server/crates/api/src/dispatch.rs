@@ -90,6 +90,7 @@ async fn as_task(app: Arc<App>, mut request: Request<Body>) -> Response {
             frame
         }))
     });
+    let (method, uri) = (request.method().clone(), request.uri().clone());
     let mut work = tokio::spawn(async move { handle(&app, request).await });
     let deadline = async {
         // The sender is dropped with the body: read to its end, refused or given up.
@@ -99,7 +100,14 @@ async fn as_task(app: Arc<App>, mut request: Request<Body>) -> Response {
     tokio::select! {
         biased;
         done = &mut work => done.unwrap_or_else(|error| failed(&error)),
-        () = deadline => timed_out(),
+        () = deadline => write_timed_out(&method, &segments(uri.path())),
+    }
+}
+
+fn write_timed_out(method: &Method, path: &[String]) -> Response {
+    match operation::at(path).any(|(found, of)| of == method && found.is_repeated_blindly()) {
+        true => livy::at_most_once(timed_out()),
+        false => timed_out(),
     }
 }
 
@@ -207,6 +215,9 @@ async fn route(
         Ok(()) => perform(app, operation, request, body, connection).await,
     };
     let mut response = outcome.unwrap_or_else(Failure::into_response);
+    if operation.is_repeated_blindly() {
+        response = livy::at_most_once(response);
+    }
     if operation.is_of_livy() {
         response = livy::with_livy_error(response).await;
     }
@@ -325,4 +336,24 @@ fn accepts_json(headers: &HeaderMap) -> bool {
         });
         !refused && matches!(media.as_str(), "*/*" | "application/*" | "application/json")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_gets_no_status_that_makes_sparkmagic_post_twice() {
+        for (path, status) in [
+            ("/sessions", 409),
+            ("/sessions/0/statements", 409),
+            ("/jobs", 500),
+        ] {
+            assert_eq!(
+                write_timed_out(&Method::POST, &segments(path)).status(),
+                status,
+                "{path}"
+            );
+        }
+    }
 }

@@ -10,10 +10,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 /// About the time in which a full queue is served.
 const RETRY_AFTER_SECONDS: u32 = 2;
+const POLL_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 pub struct StoreAdmission {
     started: Instant,
@@ -151,6 +152,28 @@ impl Service {
                 )
             }
             _ => Overload::Store.retry_after(RETRY_AFTER_SECONDS),
+        })
+    }
+
+    /// The same for a poll of Livy's, which waits until its deadline, in an overload as in an outage.
+    pub async fn wait_for_seat(&self, caller: &Caller) -> Result<Seat, Error> {
+        let deadline = Instant::now() + self.settings.request_timeout * 9 / 10;
+        let mut refusal = Overload::Store.retry_after(RETRY_AFTER_SECONDS);
+        let waited = timeout_at(deadline, async {
+            let _turn = self.limits.take_poll_turn(caller).await;
+            loop {
+                match self.take_seat(caller, Class::PatientRead).await {
+                    Ok(seat) => return seat,
+                    Err(error) => refusal = error,
+                }
+                tokio::time::sleep(POLL_RETRY_PAUSE).await;
+            }
+        });
+        let seat = waited.await;
+        seat.map_err(|_| {
+            self.metadata
+                .trouble()
+                .map_or(refusal, Error::StoreUnavailable)
         })
     }
 

@@ -53,6 +53,9 @@ pub(crate) fn complete(own: Description, operation: Operation, method: &Method) 
     if operation.is_charged() {
         all = all.error(409, "A quota of the user, or of a role, has no room.");
     }
+    if operation.is_repeated_blindly() {
+        all = all.error(409, "With `outcome-unknown`, it may have been carried out.");
+    }
     let may_be_stale = operation.needs_cluster() && !operation.is_of_livy();
     if may_be_stale && operation.returns_json() && method == Method::GET {
         let text = "Present if the store is unavailable: the age of this response in seconds.";

@@ -32,6 +32,11 @@ pub(crate) enum Demand {
     Follower,
     /// It may use the places that are kept for ending work.
     Stop,
+    /// A read of one object of Livy's. Airflow fails its task if that is refused, and leaves the
+    /// batch running beside the task's retry. So it waits out an overload.
+    Poll,
+    /// The same with the memory of a list.
+    LogPoll,
     Plain,
     List,
     /// A list that keeps the store busy for longer than a seat counts.
@@ -54,8 +59,10 @@ impl Demand {
             KillJob | DeleteContext | ResetContexts | DeleteBatch | DeleteSession | StopSession
             | InterruptSession | CancelStatement | UnshareBinary | UnshareContext
             | UnshareData | DrainServer | UndoDrain => Self::Stop,
+            GetBatch | GetBatchState | GetSession | GetSessionState | GetStatement => Self::Poll,
+            GetBatchLog | GetSessionLog => Self::LogPoll,
             ListBinaries | ListContexts | ListSpares | ListData | ListQuotas
-            | ListBatches | ListSessions | ListStatements | GetBatchLog | GetSessionLog
+            | ListBatches | ListSessions | ListStatements
             | GetContextConfig | ListApplicationFiles | GetDrain => Self::List,
             DeleteApplicationFile
             | GetBinary | UploadBinary | DeleteBinary | ListBinaryVersions | GetContext
@@ -63,8 +70,7 @@ impl Demand {
             | GetJobConfig | SubmitApplication | UploadApplicationFile | SubmitQuery | GetJobRows
             | ResetData | UploadData | DeleteData | ListBinaryGrants | ShareBinary
             | ListContextGrants | ShareContext | ListDataGrants | ShareData | CreateBatch
-            | GetBatch | GetBatchState | CreateSession | GetSession | GetSessionState
-            | PostStatement | GetStatement | CompleteCode | HandOverBinary | HandOverContext
+            | CreateSession | PostStatement | CompleteCode | HandOverBinary | HandOverContext
             | HandOverData => Self::Plain,
         }
     }
@@ -111,6 +117,7 @@ impl Admission {
         let place = match demand {
             Demand::Probe | Demand::Follower => None,
             Demand::Stop => Some(limits.admit_stop(caller)?),
+            Demand::Poll | Demand::LogPoll => Some(limits.admit_poll(caller)?),
             Demand::Plain | Demand::List | Demand::LongList | Demand::Download => {
                 Some(limits.admit(caller)?)
             }
@@ -120,15 +127,18 @@ impl Admission {
             _ => None,
         };
         let seat = match class {
+            Some(_) if matches!(demand, Demand::Poll | Demand::LogPoll) => {
+                Some(app.service.wait_for_seat(caller).await?)
+            }
             Some(class) => Some(take_seat(app, request, class).await?),
             None => None,
         };
         let memory = match demand {
             // Livy's clients fail on the first 503.
-            Demand::List if matches!(class, Some(Class::PatientRead)) => {
+            Demand::List | Demand::LogPoll if matches!(class, Some(Class::PatientRead)) => {
                 Some(limits.reserve(caller.name(), LIST_BYTES).await?)
             }
-            Demand::List | Demand::LongList => {
+            Demand::List | Demand::LogPoll | Demand::LongList => {
                 Some(limits.reserve_briefly(caller.name(), LIST_BYTES).await?)
             }
             Demand::Download => Some(
@@ -136,7 +146,7 @@ impl Admission {
                     .reserve_briefly(Some(caller.owner()), STREAM_BYTES)
                     .await?,
             ),
-            Demand::Probe | Demand::Follower | Demand::Stop | Demand::Plain => None,
+            Demand::Probe | Demand::Follower | Demand::Stop | Demand::Poll | Demand::Plain => None,
         };
         Ok(Self {
             place,

@@ -64,6 +64,10 @@ impl ErrorCode {
         }
     }
 
+    pub(crate) fn is_of(self, response: &Response) -> bool {
+        super::browser::has(response.headers(), "doyen-error", self.name())
+    }
+
     pub(crate) fn mark(self, mut response: Response) -> Response {
         let value = HeaderValue::from_static(self.name());
         response.headers_mut().insert("doyen-error", value);

@@ -218,6 +218,11 @@ impl Operation {
         })
     }
 
+    /// Whether it creates something for clients that repeat it after any 5xx, without a key.
+    pub(crate) const fn is_repeated_blindly(self) -> bool {
+        matches!(self, Self::CreateSession | Self::PostStatement)
+    }
+
     /// Whether it creates a context, a job or an upload, which a quota may refuse.
     pub(crate) const fn is_charged(self) -> bool {
         matches!(

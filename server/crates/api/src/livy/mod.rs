@@ -11,11 +11,12 @@ pub(super) mod version;
 
 use super::App;
 use super::description::{Description, common, schema};
+use super::http::error_code::ErrorCode;
 use super::http::reply::{self, Failure, Outcome, Remembered};
 use super::http::request::ApiRequest;
 use crate::ui_link;
 use axum::body::Body;
-use axum::http::header::{CONTENT_TYPE, LOCATION};
+use axum::http::header::{CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use doyen_auth::ANONYMOUS;
@@ -149,6 +150,16 @@ fn created(path: &str, object: &impl Serialize) -> Response {
     let mut response = reply::json(StatusCode::CREATED, object);
     let location = HeaderValue::from_str(path).ok();
     (response.headers_mut()).extend(location.map(|location| (LOCATION, location)));
+    response
+}
+
+/// sparkmagic repeats a POST after any 5xx, so one that may have been carried out gets a 409.
+pub(super) fn at_most_once(mut response: Response) -> Response {
+    if ErrorCode::OutcomeUnknown.is_of(&response) || ErrorCode::RequestTimeout.is_of(&response) {
+        *response.status_mut() = StatusCode::CONFLICT;
+        response.headers_mut().remove(RETRY_AFTER);
+        return ErrorCode::OutcomeUnknown.mark(response);
+    }
     response
 }
 

@@ -188,3 +188,15 @@ async fn a_setting_that_cannot_apply_is_refused_by_name() {
         assert!(reply.status == 400 && reply.body.contains(key), "{reply:?}");
     }
 }
+
+#[tokio::test]
+async fn a_session_that_may_exist_gets_no_status_that_sparkmagic_repeats() {
+    for (lost_responses, status, code) in [(0, 201, None), (1, 409, Some("outcome-unknown"))] {
+        let world = World::with(|settings| settings.request_timeout = Duration::from_secs(3));
+        world.store.lose.store(lost_responses, Ordering::SeqCst);
+        world.store.leaves.store(true, Ordering::SeqCst);
+        let reply = world.send("POST /sessions", &[], "{}").await;
+        assert_eq!(reply.status, status, "{reply:?}");
+        assert_eq!(reply.header("doyen-error"), code);
+    }
+}

@@ -30,6 +30,8 @@ pub(crate) struct TestStore {
     pub(crate) refuse: AtomicU32,
     /// So many commits are carried out, but their answers are lost.
     pub(crate) lose: AtomicU32,
+    /// The store is unavailable after its next commit.
+    pub(crate) leaves: AtomicBool,
     /// Those who watch. They hear only what a test sends them.
     pub(crate) watchers: Mutex<Vec<UnboundedSender<Change>>>,
     clock: AtomicU64,
@@ -62,6 +64,8 @@ impl MetaDataDao for TestStore {
         }
         let stamp = Stamp(THEN + self.clock.fetch_add(1, Ordering::SeqCst));
         let (outcome, _) = self.model.lock().unwrap().commit(&transaction, stamp);
+        self.away
+            .fetch_or(self.leaves.load(Ordering::SeqCst), Ordering::SeqCst);
         if take_one(&self.lose) {
             return CommitOutcome::Unknown;
         }

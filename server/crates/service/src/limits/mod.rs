@@ -25,6 +25,8 @@ pub const SMALL_BYTES: usize = 32 * 1024;
 const REQUESTS_MAX: usize = 1_024;
 /// Further ones that stop or delete something.
 const STOPS_MAX: usize = 64;
+/// Further ones that poll a batch or a session of Livy's.
+const POLLS_MAX: usize = 64;
 /// How long a new reader waits for memory that slow ones hold, before it is sent elsewhere.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const SPOOL_BYTES_MIN: usize = 4_000 << 20;
@@ -32,12 +34,15 @@ const SPOOL_BYTES_MIN: usize = 4_000 << 20;
 pub struct Limits {
     requests: Pool,
     stops: Pool,
+    polls: Pool,
     pub memory: Pool,
     disk: Pool,
     spool_dir: PathBuf,
     worker: Worker,
     /// By user.
     long_lists: Turns<String>,
+    /// By user.
+    poll_turns: Turns<String>,
     /// How long a request waits for memory or disk.
     pub(super) timeout: Duration,
 }
@@ -47,11 +52,13 @@ impl Limits {
         Self {
             requests: Pool::new(REQUESTS_MAX),
             stops: Pool::new(STOPS_MAX),
+            polls: Pool::new(POLLS_MAX),
             memory: Pool::new(memory.bytes()),
             disk: Pool::new(settings.payload_bytes_max.max(SPOOL_BYTES_MIN)),
             spool_dir: settings.spool_dir.clone(),
             worker: Worker::start(),
             long_lists: Turns::default(),
+            poll_turns: Turns::default(),
             timeout: settings.request_timeout / 2,
         }
     }
@@ -64,6 +71,17 @@ impl Limits {
     /// The same for a request that stops or deletes something, which may be what ends the others.
     pub fn admit_stop(&self, caller: &Caller) -> Result<Share, Error> {
         (self.admit(caller)).or_else(|full| self.stops.try_take(caller.name(), 1).ok_or(full))
+    }
+
+    /// The same for a poll, whose client takes a refusal for the failure of what it polls.
+    pub fn admit_poll(&self, caller: &Caller) -> Result<Share, Error> {
+        self.admit(caller)
+            .or_else(|full| self.polls.try_take(caller.name(), 1).ok_or(full))
+    }
+
+    /// A user's polls ask for their seats in order, so that none loses against later ones.
+    pub(super) async fn take_poll_turn(&self, caller: &Caller) -> OwnedMutexGuard<()> {
+        self.poll_turns.take(caller.owner().to_owned()).await
     }
 
     /// A user's long lists take turns. Together their reads would time out, as in an outage of the store.

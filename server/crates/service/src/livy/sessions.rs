@@ -172,7 +172,11 @@ pub async fn create(
         timeouts,
     };
     // This reads nothing more, so that no failure can hide a session that exists.
-    let report = super::create(service, client, object).await?;
+    let mut report = super::create(service, client, object).await?;
+    // As it was created, so that no log is read, and no failure can hide a session that exists.
+    if report.object.owns_context {
+        (report.state, report.context) = (State::Starting, None);
+    }
     describe(service, client, &report).await
 }
 
