@@ -27,6 +27,7 @@ const DOYEN_VERBS: &[&str] = &[
     "kill",
     "rerun",
     "data",
+    "init",
     "server",
     "driver",
     "store",
