@@ -584,6 +584,14 @@ mod catalogue {
         MovesWhileBusy "moves-while-busy" ["drained_servers"],
         /// A move counts against the limit of restarts (E20).
         MoveIsCounted "move-is-counted" ["drained_servers"],
+        /// A context is asked to move while all other hosts are known to be broken (E20).
+        MovesToBrokenHost "moves-to-broken-host" ["drained_servers"],
+        /// A driver is killed for a move although it has had no store since the deadline (E20).
+        MoveKillsInOutage "move-kills-in-outage" ["drained_servers"],
+        /// A driver is listed as silent although its heartbeats arrive (E19).
+        SilentDespiteHeartbeats "silent-despite-heartbeats" ["truthful_silence"],
+        /// No driver is listed as silent (E19).
+        SilenceUnnoticed "silence-unnoticed" ["truthful_silence"],
     }
 
     thread_local! {

@@ -122,12 +122,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot open new connections to the store."
 
-      - alert: DoyenAllServersDrained
-        expr: max by (job) (doyen_problem{cause="all-servers-drained"}) == 1
+      - alert: DoyenNoUsableServer
+        expr: max by (job) (doyen_problem{cause="no-usable-server"}) == 1
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "Every available server of {{ $labels.job }} is drained, so no context can start."
+          summary: "Every available server of {{ $labels.job }} is drained or broken, so no context can start."
+
+      - alert: DoyenBucketUnsafe
+        expr: max by (job) (doyen_problem{cause="bucket-unsafe"}) == 1
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: "The bucket of {{ $labels.job }} does not check conditional writes."
 
       - alert: DoyenSlowLookup
         expr: doyen_problem{cause="slow-lookup"} == 1

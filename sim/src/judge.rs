@@ -200,6 +200,9 @@ impl Sink for Judge<'_> {
         if let TaskSeen::RouteStarted { node } = seen {
             self.facts.relayed.insert(*node);
         }
+        if let TaskSeen::Store(written) = seen {
+            self.facts.drains.observe(at, written);
+        }
         if let TaskSeen::RelayFlooded { node } = seen {
             self.facts.flooding.insert(*node);
         }

@@ -65,7 +65,8 @@ tests:
       - { series: 'doyen_problem{job="doyen",instance="a",cause="no-connection-left"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="connect-failing"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="binary-store-unavailable"}', values: 1x30 }
-      - { series: 'doyen_problem{job="doyen",instance="a",cause="all-servers-drained"}', values: 1x30 }
+      - { series: 'doyen_problem{job="doyen",instance="a",cause="no-usable-server"}', values: 1x30 }
+      - { series: 'doyen_problem{job="doyen",instance="a",cause="bucket-unsafe"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="slow-lookup"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="host-broken"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="driver-silent"}', values: 1x30 }
@@ -99,7 +100,8 @@ tests:
           - { labels: '{alertname="DoyenLoginRefused"}', value: 1 }
           - { labels: '{alertname="DoyenNoConnectionLeft"}', value: 1 }
           - { labels: '{alertname="DoyenConnectFailing"}', value: 1 }
-          - { labels: '{alertname="DoyenAllServersDrained"}', value: 1 }
+          - { labels: '{alertname="DoyenNoUsableServer"}', value: 1 }
+          - { labels: '{alertname="DoyenBucketUnsafe"}', value: 1 }
           - { labels: '{alertname="DoyenSlowLookup"}', value: 1 }
           - { labels: '{alertname="DoyenHostBroken"}', value: 1 }
           - { labels: '{alertname="DoyenDriverSilent"}', value: 1 }

@@ -6,18 +6,16 @@ use doyen_support::health::Cause;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{SOON, stop_clean};
-use doyen_tests::http::Reply;
+use doyen_tests::http::{Call, Reply};
 use doyen_tests::program::find_doyen;
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::{running, trouble, wait};
+use hyper::Method;
 use serde_json::{Value, json};
 use std::fs;
 use std::process::Command;
-use std::time::Duration;
 
 const LOCAL: [(&str, &str); 1] = [("doyen.placement", "local")];
-/// A server is avoided for at most a minute.
-const TRIED_AGAIN: Duration = Duration::from_secs(90);
 
 /// Its binary `job` has 3 MB, which a host needs twice, and adds a line to the file `runs`.
 async fn site(postgres: &Postgres, servers: usize) -> (Cluster, Vec<Disk>) {
@@ -76,18 +74,6 @@ async fn runs_once(cluster: &Cluster) {
     fs::remove_file(runs).unwrap();
 }
 
-async fn run_until_logged(cluster: &Cluster, event: &str) {
-    let logged = wait::until(event, TRIED_AGAIN, async || {
-        if cluster.logs(10_000).contains(event) {
-            return Ok(());
-        }
-        runs_once(cluster).await;
-        tokio::time::sleep(Duration::from_millis(500)).await;
-        Err(trouble(cluster.logs(20)))
-    });
-    logged.await.unwrap();
-}
-
 fn full_disk(cluster: &Cluster, index: usize) -> String {
     format!("server {} has a full disk", cluster.server(index).address())
 }
@@ -121,9 +107,11 @@ async fn work_avoids_the_full_disk_of_the_holder_until_it_has_room() {
     assert_named(&cluster, holder, Cause::HostBroken, &cause).await;
 
     disks[holder].make_room();
-    run_until_logged(&cluster, "host-recovered").await;
+    // A fault that was too short for the host's own test lasts until a context works there.
+    let created = api.create_context("local", &LOCAL).await.unwrap();
+    created.expect(&[200]).unwrap();
     assert_gone(&cluster, holder, Cause::HostBroken).await;
-    stop_clean(cluster, &["named"]).await;
+    stop_clean(cluster, &["named", "local"]).await;
 }
 
 #[needs(Mounts, Postgres)]
@@ -142,29 +130,29 @@ async fn a_job_whose_binary_does_not_fit_moves_or_fails_with_the_host() {
     for _ in 0..5 {
         runs_once(&cluster).await;
     }
-    run_until_logged(&cluster, "host-broken").await;
-    assert_named(
-        &cluster,
-        holder,
-        Cause::HostBroken,
-        &full_disk(&cluster, 1 - holder),
-    )
-    .await;
 
     // It fits on neither host, also once their caches are emptied.
-    let large = format!("#!/bin/sh\n{}", "#".repeat(10_000_000));
+    let large = format!("#!/bin/sh\n{}", "#".repeat(16_000_000));
+    disks[1 - holder].make_room();
     api.upload_executable("large", large).await.unwrap();
-    disks[holder].fill(5_000_000);
-    let cause = full_disk(&cluster, holder);
+    for disk in &disks {
+        disk.fill(9_000_000);
+    }
+    let no_room = |index| format!("server {} has no room", cluster.server(index).address());
+    let cause = no_room(holder);
     assert_blames(
         &submit(&api, "large", &[("context", "local")]).await,
         &cause,
     );
-    assert_named(&cluster, holder, Cause::HostBroken, &cause).await;
     let nowhere = submit(&api, "large", &[]).await;
     for index in 0..2 {
-        assert_blames(&nowhere, &full_disk(&cluster, index));
+        assert_blames(&nowhere, &no_room(index));
     }
+    assert_eq!(
+        nowhere.json()["result"]["errorClass"],
+        "java.io.IOException"
+    );
+    assert_gone(&cluster, holder, Cause::HostBroken).await;
     disks.iter().for_each(Disk::make_room);
     stop_clean(cluster, &["local"]).await;
 }
@@ -182,6 +170,10 @@ async fn one_server_tells_its_own_faults_from_those_of_users() {
     let spark = ("doyen.engine", "spark");
     let no_spark = api.create_context("a", &[spark]).await.unwrap();
     assert_blames(&no_spark, &format!("server {server} has no usable Spark"));
+    assert_eq!(
+        no_spark.json()["result"]["errorClass"],
+        "doyen.EngineFailed"
+    );
     let own = api
         .create_context("b", &[spark, ("spark.home", "/mine")])
         .await
@@ -207,16 +199,65 @@ async fn one_server_tells_its_own_faults_from_those_of_users() {
     ended.await.unwrap();
     assert!(!cluster.logs(10_000).contains("host-broken"));
 
-    let drivers = cluster.data_dir().join("drivers");
-    let options = ["-t", "tmpfs", "-o", "ro,mode=0700", "tmpfs"];
-    running::run(Command::new("mount").args(options).arg(&drivers)).unwrap();
-    let read_only = api.create_context("c", &[]).await.unwrap();
-    running::run(Command::new("umount").arg("--lazy").arg(&drivers)).unwrap();
+    let read_only = create_on(&cluster, "ro").await;
     assert_blames(
         &read_only,
         &format!("server {server} cannot write to its disk"),
     );
+    assert_eq!(
+        read_only.json()["result"]["errorClass"],
+        "doyen.LaunchFailed"
+    );
+    assert_blames(&create_on(&cluster, "noexec").await, "cannot run programs");
     api.create_process_context("c").await.unwrap();
     assert_gone(&cluster, 0, Cause::HostBroken).await;
+    stop_clean(cluster, &["c"]).await;
+}
+
+/// Tries to create a context while the drivers' folder is mounted with this option.
+async fn create_on(cluster: &Cluster, option: &str) -> Reply {
+    let drivers = cluster.data_dir().join("drivers");
+    let options = ["-t", "tmpfs", "-o", &format!("{option},mode=0700"), "tmpfs"];
+    running::run(Command::new("mount").args(options).arg(&drivers)).unwrap();
+    let reply = cluster.api(0).create_context(option, &[]).await.unwrap();
+    running::run(Command::new("umount").arg("--lazy").arg(&drivers)).unwrap();
+    reply
+}
+
+#[needs(Heavy, Mounts, Postgres)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_host_names_its_own_full_disk_and_no_drain_moves_a_context_there() {
+    if !has_own_mounts() {
+        return; // Not a skip: it has run in a child process.
+    }
+    let postgres = Postgres::start().await.unwrap();
+    let (cluster, disks) = site(&postgres, 2).await;
+    let (api, holder) = (cluster.api(0), cluster.holder().await.unwrap());
+    let settings = [LOCAL[0], ("doyen.restart.policy", "on-failure")];
+    let created = api.create_context("c", &settings).await.unwrap();
+    created.expect(&[200]).unwrap();
+    let (other, cause) = (1 - holder, full_disk(&cluster, 1 - holder));
+    disks[other].fill(500_000);
+    for index in [other, holder] {
+        assert_named(&cluster, index, Cause::HostBroken, &cause).await;
+    }
+
+    let path = format!("/cluster/drains/{}", cluster.server(holder).address());
+    let drain = Call::new(Method::PUT, format!("{path}?timeout=0"));
+    let drained = api.client().call_within(drain, SOON).await.unwrap();
+    assert_eq!(drained.json()["contexts"][0]["fate"], "blocked");
+    assert_named(&cluster, other, Cause::NoUsableServer, &cause).await;
+    assert_eq!(api.get("/contexts/c").await.unwrap().json()["attempt"], 1);
+
+    disks[other].make_room();
+    let moved = wait::until("the context has moved", SOON, async || {
+        let report = api.get(&path).await?;
+        let is_done = report.json()["contexts"][0]["fate"] == "moved";
+        is_done.then_some(()).ok_or_else(|| trouble(report.text()))
+    });
+    moved.await.unwrap();
+    for index in [other, holder] {
+        assert_gone(&cluster, index, Cause::HostBroken).await;
+    }
     stop_clean(cluster, &["c"]).await;
 }

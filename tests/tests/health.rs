@@ -201,7 +201,7 @@ async fn a_drain_of_the_last_server_is_named() {
     let url = cluster.api(0).client().url("");
     let mut drain = Command::new(find_doyen());
     run(drain.args(["drain", &cluster.server(0).address(), "--url", &url])).unwrap();
-    assert_named(&cluster, 0, Cause::AllServersDrained, "is drained").await;
+    assert_named(&cluster, 0, Cause::NoUsableServer, "is drained").await;
     stop_clean(cluster, &[]).await;
 }
 

@@ -22,10 +22,10 @@ const COMMITS_MAX: u32 = 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DrainRequest {
-    /// Drain it. A repeat keeps the deadline, unless it has another timeout.
+    /// Drain it. A repeat keeps the deadline, unless it states another timeout.
     Drain {
-        /// How long running jobs may take. Without it, no context moves.
-        timeout: Option<Duration>,
+        /// How long running jobs may take.
+        timeout: DrainTimeout,
         /// Who asks.
         user: String,
         /// Without it, an earlier reason stays.
@@ -33,6 +33,17 @@ pub enum DrainRequest {
     },
     /// Let it launch drivers again. This also replaces a record that cannot be read.
     Undo,
+}
+
+/// The timeout of a request to drain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DrainTimeout {
+    /// None: the request moves no context.
+    Cordon,
+    /// It applies only if the drain has no deadline yet.
+    Default(Duration),
+    /// The operator's own.
+    Stated(Duration),
 }
 
 /// Why a change is not known to be stored.
@@ -105,8 +116,13 @@ impl DrainChange {
                 since: found.stamp,
                 ..Drain::default()
             });
+            let timeout = match timeout {
+                DrainTimeout::Cordon => None,
+                DrainTimeout::Default(timeout) => drain.deadline.is_none().then_some(timeout),
+                DrainTimeout::Stated(timeout) => Some(timeout),
+            };
             let timeout_ms = timeout.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
-            if drain.timeout_ms != timeout_ms {
+            if timeout.is_some() && drain.timeout_ms != timeout_ms {
                 drain.timeout_ms = timeout_ms;
                 drain.deadline = timeout.map(|timeout| found.stamp.after(timeout));
             }
@@ -116,16 +132,30 @@ impl DrainChange {
         }
         record.confirmed_by = None;
         self.commits += 1;
-        let transaction =
-            Transaction::new(TransactionId(format!("{}/{}", self.id.0, self.commits)));
-        let transaction = match found.records.get(&self.key) {
-            Some(stored) => transaction.put(self.key.clone(), encode(&record), stored.version),
-            None => transaction.create(self.key.clone(), encode(&record)),
-        };
-        match over_bounds(&transaction) {
-            Some(_) => Err(DrainError::Full),
-            None => Ok(transaction),
-        }
+        write_drains(
+            found,
+            &self.key,
+            &record,
+            TransactionId(format!("{}/{}", self.id.0, self.commits)),
+        )
+    }
+}
+
+/// Replaces the record that was found.
+pub(super) fn write_drains(
+    found: &Snapshot,
+    key: &Key,
+    record: &DrainsRecord,
+    id: TransactionId,
+) -> Result<Transaction, DrainError> {
+    let transaction = Transaction::new(id);
+    let transaction = match found.records.get(key) {
+        Some(stored) => transaction.put(key.clone(), encode(record), stored.version),
+        None => transaction.create(key.clone(), encode(record)),
+    };
+    match over_bounds(&transaction) {
+        Some(_) => Err(DrainError::Full),
+        None => Ok(transaction),
     }
 }
 
@@ -196,7 +226,8 @@ impl Fate {
                 _ => Self::Moved,
             });
         }
-        Some(match (context.may_move(), has_target) {
+        let is_blocked = context.current_move().is_some_and(|it| it.is_blocked);
+        Some(match (context.may_move(), has_target && !is_blocked) {
             _ if is_ending || context.is_spare() => Self::Stops,
             (true, true) => Self::Moves,
             _ if context.adhoc => Self::Ends,

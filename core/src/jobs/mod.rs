@@ -23,6 +23,8 @@ pub mod driver;
 pub mod end_cause;
 mod gateway;
 #[doc(hidden)]
+pub mod host_report;
+#[doc(hidden)]
 pub mod livy;
 #[doc(hidden)]
 pub mod lost_drivers;

@@ -10,7 +10,7 @@ const IDENTITY: Shape = Object(&["address", "incarnation"], &[]);
 const DURATION: Shape = Object(&["secs", "nanos"], &[]);
 const ERROR: Shape = Object(
     &[],
-    &[("message", Text), ("errorClass", Fault), ("stack", Text)],
+    &[("message", Text), ("errorClass", Text), ("stack", Fault)],
 );
 /// The name of an object contains the hash of its content.
 const PAYLOAD: Shape = Object(&[], &[("inline", Text), ("object", Text)]);
@@ -69,6 +69,7 @@ const MOVE: Shape = Object(
         "ended",
         "drain_deadline",
         "retries",
+        "is_blocked",
     ],
     &[],
 );
@@ -76,7 +77,13 @@ const DRAIN: Shape = Object(
     &["since", "deadline", "timeout_ms"],
     &[("user", Text), ("reason", Text)],
 );
-const DRAINS: Shape = Object(&["confirmed_by"], &[("servers", Shape::Map(&DRAIN))]);
+const DRAINS: Shape = Object(
+    &["confirmed_by"],
+    &[
+        ("servers", Shape::Map(&DRAIN)),
+        ("broken", Shape::Map(&Plain)),
+    ],
+);
 const STOP: Shape = Object(&["cause"], &[("user", Text)]);
 const PAST_ATTEMPT: Shape = Object(&["attempt", "ended"], &[("cause", Text)]);
 pub(super) const CONTEXT: Shape = Object(

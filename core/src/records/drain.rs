@@ -1,10 +1,11 @@
 //! Drained servers, and the moves of their contexts (rule E20).
 //!
-//! Nothing of it is written before a site's first drain. Releases up to 0.4 ignore all of it.
+//! Nothing of it is written before a site's first drain or broken disk. Releases up to 0.4 ignore it.
 
 use super::Rest;
 use super::context::{ContextRecord, LifeRecord};
 use super::extension::Extension;
+use super::host_fault::HostFault;
 use super::kind::RecordKind;
 use super::layout::Layout;
 use crate::identity::Incarnation;
@@ -28,6 +29,9 @@ pub const ALL_DRAINED: &str = "0 new contexts while every available server is dr
 pub struct DrainsRecord {
     /// By cluster address, which a server keeps across restarts.
     pub servers: BTreeMap<String, Drain>,
+    /// The servers that find their own hosts broken (E10).
+    #[serde(default)]
+    pub broken: BTreeMap<String, HostFault>,
     /// The last singleton holder that has read this list, and follows it.
     pub confirmed_by: Option<Incarnation>,
     /// What a newer release added.
@@ -70,6 +74,9 @@ pub struct Move {
     pub ended: Option<Stamp>,
     /// How many attempts have since failed to start by their hosts. `attempt` is then the last one.
     pub retries: u32,
+    /// There is no deadline, because every host that could take the context is broken.
+    #[serde(default)]
+    pub is_blocked: bool,
 }
 
 impl Layout {
@@ -126,7 +133,10 @@ impl ContextRecord {
 }
 
 impl LifeRecord {
-    pub(crate) fn is_moving(&self, attempt: u32) -> bool {
+    /// Whether its driver ends this attempt for a move.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_moving(&self, attempt: u32) -> bool {
         MOVING.get(&self.rest) == Some(attempt)
     }
 

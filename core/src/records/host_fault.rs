@@ -1,7 +1,7 @@
 //! Failures that are a host's and not a user's (rule E10).
 //!
-//! Released errors, reports and messages have no field for them. So a fault is stored as the class of
-//! a [`JobError`], which older releases only show.
+//! Released errors, reports and messages have no field for them. So a fault is stored as the last
+//! line of a [`JobError`]'s stack, which older releases only show.
 
 use super::context::{ContextRecord, LifeRecord};
 use super::extension::Extension;
@@ -14,8 +14,7 @@ use std::time::Duration;
 pub(super) const FAILED_HOSTS: Extension<Vec<FailedHost>> = Extension::new("failed_hosts");
 pub(super) const JOB_FAULT: Extension<JobFault> = Extension::new("host_fault");
 
-/// An engine renames an exception of users' code that has such a class.
-const CLASS_PREFIX: &str = "doyen.HostFault/";
+const TAG_PREFIX: &str = "host fault: ";
 /// How many launches of one start may fail by their hosts.
 pub const TRIES_MAX: usize = 5;
 /// A host counts as broken for this long after its last failure, unless it proves to be well.
@@ -28,6 +27,8 @@ pub const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 pub enum HostFault {
     /// No blocks, inodes or quota are left.
     DiskFull,
+    /// A user's files do not fit on a disk that is not full. The work moves, but the host is well.
+    NoRoom,
     /// The disk is read-only or fails, or Doyen may not write its own folders.
     DiskUnusable,
     /// No process or thread can be started.
@@ -38,6 +39,8 @@ pub enum HostFault {
     NoMemory,
     /// The Spark, Java or Python of the server's configuration is missing or does not fit.
     NoSpark,
+    /// The data directory is mounted `noexec`, so the engine `process` can run no job.
+    NoExec,
     /// A driver cannot be started, dies at once, or does not reach the store. A fault of a newer
     /// release reads as this too.
     #[serde(other)]
@@ -48,54 +51,66 @@ impl HostFault {
     /// Every fault.
     pub const ALL: &[Self] = &[
         Self::DiskFull,
+        Self::NoRoom,
         Self::DiskUnusable,
         Self::NoProcesses,
         Self::NoDescriptors,
         Self::NoMemory,
         Self::NoSpark,
+        Self::NoExec,
         Self::NoDriver,
     ];
 
-    /// Its name in logs and error classes.
+    /// Its name in logs and errors.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::DiskFull => "disk-full",
+            Self::NoRoom => "no-room",
             Self::DiskUnusable => "disk-unusable",
             Self::NoProcesses => "no-processes",
             Self::NoDescriptors => "no-descriptors",
             Self::NoMemory => "no-memory",
             Self::NoSpark => "no-spark",
+            Self::NoExec => "no-exec",
             Self::NoDriver => "no-driver",
         }
     }
 
-    /// An error with this cause.
+    /// The error with this cause.
     #[must_use]
-    pub fn error(self, message: impl Into<String>) -> JobError {
-        JobError::new(self.tag(""), message)
+    pub fn mark(self, mut error: JobError) -> JobError {
+        error.stack = self.tag(&error.stack);
+        error
+    }
+
+    /// Removes the cause. Users' output may end like one, so a stack with such output needs this.
+    pub fn unmark(error: &mut JobError) {
+        while let Some((_, rest)) = Self::untag(&error.stack) {
+            error.stack.truncate(rest.len());
+        }
     }
 
     /// The cause of an error, if it is the host's.
     #[must_use]
     pub fn of(error: &JobError) -> Option<Self> {
-        Self::untag(&error.error_class).map(|(fault, _)| fault)
+        Self::untag(&error.stack).map(|(fault, _)| fault)
     }
 
-    /// Fault and message as one text, for a protocol that carries only that.
+    /// Adds a line with this fault to a text.
     #[must_use]
-    pub fn tag(self, message: &str) -> String {
-        let space = if message.is_empty() { "" } else { " " };
-        format!("{CLASS_PREFIX}{}{space}{message}", self.name())
+    pub fn tag(self, text: &str) -> String {
+        let newline = if text.is_empty() { "" } else { "\n" };
+        format!("{text}{newline}{TAG_PREFIX}{}", self.name())
     }
 
     /// The reverse of [`Self::tag`].
     #[must_use]
     pub fn untag(text: &str) -> Option<(Self, &str)> {
-        let text = text.strip_prefix(CLASS_PREFIX)?;
-        let (name, message) = text.split_once(' ').unwrap_or((text, ""));
+        let (rest, line) = text.rsplit_once('\n').unwrap_or(("", text));
+        let name = line.strip_prefix(TAG_PREFIX)?;
         let fault = Self::ALL.iter().find(|fault| fault.name() == name)?;
-        Some((*fault, message))
+        Some((*fault, rest))
     }
 }
 
@@ -104,11 +119,13 @@ impl fmt::Display for HostFault {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::DiskFull => "has a full disk",
+            Self::NoRoom => "has no room for files of that size",
             Self::DiskUnusable => "cannot write to its disk",
             Self::NoProcesses => "cannot start more processes",
             Self::NoDescriptors => "has no file descriptors left",
             Self::NoMemory => "is out of memory",
             Self::NoSpark => "has no usable Spark, Java or Python",
+            Self::NoExec => "cannot run programs from its data directory",
             Self::NoDriver => "starts no driver that reaches the store",
         })
     }
@@ -177,13 +194,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_is_read_from_the_class_only() {
+    fn a_fault_changes_neither_the_class_nor_the_message() {
         for &fault in HostFault::ALL {
-            assert_eq!(HostFault::of(&fault.error("why")), Some(fault));
-            assert_eq!(HostFault::untag(&fault.tag("a b")), Some((fault, "a b")));
+            let plain = JobError::new("doyen.EngineFailed", fault.tag("why"));
+            assert_eq!(HostFault::of(&plain), None);
+            let mut error = fault.mark(fault.mark(plain.clone()));
+            assert_eq!(HostFault::of(&error), Some(fault));
+            HostFault::unmark(&mut error);
+            assert_eq!(error, plain);
+            assert_eq!(HostFault::untag(&fault.tag("a\nb")), Some((fault, "a\nb")));
             assert_eq!(serde_json::json!(fault), fault.name());
-            let of_user = JobError::new("java.io.IOException", fault.tag("why"));
-            assert_eq!(HostFault::of(&of_user), None);
         }
     }
 }

@@ -34,7 +34,8 @@ fn launch_fails(world: &mut World, n: u64) {
     let (context, intent) = (context_id(n), world.owner(n).intent);
     match server_of(world, n) {
         1 => {
-            let error = Some(HostFault::DiskFull.error("no space"));
+            let error =
+                Some(HostFault::DiskFull.mark(JobError::new("doyen.LaunchFailed", "no space")));
             world.tell(Input::EffectReport(EffectReport::Launched {
                 context,
                 intent,
@@ -102,8 +103,10 @@ fn e10_a_start_fails_with_every_cause_once_all_hosts_have_failed() {
         launch_fails(&mut world, n);
         launch_fails(&mut world, n);
         let [first, second] = [1, 2].map(|server| s(server).address);
+        let error = world.ended(n).unwrap().error.unwrap();
+        assert_eq!(error.error_class, "doyen.LaunchFailed");
         assert_eq!(
-            world.ended(n).unwrap().error.unwrap().message,
+            error.message,
             format!("no fork (server {first} has a full disk; server {second} is out of memory)")
         );
     }
@@ -156,7 +159,11 @@ fn e10_a_users_error_marks_no_host() {
 fn e10_a_host_without_spark_is_avoided_for_spark_once_another_has_it() {
     let mut world = World::member(1, &[1, 2], 1);
     create(&mut world, 1, "spark");
-    engine_fails(&mut world, 1, HostFault::NoSpark.error("no Java"));
+    engine_fails(
+        &mut world,
+        1,
+        HostFault::NoSpark.mark(JobError::new("doyen.EngineFailed", "no Java")),
+    );
     assert!(host_events(&world).is_empty());
     starts(&mut world, 1);
     world.pass(ms(100));
@@ -166,4 +173,29 @@ fn e10_a_host_without_spark_is_avoided_for_spark_once_another_has_it() {
         assert_eq!(server_of(&world, n), server);
     }
     assert_eq!(host_events(&world), ["host-broken"]);
+}
+
+#[test]
+fn e10_files_that_do_not_fit_move_but_mark_no_host() {
+    let mut world = World::member(1, &[1, 2], 1);
+    create(&mut world, 1, "spark");
+    engine_fails(&mut world, 1, HostFault::NoRoom.mark(JobError::default()));
+    starts(&mut world, 1);
+    create(&mut world, 2, "spark");
+    assert_eq!([1, 2].map(|n| server_of(&world, n)), [2, 1]);
+    assert!(host_events(&world).is_empty());
+}
+
+#[test]
+fn e10_the_output_of_a_dead_driver_marks_no_host() {
+    let mut world = World::member(1, &[1, 2], 1);
+    create(&mut world, 1, "process");
+    starts(&mut world, 1);
+    world.tell(Input::EffectReport(EffectReport::Verified {
+        context: context_id(1),
+        driver: world.owner(1).owner.map(|owner| owner.driver),
+        verdict: Verdict::Dead,
+        last_output: HostFault::DiskFull.tag("printed"),
+    }));
+    assert_eq!(world.ended(1).unwrap().error.unwrap().stack, "printed");
 }

@@ -13,6 +13,7 @@ use doyen_core::identity::Address;
 use doyen_core::input::{Input, RequestId};
 use doyen_core::output::Output;
 use doyen_core::process::ClusterView;
+use doyen_core::records::silent_drivers::SilentDrivers;
 
 /// How the paths between nodes have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +75,9 @@ pub(crate) trait Executor: Sized {
 
     /// The watermark of a running server.
     fn watermark<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<Watermark>;
+
+    /// The drivers that a running server lists as silent.
+    fn silent_drivers<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<SilentDrivers>;
 
     /// The view that the process's HTTP layer sees, which may lag behind.
     fn published_view<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<ClusterView>;

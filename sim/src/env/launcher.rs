@@ -88,7 +88,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.observe(&Seen::Deed { node, deed });
     }
 
-    fn launch_fault(&self, id: NodeId, how: LaunchFault) -> bool {
+    pub(super) fn launch_fault(&self, id: NodeId, how: LaunchFault) -> bool {
         let mut faults = self.launch_faults.iter();
         faults.any(|(_, node, what)| *node == id && *what == how)
     }
@@ -391,7 +391,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
 }
 
 fn disk_full() -> JobError {
-    HostFault::DiskFull.error("No space left on device")
+    HostFault::DiskFull.mark(JobError::new(
+        "doyen.DriverError",
+        "No space left on device",
+    ))
 }
 
 /// The identity of a driver, which listens nowhere; the name keeps drivers of one host apart.

@@ -17,6 +17,7 @@ use doyen_core::jobs::server::ServerProcess;
 use doyen_core::output::{Answer, StopReason};
 use doyen_core::process::Process;
 use doyen_core::records::cluster::Secret;
+use doyen_core::records::silent_drivers::SilentDrivers;
 use doyen_core::time::Time;
 use std::rc::Rc;
 use std::time::Duration;
@@ -78,6 +79,13 @@ impl ProcessSpec {
 pub(crate) fn watermark_of(process: &Process) -> Option<Watermark> {
     match process {
         Process::Server(server) => Some(server.watermark().clone()),
+        Process::Driver(_) => None,
+    }
+}
+
+pub(crate) fn silent_drivers_of(process: &Process) -> Option<SilentDrivers> {
+    match process {
+        Process::Server(server) => server.silent_drivers().cloned(),
         Process::Driver(_) => None,
     }
 }

@@ -19,7 +19,7 @@ use super::relay::is_of_relay;
 use super::store::damage::DamageEvent;
 use super::tasks::is_of_runner;
 use crate::schedule::model::{At, FaultKind};
-use crate::trace::seen::{NodeId, Phase, Seen, Sink};
+use crate::trace::seen::{NodeId, Phase, Seen, Sink, TaskSeen};
 use doyen_core::input::Input;
 use doyen_core::time::Time;
 use std::time::Duration;
@@ -185,6 +185,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let views: Vec<_> = ids
             .filter_map(|id| Some((id, X::view(self, id)?)))
             .collect();
+        for &(node, _) in &views {
+            if let Some(list) = &X::silent_drivers(self, node).filter(|list| list.count > 0) {
+                self.sink
+                    .task_seen(self.now, &TaskSeen::DriversSilent { node, list });
+            }
+        }
         self.observe(&Seen::Views { views: &views });
         self.nodes.ids().for_each(|id| self.save_watermark(id));
         let next = self.now.after(SNAPSHOT_INTERVAL);

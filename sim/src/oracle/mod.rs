@@ -211,6 +211,7 @@ oracles! {
     drivers::harmless_expiry::HarmlessExpiry,
     drivers::timely_expiry::TimelyExpiry,
     drivers::truthful_endings::TruthfulEndings,
+    drivers::truthful_silence::TruthfulSilence,
     store::valid_timestamps::ValidTimestamps = "clocks",
     requests::job_admission::JobAdmission = "slots",
     requests::exact_quotas::ExactQuotas,

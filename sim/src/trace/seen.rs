@@ -533,6 +533,14 @@ pub enum TaskSeen<'a> {
         /// Otherwise the repair waits for old leases.
         is_complete: bool,
     },
+    /// A holder lists drivers as silent. This precedes each [`Seen::Views`] while it does.
+    #[doc(hidden)]
+    DriversSilent {
+        /// Its node.
+        node: NodeId,
+        /// What it has to store.
+        list: &'a doyen_core::records::silent_drivers::SilentDrivers,
+    },
 }
 
 /// How a request of a load ended for its client.

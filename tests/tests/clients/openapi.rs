@@ -25,14 +25,21 @@ async fn schemathesis(arguments: &str) {
     ]);
     Started::new(validate).end().await.ok();
 
-    let mut run = user.command(&python.with_file_name("schemathesis"));
-    run.env("PYTHONPATH", here()).env("NO_PROXY", "*");
-    run.arg("--config-file")
-        .arg(here().join("schemathesis.toml"));
-    run.args(["run", "openapi.json", "--no-color", "--url", &url]);
-    run.args(arguments.split(' '));
-    let ended = Started::new(run).end().await;
-    eprintln!("{}", ended.ok());
+    // The drains come last: a drained server would start no context for the other operations. They
+    // have no links for the stateful phase.
+    for filter in ["--exclude-path", "--phases=coverage,fuzzing --include-path"] {
+        let mut run = user.command(&python.with_file_name("schemathesis"));
+        run.env("PYTHONPATH", here()).env("NO_PROXY", "*");
+        run.arg("--config-file")
+            .arg(here().join("schemathesis.toml"));
+        run.args(["run", "openapi.json", "--no-color", "--url", &url]);
+        run.env("CLUSTER_ADDRESS", cluster.server(0).address());
+        run.args(filter.split(' ')).arg("/cluster/drains/{server}");
+        run.args(arguments.split(' '));
+        let ended = Started::new(run).end().await;
+        eprintln!("{}", ended.ok());
+    }
+    assert!(cluster.logs(10_000).contains("changed the drain"));
     let jobs = api.get("/jobs").await.unwrap().text();
     assert!(jobs.contains("FINISHED"), "no job ran: {jobs}");
 

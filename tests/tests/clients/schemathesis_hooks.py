@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import zlib
 from typing import Any
@@ -14,12 +15,12 @@ JOB = "quick"
 MISSING = "missing.py"
 # What could make a server fetch a URL, call one, or start Spark.
 REACHES_OUT = re.compile(r"(?i)callbackUrl|engine|\bcp\b|dependent-jar-uris|_method")
+# The cluster address of the server under test.
+SERVER = os.environ["CLUSTER_ADDRESS"]
 
 
 def before_load_schema(context: object, raw_schema: dict[str, Any]) -> None:
     del raw_schema["paths"]["/cluster/leave"]
-    # A drained server would start no context for the other operations.
-    del raw_schema["paths"]["/cluster/drains/{server}"]
     for path in raw_schema["paths"].values():
         for operation in path.values():
             parameters = operation.get("parameters", [])
@@ -28,6 +29,8 @@ def before_load_schema(context: object, raw_schema: dict[str, Any]) -> None:
             for parameter in parameters:
                 if parameter["name"] == "doyen.engine":
                     parameter["schema"]["enum"] = ["process"]
+                elif parameter["name"] == "server" and parameter["in"] == "path":
+                    parameter["schema"]["enum"] = [SERVER]
     # A field that the document lacks is a violation here, though clients must tolerate new ones.
     for schema in raw_schema["components"]["schemas"].values():
         if "properties" in schema:

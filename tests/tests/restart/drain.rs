@@ -194,6 +194,22 @@ async fn moves_at_the_deadline_use_up_no_restart_and_a_drained_site_starts_nothi
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[tokio::test]
+async fn only_a_stated_timeout_changes_the_deadline() {
+    let cluster = cluster_with(1, "").await;
+    let deadline = async |flags: &str| {
+        let line = format!("drain {}{flags}", cluster.server(0).address());
+        let [text, _] = doyen(&cluster, 0, &line, 0).await;
+        let (_, rest) = text.split_once("jobs may run until ").unwrap();
+        rest.lines().next().unwrap().to_owned()
+    };
+    let first = deadline(" --timeout 8h").await;
+    assert_eq!(deadline("").await, first);
+    assert_eq!(deadline(" --cordon").await, first);
+    assert!(deadline(" --timeout 1h").await < first);
+    stop_clean(cluster, &[]).await;
+}
+
 #[needs(Heavy, Release1b809747)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_released_holder_fails_the_command_and_a_released_driver_is_killed() {

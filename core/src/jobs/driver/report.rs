@@ -7,6 +7,7 @@ use super::restart::ENGINE_ENDED;
 use super::slots::{Outcome, Stage, cut};
 use crate::identity::JobId;
 use crate::input::EffectReport;
+use crate::records::host_fault::HostFault;
 use crate::records::job::{JobError, JobRefusal};
 
 impl Attempt {
@@ -112,7 +113,7 @@ impl Attempt {
         }
         if self.blame_host(&mut error, env) {
             // The job may have run, so a context that ends with this error must not move (E10).
-            "doyen.DriverError".clone_into(&mut error.error_class);
+            HostFault::unmark(&mut error);
         }
         if env.policy.is_some() && error.error_class == ENGINE_ENDED {
             // An engine reports the jobs that died with it before it reports its own exit.

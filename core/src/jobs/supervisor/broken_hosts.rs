@@ -1,7 +1,8 @@
 //! Learns which hosts are broken, and moves a start that has failed by its host (rule E10).
 //!
-//! The marks are in memory. A new holder learns them again, at the cost of one move for each. The
-//! hosts that a start has tried are in its record, so its budget outlasts a holder.
+//! Servers store what they find on their own disks. The marks from failed work are in memory: a new
+//! holder learns them again, at the cost of one move for each. The hosts that a start has tried are
+//! in its record, so its budget outlasts a holder.
 
 use super::Supervisor;
 use super::contexts::ContextRecords;
@@ -26,6 +27,8 @@ const AVOID_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, Default)]
 pub(super) struct BrokenHosts {
     marks: BTreeMap<String, Mark>,
+    /// What servers have stored about themselves.
+    reported: BTreeMap<String, HostFault>,
     /// Servers with a launch that no driver took in time, and no success since.
     stalled: BTreeSet<String>,
 }
@@ -43,8 +46,13 @@ impl Mark {
     }
 
     fn concerns(&self, context: &ContextRecord) -> bool {
-        self.fault != HostFault::NoSpark
-            || ContextSettings::parse(&context.settings).text("doyen.engine") != Some("process")
+        let is_process =
+            || ContextSettings::parse(&context.settings).text("doyen.engine") == Some("process");
+        match self.fault {
+            HostFault::NoSpark => !is_process(),
+            HostFault::NoExec => is_process(),
+            _ => true,
+        }
     }
 }
 
@@ -52,8 +60,47 @@ impl BrokenHosts {
     /// Whether this context should stay off that server for now.
     pub(super) fn avoids(&self, server: &str, context: &ContextRecord, now: Time) -> bool {
         planted!(BrokenHostAttracts => return false);
+        // E20: a context that was well until its move is not the one to try a host again.
+        let is_tried = |mark: &Mark| !mark.is_avoided(now) && !context.has_just_moved();
+        self.reported.contains_key(server)
+            || self
+                .mark_of(server, context, now)
+                .is_some_and(|mark| !is_tried(mark))
+    }
+
+    /// Whether that server has failed for such a context, and has not proved to be well since.
+    pub(super) fn is_broken(&self, server: &str, context: &ContextRecord, now: Time) -> bool {
+        self.reported.contains_key(server) || self.mark_of(server, context, now).is_some()
+    }
+
+    fn mark_of(&self, server: &str, context: &ContextRecord, now: Time) -> Option<&Mark> {
         let mark = self.marks.get(server);
-        mark.is_some_and(|mark| mark.is_avoided(now) && mark.concerns(context))
+        mark.filter(|mark| now < mark.since.after(REMEMBERED_FOR) && mark.concerns(context))
+    }
+
+    /// Takes over what the members have stored about their own hosts.
+    pub(super) fn follow_reports(
+        &mut self,
+        node: &mut NodeHandle<'_>,
+        stored: &BTreeMap<String, HostFault>,
+    ) {
+        for (server, _) in self
+            .reported
+            .extract_if(.., |server, _| !stored.contains_key(server))
+        {
+            self.marks.remove(&server);
+            node.event(ClusterEvent::HostRecovered { server });
+        }
+        for (server, &fault) in stored {
+            let is_member = node
+                .members()
+                .iter()
+                .any(|member| member.address.to_string() == *server);
+            if is_member && self.reported.insert(server.clone(), fault) != Some(fault) {
+                let server = server.clone();
+                node.event(ClusterEvent::HostBroken { server, fault });
+            }
+        }
     }
 
     fn mark(&mut self, node: &mut NodeHandle<'_>, FailedHost { server, fault }: FailedHost) {
@@ -82,7 +129,7 @@ impl BrokenHosts {
 
     /// A site may have no Spark at all, so a lack of it counts only once another host has it.
     fn note_failure(&mut self, node: &mut NodeHandle<'_>, host: FailedHost) {
-        if host.fault != HostFault::NoSpark {
+        if !matches!(host.fault, HostFault::NoSpark | HostFault::NoRoom) {
             self.mark(node, host);
         }
     }
@@ -149,10 +196,7 @@ impl Supervisor {
             .is_some_and(|at| at <= local.since);
         let is_placed = records.context.value.server().is_some();
         let error = match is_own && is_placed && had_store && !local.is_launch_refused {
-            true => JobError {
-                stack: error.stack,
-                ..HostFault::NoDriver.error(error.message)
-            },
+            true => HostFault::NoDriver.mark(error),
             false => error,
         };
         self.move_or_end(node, id, records, ContextState::Error, Some(error));
@@ -245,7 +289,8 @@ impl Supervisor {
         };
         let broken = &mut self.placer.broken;
         let is_refuted = |mark: &Mark| mark.since < placed_at && mark.concerns(context);
-        if broken.marks.get(server).is_some_and(is_refuted) {
+        if broken.marks.get(server).is_some_and(is_refuted) && !broken.reported.contains_key(server)
+        {
             broken.marks.remove(server);
             node.event(ClusterEvent::HostRecovered {
                 server: server.to_owned(),

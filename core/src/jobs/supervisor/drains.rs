@@ -3,7 +3,7 @@
 //! | on a drained server | with another server available | without one |
 //! |---|---|---|
 //! | a launch that no driver has taken | is superseded | waits, until its timeout |
-//! | a running context with a restart policy | is asked to move | stays |
+//! | a running context with a restart policy | is asked to move, once a host is well | stays |
 //! | a spare | is replaced | is stopped |
 
 use super::contexts::ContextRecords;
@@ -84,6 +84,11 @@ impl Supervisor {
         };
         // A holder that is not drained launches drivers itself if no other server can (E10).
         let covers_all = self.is_drained(node.me()) && !node.members().iter().any(is_open);
+        if let Some(record) = &self.drains.record {
+            self.placer
+                .broken
+                .follow_reports(node, &record.value.broken);
+        }
         let has_changed = take(&mut self.drains.has_changed);
         if replace(&mut self.drains.covers_all, covers_all) != covers_all || has_changed {
             self.view.contexts.keys().for_each(|id| self.agenda.add(id));
@@ -138,9 +143,12 @@ impl Supervisor {
         let context = &records.context.value;
         let requested = context.current_move().and_then(|request| request.deadline);
         // Past its deadline a request is final, since a kill may be on its way.
-        if requested.is_some_and(|deadline| node.store_time() >= deadline) {
+        if let Some(deadline) = requested.filter(|deadline| node.store_time() >= *deadline) {
             // A driver that follows it limits the stop itself, after its applications' grace period.
-            if !records.life.value.is_moving(context.attempt()) {
+            // One that has not written since may hold results for the store, and is left to its lease.
+            let has_store = records.life.modified >= deadline;
+            planted!(MoveKillsInOutage => let has_store = true);
+            if has_store && !records.life.value.is_moving(context.attempt()) {
                 self.kill_unmoved(node, &context.id, records, owner);
             }
             return true;
@@ -149,8 +157,18 @@ impl Supervisor {
         let timeout = Duration::from_millis(drain.and_then(|it| it.timeout_ms).unwrap_or(0));
         let wanted = drain.and_then(|drain| drain.deadline);
         let wanted = wanted.filter(|_| !self.drains.covers_all && context.may_move());
-        if wanted == context.current_move().and_then(|it| it.drain_deadline) {
-            return requested.is_some();
+        let is_blocked = wanted.is_some() && !self.has_well_host(node, context);
+        planted!(MovesToBrokenHost => let is_blocked = false);
+        if is_blocked {
+            // A mark can expire.
+            self.wake(node.now().after(VERIFY_EVERY));
+        }
+        let wanted = wanted.filter(|_| !is_blocked);
+        let stored = context
+            .current_move()
+            .map(|it| (it.drain_deadline, it.is_blocked));
+        if (wanted, is_blocked) == stored.unwrap_or_default() {
+            return requested.is_some() || is_blocked;
         }
         if let (Some(layout), Some(transaction)) = (node.layout(), node.fenced()) {
             let now = node.store_time();
@@ -162,6 +180,7 @@ impl Supervisor {
                 deadline: wanted.map(|at| if now < at { at } else { now.after(timeout) }),
                 ended: None,
                 retries: 0,
+                is_blocked,
             });
             let key = layout.context(&context.id);
             let transaction = transaction.put(key, encode(&record), records.context.version);
@@ -170,7 +189,7 @@ impl Supervisor {
         true
     }
 
-    /// E5 for a move: the driver hangs, or is of a release that ignores the request.
+    /// E5 for a move: the driver is of a release that ignores the request.
     fn kill_unmoved(
         &mut self,
         node: &mut NodeHandle<'_>,

@@ -357,12 +357,11 @@ fn ended(node: &NodeHandle<'_>, records: &ContextRecords, job: &JobRecord) -> Jo
     let driver_concluded = matches!(records.life.value.phase, DriverPhase::Ended { .. });
     let may_have_run = !driver_concluded || record.attempt().is_some();
     // E10: no host could prepare it.
-    let gone = match &records.context.value.error {
-        Some(error) if HostFault::of(error).is_some() => JobRefusal::LoadingFailed {
-            error: JobError::new(&error.error_class, &error.message),
-        },
-        Some(_) | None => JobRefusal::ContextGone,
-    };
+    let by_host = records.context.value.error.as_ref().and_then(|error| {
+        let error = HostFault::of(error)?.mark(JobError::new(&error.error_class, &error.message));
+        Some(JobRefusal::LoadingFailed { error })
+    });
+    let gone = by_host.unwrap_or(JobRefusal::ContextGone);
     if !record.is_listed() && !may_have_run {
         let refusal = gone;
         record.state = JobState::Refused { refusal };

@@ -40,6 +40,7 @@ use crate::once::Once;
 use crate::planted::planted;
 use crate::records::context::IntentNumber;
 use crate::records::drain::is_drains;
+use crate::records::host_fault::HostFault;
 use crate::records::job::JobError;
 use crate::records::layout::Layout;
 use crate::records::singleton::Epoch;
@@ -201,6 +202,7 @@ impl Supervisor {
                         "Context's driver process ended unexpectedly",
                     );
                     error.stack.clone_from(last_output);
+                    HostFault::unmark(&mut error);
                     self.local(context).over = Some(error);
                 } else if (self.locals.get(context))
                     .is_some_and(|local| driver.is_some() && local.killed == *driver)

@@ -14,6 +14,7 @@ use crate::records::context::{
     ContextRecord, ContextState, Intent, IntentKind, IntentNumber, Owner,
 };
 use crate::records::host_fault::{FailedHost, HostFault};
+use crate::records::job::JobError;
 use crate::time::Time;
 use crate::wire::{Message, Placement};
 use std::cmp::Reverse;
@@ -24,6 +25,7 @@ use std::time::Duration;
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long no driver is placed on a server that has refused a launch, or was late.
 const AVOID_FOR: Duration = Duration::from_secs(60);
+const LAUNCH_FAILED: &str = "doyen.LaunchFailed";
 
 /// The holder's in-memory state for placing drivers.
 #[derive(Clone, Debug, Default)]
@@ -159,7 +161,24 @@ impl Supervisor {
     /// Whether the context may go to a host that is not ruled out.
     pub(super) fn has_other_host(&self, node: &NodeHandle<'_>, context: &ContextRecord) -> bool {
         let failed = ruled_out(node, context);
-        let is_open = |member| self.takes_drivers(node, member) && !has_failed(&failed, member);
+        self.has_host(node, context, |member| !has_failed(&failed, member))
+    }
+
+    /// Whether the context may go to a host that is not known to be broken.
+    pub(super) fn has_well_host(&self, node: &NodeHandle<'_>, context: &ContextRecord) -> bool {
+        self.has_host(node, context, |member| {
+            let server = member.address.to_string();
+            !self.placer.broken.is_broken(&server, context, node.now())
+        })
+    }
+
+    fn has_host(
+        &self,
+        node: &NodeHandle<'_>,
+        context: &ContextRecord,
+        fits: impl Fn(&Identity) -> bool,
+    ) -> bool {
+        let is_open = |member| self.takes_drivers(node, member) && fits(member);
         match ContextSettings::parse(&context.settings).text("doyen.placement") {
             None | Some("local") if self.keeps_local(node) => is_open(node.me()),
             _ => node.members().iter().any(is_open),
@@ -239,7 +258,7 @@ impl Supervisor {
             .as_ref()
             .and_then(|response| response.as_ref().err());
         if let Some((fault, message)) = refusal.and_then(|text| HostFault::untag(text)) {
-            let error = Some(fault.error(message));
+            let error = Some(fault.mark(JobError::new(LAUNCH_FAILED, message)));
             return self.move_or_end(node, &context.id, records, ContextState::Error, error);
         }
         let server = launcher.address.to_string();
@@ -257,8 +276,13 @@ impl Supervisor {
             return self.supersede(node, &context.id, records);
         }
         let fault = HostFault::NoDriver;
-        let error =
-            fault.error(refusal.map_or("No driver took the context in time", String::as_str));
+        let error = fault.mark(match refusal {
+            Some(message) => JobError::new(LAUNCH_FAILED, message),
+            None => JobError::new(
+                "java.lang.RuntimeException",
+                "No driver took the context in time",
+            ),
+        });
         self.leave_host(
             node,
             records,

@@ -4,6 +4,7 @@ use super::{Contacts, Supervisor};
 use crate::identity::ContextId;
 use crate::jobs::contacts::REPORT_INTERVAL;
 use crate::jobs::purpose::NodeHandle;
+use crate::planted::planted;
 use crate::records::context::DriverPhase;
 use crate::records::silent_drivers::{Silence, SilentDrivers};
 use crate::store::transaction::Version;
@@ -63,13 +64,16 @@ impl Supervisor {
         let now = node.now();
         let driver = self.view.owners.get(id)?.value.owner.as_ref()?.driver;
         let heartbeat = drivers.get(driver).map(|contact| contact.heard);
+        planted!(SilenceUnnoticed => return None);
         let slack = node
             .times()
             .driver_beat
             .saturating_mul(MISSED_HEARTBEATS_MAX);
         // A driver that reaches only other servers is reported at this interval.
         let mut timeout = REPORT_INTERVAL.saturating_add(slack);
-        if heartbeat.is_some_and(|at| now.since(at) < timeout) {
+        let is_heard = heartbeat.is_some_and(|at| now.since(at) < timeout);
+        planted!(SilentDespiteHeartbeats => let is_heard = false);
+        if is_heard {
             return None;
         }
         let context = &self.view.contexts.get(id)?.value;

@@ -9,7 +9,6 @@ use super::output::{Capture, JobLog};
 use super::paths::{DriverFolder, make_private, plain_name, write_private};
 use doyen_auth::engine_user;
 use doyen_auth::engine_user::{Access, share};
-use doyen_core::records::host_fault::HostFault;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal, Payload};
 use std::fs;
 use std::io;
@@ -75,7 +74,8 @@ impl JobEnd {
 
     /// The keeper could not start the job's process.
     pub(super) fn not_started(reason: String) -> Self {
-        host_fault::of_keeper(&reason).map_or_else(|| Self::loading_failed(reason), Self::from)
+        host_fault::of_keeper("doyen.LoadingFailed", &reason)
+            .map_or_else(|| Self::loading_failed(reason), Self::from)
     }
 
     /// Turns a refusal by the host into a failure if the job has run after all, or `judge` finds
@@ -83,7 +83,7 @@ impl JobEnd {
     pub(super) fn judged(self, has_run: bool, judge: impl FnOnce(JobError) -> JobError) -> Self {
         match self {
             Self::Refused(JobRefusal::LoadingFailed { error })
-                if HostFault::of(&error).is_some() =>
+                if host_fault::tag_of(&error).is_some() =>
             {
                 match has_run {
                     true => Self::Failed(judge(error)),
@@ -98,7 +98,7 @@ impl JobEnd {
 /// A job that its host cannot prepare is refused, so that it may start elsewhere (E10).
 impl From<JobError> for JobEnd {
     fn from(error: JobError) -> Self {
-        match HostFault::of(&error) {
+        match host_fault::tag_of(&error) {
             Some(_) => Self::Refused(JobRefusal::LoadingFailed { error }),
             None => Self::Failed(error),
         }

@@ -143,6 +143,7 @@ async fn fetch(base: &EngineBase, job: &JobRecord) -> Result<UsedCopy, JobEnd> {
             "the job names no binary: a job of engine `process` needs an executable",
         ));
     };
+    crate::host_fault::check_executable("doyen.LoadingFailed", base.folder.path())?;
     let fetched = base.setup.binaries.fetch(entry).await?;
     if !is_program(&fetched)? {
         return Err(JobEnd::loading_failed(

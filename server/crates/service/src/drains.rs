@@ -9,6 +9,7 @@ use doyen_core::identity::{ContextId, Role};
 use doyen_core::jobs::drain::{DrainChange, DrainError, DrainRequest, Fate, drains_in};
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::drain::Drain;
+use doyen_core::records::host_fault::HostFault;
 use doyen_core::records::job::{JobRecord, JobState};
 use doyen_core::records::singleton::SingletonRecord;
 use doyen_core::store::transaction::Query;
@@ -26,6 +27,8 @@ const CONTEXTS_PER_READ: usize = 100;
 pub struct Drains {
     /// By cluster address.
     pub servers: BTreeMap<String, Drain>,
+    /// The servers that find their own hosts broken.
+    broken: BTreeMap<String, HostFault>,
     /// Whether the current singleton holder follows them.
     pub is_confirmed: bool,
 }
@@ -68,11 +71,22 @@ async fn read(service: &Service) -> Result<Drains, Error> {
     let found = service
         .read(Query::keys([layout.drains(), layout.singleton()]))
         .await?;
-    let record = drains_in(&found, &layout.drains())?;
+    let mut record = drains_in(&found, &layout.drains())?;
+    // A server that has left cannot remove its entry.
+    let view = service.gateway.view();
+    let addresses = || {
+        view.members
+            .iter()
+            .map(|it| it.identity.address.to_string())
+    };
+    record
+        .broken
+        .retain(|server, _| addresses().any(|it| it == *server));
     let singleton = found.records.get(&layout.singleton());
     let singleton = singleton.and_then(|stored| stored.value.read::<SingletonRecord>().ok());
     Ok(Drains {
         servers: record.servers,
+        broken: record.broken,
         is_confirmed: singleton
             .is_some_and(|it| Some(it.holder.incarnation) == record.confirmed_by),
     })
@@ -108,14 +122,23 @@ pub async fn evidence(service: &Service) -> Result<Vec<String>, Error> {
     Ok(lines)
 }
 
-/// The same for drains that leave no server to launch drivers.
-pub async fn evidence_of_all_drained(service: &Service) -> Result<Vec<String>, Error> {
+/// The same for drains and broken hosts that leave no server to launch drivers.
+pub async fn evidence_of_no_server(service: &Service) -> Result<Vec<String>, Error> {
     let drains = read(service).await?;
     // A server that is no member does not know the others.
     let is_member = service.gateway.view().ready;
-    let is_closed = !drains.servers.is_empty() && open_servers(service, &drains).is_empty();
-    let line = (is_member && is_closed).then(|| "every available server is drained".to_owned());
-    Ok(Vec::from_iter(line))
+    let has_cause = !drains.servers.is_empty() || !drains.broken.is_empty();
+    if !is_member || !has_cause || !open_servers(service, &drains).is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut lines = vec!["every available server is drained or broken".to_owned()];
+    lines.extend(
+        drains
+            .broken
+            .iter()
+            .map(|(server, fault)| format!("server {server} {fault}")),
+    );
+    Ok(lines)
 }
 
 /// The servers that can launch drivers, as this one sees them.
@@ -126,7 +149,9 @@ fn open_servers(service: &Service, drains: &Drains) -> Vec<String> {
     });
     let addresses = members.map(|member| member.identity.address.to_string());
     addresses
-        .filter(|address| !drains.servers.contains_key(address))
+        .filter(|address| {
+            !drains.servers.contains_key(address) && !drains.broken.contains_key(address)
+        })
         .collect()
 }
 

@@ -62,14 +62,14 @@ pub(super) fn start(service: &Arc<Service>) {
             let Some(service) = weak.upgrade() else {
                 return;
             };
-            let (silent, drained, all_drained) = tokio::join!(
+            let (silent, drained, no_server) = tokio::join!(
                 silence::evidence(&service),
                 drains::evidence(&service),
-                drains::evidence_of_all_drained(&service),
+                drains::evidence_of_no_server(&service),
             );
             publish(Cause::DriverSilent, silent);
             publish(Cause::HostDrained, drained);
-            publish(Cause::AllServersDrained, all_drained);
+            publish(Cause::NoUsableServer, no_server);
         }
     };
     service.extras.tasks.spawn("the probe for problems", task);

@@ -11,6 +11,8 @@ use reqwest::Method;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -31,15 +33,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(45);
 /// How long after the deadline drivers may take to stop or lose their lease, and to start elsewhere.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long a repeat without a timeout waits for jobs once the deadline has passed.
+const OVERDUE_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DrainArgs {
     /// Its address as `doyen members` shows it, or only its host
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     server: String,
-    /// How long running jobs may take
-    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "5m")]
-    timeout: Duration,
+    /// How long running jobs may take [default: 5m, or until the deadline of a drain under way]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    timeout: Option<Duration>,
     /// A note for other operators, which `doyen members` shows
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
@@ -103,13 +107,20 @@ enum Fate {
 }
 
 impl Drain {
+    /// `None` unless its deadline is ahead.
+    fn time_left(&self) -> Option<Duration> {
+        let deadline = OffsetDateTime::parse(self.deadline.as_ref()?, &Rfc3339).ok()?;
+        (deadline - OffsetDateTime::now_utc()).try_into().ok()
+    }
+
     pub(in crate::cli) fn line(&self) -> String {
         let since = output::time(&self.since.as_str().into());
         let mut line = format!("Drained: {} since {since}, by {}", self.server, self.user);
         line.extend(self.reason.iter().map(|reason| format!(" ({reason})")));
-        if self.deadline.is_none() {
-            line.push_str("; its contexts do not move");
-        }
+        line.push_str(&match &self.deadline {
+            Some(at) => format!("; jobs may run until {}", output::time(&at.as_str().into())),
+            None => "; its contexts do not move".to_owned(),
+        });
         if !self.confirmed {
             line.push_str("; NOT confirmed by the singleton holder");
         }
@@ -166,6 +177,7 @@ impl Report {
     fn verdict(
         &self,
         args: &DrainArgs,
+        timeout: Duration,
         waited: Duration,
         unconfirmed: Duration,
     ) -> Option<Result<(), Error>> {
@@ -193,11 +205,11 @@ impl Report {
         }
         let (limit, what) = if self.remaining().any(Context::is_leaving) {
             (
-                args.timeout.saturating_add(MOVE_TIMEOUT),
+                timeout.saturating_add(MOVE_TIMEOUT),
                 "contexts are still moving off",
             )
         } else if self.remaining().any(Context::is_working) {
-            (args.timeout, "jobs still run on")
+            (timeout, "jobs still run on")
         } else {
             return failed(format!(
                 "{server} takes no new contexts, but still has some that cannot move; `doyen \
@@ -267,7 +279,10 @@ pub(super) async fn run(client: &Client, args: &DrainArgs, json: bool) -> Result
         request(Method::GET, &args.server)
     } else {
         request(Method::PUT, &args.server)
-            .query("timeout", Some(args.timeout.as_millis().div_ceil(1_000)))
+            .query(
+                "timeout",
+                args.timeout.map(|it| it.as_millis().div_ceil(1_000)),
+            )
             .query("cordon", args.cordon.then_some(true))
             .query("reason", args.reason.as_ref())
     };
@@ -298,17 +313,27 @@ pub(super) async fn run(client: &Client, args: &DrainArgs, json: bool) -> Result
 /// Keeps `report` current until it has a verdict.
 async fn watch(client: &Client, args: &DrainArgs, report: &mut Report) -> Result<(), Error> {
     let began = Instant::now();
+    let left = report.drain.as_ref().and_then(Drain::time_left);
+    let timeout = args.timeout.or(left).unwrap_or(OVERDUE_TIMEOUT);
+    if let Some(deadline) = report.drain.as_ref().and_then(|it| it.deadline.as_deref()) {
+        let deadline = output::time(&deadline.into());
+        client
+            .progress
+            .note(&format!("jobs may run until {deadline}"));
+    }
     let mut unconfirmed_since = None;
     loop {
         let is_confirmed = report.drain.as_ref().is_some_and(|drain| drain.confirmed);
         unconfirmed_since = (!is_confirmed).then(|| unconfirmed_since.unwrap_or_else(Instant::now));
         let unconfirmed = unconfirmed_since.map_or(Duration::ZERO, |since| since.elapsed());
-        if let Some(verdict) = report.verdict(args, began.elapsed(), unconfirmed) {
+        if let Some(verdict) = report.verdict(args, timeout, began.elapsed(), unconfirmed) {
             return verdict;
         }
-        report.show_progress(client, args.timeout.saturating_sub(began.elapsed()));
+        report.show_progress(client, timeout.saturating_sub(began.elapsed()));
         tokio::time::sleep(POLL_INTERVAL).await;
-        let next = Report::fetch(client, &request(Method::GET, &report.server)).await?;
+        let next = Report::fetch(client, &request(Method::GET, &report.server)).await;
+        let goes_on = "the drain goes on; repeat the command to watch it";
+        let next = next.inspect_err(|_| client.progress.note(goes_on))?;
         let mut ended = Vec::new();
         let names: BTreeSet<&str> = next.contexts.iter().map(|it| it.name.as_str()).collect();
         for gone in report
@@ -356,14 +381,16 @@ mod tests {
             }));
             let args = DrainArgs {
                 server: "a".to_owned(),
-                timeout: Duration::from_secs(10),
+                timeout: None,
                 reason: None,
                 cordon,
                 dry_run: false,
                 undo: false,
             };
             let waited = Duration::from_secs(seconds);
-            let verdict = report.unwrap().verdict(&args, waited, waited);
+            let verdict = report
+                .unwrap()
+                .verdict(&args, Duration::from_secs(10), waited, waited);
             let code = verdict.map(|end| end.err().map_or(0, |error| error.exit_code()));
             assert_eq!(code, expected, "{fate} after {seconds} s");
         }

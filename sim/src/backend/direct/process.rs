@@ -9,7 +9,7 @@ use crate::env::Env;
 use crate::env::clock::ClockChange;
 use crate::env::events::{Event as EnvEvent, Life};
 use crate::env::executor::{Executor, PathChange};
-use crate::env::lifecycle::{ProcessSpec, watermark_of};
+use crate::env::lifecycle::{ProcessSpec, silent_drivers_of, watermark_of};
 use crate::panics::caught;
 use crate::schedule::model::{Fault, FaultKind, Schedule};
 use crate::trace::seen::{Ended, NodeId, Seen, Sink};
@@ -18,6 +18,7 @@ use doyen_core::identity::{Address, Identity};
 use doyen_core::input::{Input, RequestId};
 use doyen_core::output::{Output, StopReason};
 use doyen_core::process::{ClusterView, Process};
+use doyen_core::records::silent_drivers::SilentDrivers;
 use doyen_core::time::Time;
 use doyen_core::wire::Message;
 use std::collections::{BTreeMap, VecDeque};
@@ -200,6 +201,10 @@ impl Executor for EventLoop {
 
     fn watermark<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<Watermark> {
         watermark_of(env.nodes[id].runtime.core.as_ref()?)
+    }
+
+    fn silent_drivers<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<SilentDrivers> {
+        silent_drivers_of(env.nodes[id].runtime.core.as_ref()?)
     }
 
     fn published_view<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<ClusterView> {

@@ -7,7 +7,7 @@ use crate::env::Env;
 use crate::env::clock::ClockChange;
 use crate::env::events::{Event, Life};
 use crate::env::executor::{Executor, PathChange};
-use crate::env::lifecycle::{ProcessSpec, watermark_of};
+use crate::env::lifecycle::{ProcessSpec, silent_drivers_of, watermark_of};
 use crate::env::paths::{Path, Quality, Side};
 use crate::env::store::TIMED_OUT;
 use crate::trace::seen::{Ended, NodeId, Seen, Sink};
@@ -17,6 +17,7 @@ use doyen_core::input::{Command, EffectReport, Input, RequestId, Ticket};
 use doyen_core::jobs::relay::Route;
 use doyen_core::output::{Answer, Output, StopReason};
 use doyen_core::process::ClusterView;
+use doyen_core::records::silent_drivers::SilentDrivers;
 use doyen_core::store::transaction::{Change, CommitOutcome, ReadOutcome};
 use doyen_core::time::Time;
 use doyen_runtime::host::{HostHandle, HostParts, start};
@@ -223,6 +224,11 @@ impl Executor for Machines {
     fn watermark<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<Watermark> {
         let shared = env.nodes[id].runtime.process.as_ref()?.port.shared();
         watermark_of(shared.core.as_ref()?)
+    }
+
+    fn silent_drivers<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<SilentDrivers> {
+        let shared = env.nodes[id].runtime.process.as_ref()?.port.shared();
+        silent_drivers_of(shared.core.as_ref()?)
     }
 
     fn published_view<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<ClusterView> {

@@ -47,8 +47,8 @@ pub(super) struct Options {
     /// The number of threads. Default: one for each core.
     #[arg(long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
-    /// With --planted: CPU seconds to search for a bug in each of twelve suites, the default one
-    /// and ten for rare situations.
+    /// With --planted: CPU seconds to search for a bug in each suite: the default one, and
+    /// those for rare situations.
     #[arg(
         long = "search-time",
         alias = "patience",

@@ -27,7 +27,7 @@ const SHRINK_RUNS_MAX: u32 = 600;
 
 /// The suites that are searched, in order: the default one, large clusters, isolated drivers, rare
 /// situations, gossip floods, the other downing strategies, quotas, warm spares, relayed drivers,
-/// overload, teams, contexts in several pages, a damaged store and drains.
+/// overload, teams, contexts in several pages, broken hosts, a damaged store and drains.
 const SUITES: [&str; 15] = [
     "",
     include_str!("../../../suites/crowds.toml"),

@@ -7,7 +7,7 @@ use crate::env::executor::Executor;
 use crate::schedule::model::{Ask, At, Request};
 use crate::schedule::settings::address_of;
 use crate::trace::seen::{NodeId, Sink};
-use doyen_core::jobs::drain::{DrainChange, DrainRequest};
+use doyen_core::jobs::drain::{DrainChange, DrainRequest, DrainTimeout};
 use doyen_core::store::transaction::TransactionId;
 use std::time::Duration;
 
@@ -20,7 +20,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         let request = match ask.what {
             Request::Drain { timeout, .. } => DrainRequest::Drain {
-                timeout: timeout.map(At::duration),
+                timeout: timeout
+                    .map(At::duration)
+                    .map_or(DrainTimeout::Cordon, DrainTimeout::Stated),
                 user: ask.user(),
                 reason: None,
             },

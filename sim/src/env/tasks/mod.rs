@@ -8,6 +8,7 @@ mod budget;
 mod configured;
 mod drains;
 mod gateway;
+mod host_reports;
 mod livy;
 mod lost_drivers;
 mod operations;
@@ -27,6 +28,7 @@ use doyen_core::input::{Command, Input, RequestId, Ticket};
 use doyen_core::jobs::application::{ManagerResponse, Tag};
 use doyen_core::jobs::budget::{BudgetResponse, Changes};
 use doyen_core::jobs::drain::DrainChange;
+use doyen_core::jobs::host_report::HostReport;
 use doyen_core::jobs::livy::Notifications;
 use doyen_core::jobs::lost_drivers::Verdicts;
 use doyen_core::jobs::quota::Charged;
@@ -35,6 +37,7 @@ use doyen_core::jobs::retention::StorageResponse;
 use doyen_core::jobs::task::{Reply, Step, Task};
 use doyen_core::output::Answer;
 use doyen_core::records::context::IntentNumber;
+use doyen_core::records::host_fault::HostFault;
 use doyen_core::records::layout::Layout;
 use doyen_core::records::quota::Account;
 use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
@@ -92,6 +95,7 @@ enum Running {
     Stop(Box<resets::StopTask>),
     Search(lost_drivers::SearchTask),
     Drain(DrainChange),
+    HostReport(HostReport),
 }
 
 /// What the tasks of a process do next.
@@ -122,6 +126,7 @@ pub(crate) enum StepResult {
     Answer(Answer),
     Reset(ResetResponse),
     Verdicts(Verdicts),
+    Host(Option<HostFault>),
 }
 
 /// A kind of response that [`StepResult`] can hold.
@@ -197,7 +202,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// Plans the start of a new server's periodic tasks.
     pub(super) fn plan_tasks(&mut self, life: Life) {
-        if self.manager.is_some() || self.objects.is_some() || self.livy.is_some() {
+        if self.manager.is_some()
+            || self.objects.is_some()
+            || self.livy.is_some()
+            || self.has_full_disks()
+        {
             let event = Event::Task(life, Box::new(TaskEvent::Start));
             self.queue.push(self.now.after(START_INTERVAL), event);
         }
@@ -207,6 +216,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let Some(cluster) = self.nodes[life.node].process.cluster.clone() else {
             return self.plan_tasks(life);
         };
+        if self.has_full_disks() {
+            self.start_host_report(life);
+        }
         if self.manager.is_some() {
             self.start_reaper(life, cluster.clone());
         }
@@ -231,6 +243,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Running::Configured(task) => self.resume_configured(life, task, result),
             Running::Stop(task) => self.resume_stop(life, task, result),
             Running::Drain(task) => self.resume_drain(life, task, result),
+            Running::HostReport(task) => self.resume_host_report(life, task, result),
             Running::Search(task) => self.resume_search(life, task, result),
         }
     }

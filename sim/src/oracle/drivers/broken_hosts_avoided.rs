@@ -2,13 +2,14 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
-//! | a host is reported as broken only after a failure of its own, or for a late driver | nothing |
+//! | a host is reported as broken only after a failure or report of its own, or for a late driver | nothing |
 //! | a start tries a limited number of hosts | nothing |
 //! | no start or ad-hoc job fails by its host while a well one is left to try | only hosts have failed |
-//! | no driver is placed on a host that has just begun to fail, while a well one is there | the same |
+//! | no driver is placed on a host that has just begun to fail or reports a fault, while a well one is there | the same |
 //!
 //! The last two are about the placements `spread` and `pack`. Rule E10.
 
+use crate::oracle::support::drains::KNOWN_AFTER;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
@@ -73,7 +74,7 @@ impl Oracle for BrokenHostsAvoided {
 
     fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
         match seen {
-            Seen::Output { node, output } => self.output(at, *node, output)?,
+            Seen::Output { node, output } => self.output(at, *node, output, facts)?,
             Seen::Input {
                 node,
                 input: Input::EffectReport(report),
@@ -109,7 +110,13 @@ impl Oracle for BrokenHostsAvoided {
 }
 
 impl BrokenHostsAvoided {
-    fn output(&mut self, at: Time, node: NodeId, output: &Output) -> Result<(), Violation> {
+    fn output(
+        &mut self,
+        at: Time,
+        node: NodeId,
+        output: &Output,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
         match output {
             Output::Effect(Effect::StartEngine { context }) => {
                 self.hosts.insert(node, context.server().map(str::to_owned));
@@ -124,7 +131,9 @@ impl BrokenHostsAvoided {
                 ensure!(
                     NAME,
                     at,
-                    may_be_late || self.failed.contains_key(server),
+                    may_be_late
+                        || facts.drains.broken.had(server, at, Duration::MAX)
+                        || self.failed.contains_key(server),
                     "blamed",
                     "the holder says that {server} {fault}, though nothing has failed by its host"
                 );
@@ -183,6 +192,14 @@ impl BrokenHostsAvoided {
             "attracted",
             "context {id} was placed on {server}, whose host has just failed, beside a well one"
         );
+        let reported = facts.drains.broken.since(server);
+        ensure!(
+            NAME,
+            at,
+            !is_launch || reported.is_none_or(|since| at.since(since) <= KNOWN_AFTER),
+            "report ignored",
+            "context {id} was placed on {server}, which reports a broken host, beside a well one"
+        );
         Ok(())
     }
 
@@ -209,7 +226,7 @@ impl BrokenHostsAvoided {
                 let joined = self.joined.get(&life.node);
                 joined.is_some_and(|since| at.since(*since) > CONNECTED_AFTER)
                     && !broken.contains(&&life.name)
-                    && !facts.drains(Some(&life.identity.address.to_string()))
+                    && !facts.is_drained(&life.identity)
             })
     }
 }

@@ -4,23 +4,31 @@
 //! | --- | --- |
 //! | once a holder has confirmed a drain, no later launch on that server leads to an attempt | nothing |
 //! | only a context with a restart policy is asked to move, and only off a server that was drained | nothing |
+//! | none is asked while the holder names all other hosts as broken | only hosts have failed |
 //! | a move interrupts no job before its deadline | no fault so far |
+//! | it kills only a driver that has written its status since the deadline | nothing |
 //! | a move names the drain as its cause, and does not count as a consecutive restart | nothing |
-//! | in the end the holder has confirmed the drains, and their spares and movable contexts are gone | the faults end; another server runs |
+//! | in the end the holder has confirmed the drains, and their spares and movable contexts are gone | the faults end; another server is well |
+//! | in the end no server reports a broken host | the faults end |
 //!
 //! Rule E20.
 
-use crate::oracle::support::facts::Facts;
+use crate::oracle::support::drains::{KNOWN_AFTER, written_drains};
+use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{Seen, TaskSeen, Written};
+use crate::schedule::model::FaultKind;
+use crate::trace::seen::{NodeId, Seen, TaskSeen, Written};
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::jobs::application::is_cluster_mode;
-use doyen_core::output::{Effect, Output};
-use doyen_core::records::context::{ContextRecord, DriverPhase, IntentKind, IntentNumber};
-use doyen_core::records::drain::{DrainsRecord, MOVE_ERROR_CLASS, is_drains};
+use doyen_core::output::{ClusterEvent, Effect, Output};
+use doyen_core::records::context::{
+    ContextRecord, ContextState, DriverPhase, IntentKind, IntentNumber,
+};
+use doyen_core::records::drain::{DrainsRecord, MOVE_ERROR_CLASS};
+use doyen_core::records::host_fault::REMEMBERED_FOR;
 use doyen_core::time::{Stamp, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +44,10 @@ pub(crate) struct DrainedServers {
     deadlines: BTreeMap<String, Stamp>,
     /// The drivers that stopped their engine while it ran a job.
     interrupters: BTreeSet<Incarnation>,
+    /// When each holder named a host as broken.
+    broken: BTreeMap<(NodeId, String), Time>,
+    /// When each context's driver status was last written.
+    statuses: BTreeMap<ContextId, Stamp>,
     awaited: Option<String>,
 }
 
@@ -45,11 +57,15 @@ impl Oracle for DrainedServers {
     }
 
     fn listens(&self) -> u32 {
-        kinds::STORE | kinds::EFFECT | kinds::VIEWS
+        kinds::STORE | kinds::EFFECT | kinds::EVENT | kinds::VIEWS
     }
 
     fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
         match seen {
+            Seen::Output {
+                node,
+                output: Output::Event(event),
+            } => self.event(at, *node, event),
             _ if self.record.is_none() => {}
             Seen::Store(written) => {
                 self.note_drains(written);
@@ -64,6 +80,21 @@ impl Oracle for DrainedServers {
                 let driver = facts.at_node(*node).map(|life| life.identity.incarnation);
                 let runs_job = |driver: &Incarnation| facts.runs.values().any(|by| by == driver);
                 self.interrupters.extend(driver.filter(runs_job));
+            }
+            Seen::Output {
+                output: Output::Effect(Effect::Kill { context, owner, .. }),
+                ..
+            } if facts.is_current(owner.driver) => {
+                let record = facts.records.contexts.get(context).map(|it| &it.value);
+                let running = record.filter(|it| it.state == ContextState::Running);
+                let deadline = running.and_then(|it| it.current_move()?.deadline);
+                ensure!(
+                    NAME,
+                    at,
+                    self.statuses.get(context).copied() >= deadline,
+                    "killed",
+                    "the driver of context {context} is killed, though it has had no store since the deadline"
+                );
             }
             Seen::Views { .. } => self.awaited = self.unfinished(facts),
             _ => {}
@@ -88,10 +119,48 @@ impl Oracle for DrainedServers {
 }
 
 impl DrainedServers {
+    fn event(&mut self, at: Time, node: NodeId, event: &ClusterEvent) {
+        match event {
+            ClusterEvent::HostBroken { server, .. } => {
+                self.broken.insert((node, server.clone()), at);
+            }
+            ClusterEvent::HostRecovered { server } => {
+                self.broken.remove(&(node, server.clone()));
+            }
+            ClusterEvent::OfficeReady { .. } => self.broken.retain(|(by, _), _| *by != node),
+            _ => {}
+        }
+    }
+
+    /// Whether the holder has named every host that could take this context as broken.
+    fn has_no_target(&self, context: &ContextRecord, facts: &Facts) -> bool {
+        let Some(holder) = facts.holder().and_then(|it| facts.life(it.incarnation)) else {
+            return false;
+        };
+        let is_open = |life: &&Process| {
+            facts
+                .drains
+                .drained
+                .since(&life.identity.address.to_string())
+                .is_none()
+        };
+        let is_broken = |life: &Process| {
+            let named = self
+                .broken
+                .get(&(holder.node, life.identity.address.to_string()));
+            named.is_some_and(|at| (KNOWN_AFTER..REMEMBERED_FOR).contains(&facts.at.since(*at)))
+        };
+        let goes_anywhere = ["\"spread\"", "\"pack\""]
+            .iter()
+            .any(|word| context.settings.contains(word));
+        if !goes_anywhere && is_open(&holder) {
+            return is_broken(holder);
+        }
+        facts.servers().filter(is_open).all(is_broken)
+    }
+
     fn note_drains(&mut self, written: &Written<'_>) {
-        let key = written.changed.iter().find(|key| is_drains(key));
-        let stored = key.and_then(|key| written.store.get(key));
-        let Some(record) = stored.and_then(|it| it.value.read::<DrainsRecord>().ok()) else {
+        let Some(record) = written_drains(written) else {
             return;
         };
         self.confirmed
@@ -127,8 +196,13 @@ impl DrainedServers {
                     launches.insert((id.clone(), intent.number));
                 }
                 if let Some(old) = step.was() {
+                    self.check_target(at, old, new, facts)?;
                     self.check_move(at, old, new, now, facts)?;
                 }
+            }
+            Change::Life(id, _) => {
+                let latest = self.statuses.entry(id.clone()).or_default();
+                *latest = now.max(*latest);
             }
             Change::Owner(id, step) => {
                 if let Some(taken) = step.now().filter(|record| record.owner.is_some()) {
@@ -144,6 +218,45 @@ impl DrainedServers {
             }
             _ => {}
         }
+        Ok(())
+    }
+
+    fn check_target(
+        &self,
+        at: Time,
+        old: &ContextRecord,
+        new: &ContextRecord,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let is_asked = |context: &ContextRecord| {
+            context
+                .current_move()
+                .is_some_and(|it| it.deadline.is_some())
+        };
+        let is_of_host = |fault: &FaultKind| matches!(fault, FaultKind::Launches { .. });
+        // The request may have been on its way when the last drain was stored.
+        let is_current = self.record.as_ref().is_some_and(|record| {
+            record.servers.keys().all(|server| {
+                Some(server.as_str()) == new.server()
+                    || facts
+                        .drains
+                        .drained
+                        .since(server)
+                        .is_some_and(|since| at.since(since) > KNOWN_AFTER)
+            })
+        });
+        ensure!(
+            NAME,
+            at,
+            is_asked(old)
+                || !is_asked(new)
+                || !is_current
+                || !facts.faults.iter().all(is_of_host)
+                || !self.has_no_target(new, facts),
+            "no target",
+            "context {} was asked to move, though no well host can take it",
+            new.id
+        );
         Ok(())
     }
 
@@ -199,6 +312,14 @@ impl DrainedServers {
 
     fn unfinished(&self, facts: &Facts) -> Option<String> {
         let record = self.record.as_ref()?;
+        let reports = |life: &&Process| {
+            record
+                .broken
+                .contains_key(&life.identity.address.to_string())
+        };
+        if let Some(life) = facts.servers().find(reports) {
+            return Some(format!("{} still reports a broken host", life.name));
+        }
         let mut addresses = facts
             .servers()
             .map(|life| life.identity.address.to_string());
@@ -209,7 +330,10 @@ impl DrainedServers {
         facts.records.contexts.iter().find_map(|(id, stored)| {
             let context = &stored.value;
             let drain = record.servers.get(context.server()?)?;
-            let leaves = context.is_spare() || (context.may_move() && drain.deadline.is_some());
+            let leaves = context.is_spare()
+                || (context.may_move()
+                    && drain.deadline.is_some()
+                    && !self.has_no_target(context, facts));
             leaves.then(|| format!("context {id} is still on a drained server"))
         })
     }

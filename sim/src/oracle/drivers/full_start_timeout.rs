@@ -3,7 +3,7 @@
 //! | check | assumes |
 //! | --- | --- |
 //! | a start is aborted no sooner than `context-init-timeout` after a driver took the context and compiled | accurate clocks |
-//! | nor during or just after a store outage, when the driver could not report that it is ready, unless it has had three grace periods in parts | nothing |
+//! | nor during or just after a store outage, when the driver could not report that it is ready, unless it has had three grace periods in parts since the timeout | nothing |
 //!
 //! Rules W1, E2, E16.
 
@@ -33,8 +33,8 @@ const MOMENT: Duration = Duration::from_millis(4_750);
 pub(crate) struct FullStartTimeout {
     /// When each process regained the store, by its own clock; `None` during an outage.
     back: BTreeMap<NodeId, Option<Time>>,
-    /// When each of its outages began, and how much of a grace period had passed before that.
-    outages: BTreeMap<NodeId, Vec<(Time, Duration)>>,
+    /// When it regained the store each time, and how much of the grace period it had before the next outage.
+    graces: BTreeMap<NodeId, Vec<(Time, Duration)>>,
 }
 
 impl Oracle for FullStartTimeout {
@@ -50,7 +50,7 @@ impl Oracle for FullStartTimeout {
         match seen {
             Seen::Began { node, .. } => {
                 self.back.remove(node);
-                self.outages.remove(node);
+                self.graces.remove(node);
             }
             Seen::Output {
                 node,
@@ -58,10 +58,13 @@ impl Oracle for FullStartTimeout {
             } => {
                 let clock = facts.last_at_node(*node).map(|life| life.clock);
                 let back = self.back.insert(*node, clock.filter(|_| *reachable));
-                if !*reachable {
-                    let period = clock.zip(back.flatten());
-                    let part = period.map_or(MOMENT, |(now, back)| now.since(back).min(MOMENT));
-                    self.outages.entry(*node).or_default().push((at, part));
+                let graces = self.graces.entry(*node).or_default();
+                if *reachable {
+                    graces.push((at, Duration::ZERO));
+                } else if let (Some((_, part)), Some(now), Some(back)) =
+                    (graces.last_mut(), clock, back.flatten())
+                {
+                    *part = now.since(back).min(MOMENT);
                 }
             }
             Seen::Output {
@@ -106,8 +109,10 @@ impl FullStartTimeout {
         if !starts {
             return Ok(());
         }
-        let outages = self.outages.get(&node).into_iter().flatten();
-        let parts = outages.filter_map(|(began, part)| (*began >= owner.at).then_some(*part));
+        let init = Some(percent(facts.times.context_init, 95)).filter(|_| facts.true_times());
+        let timeout = owner.at.after(init.unwrap_or_default());
+        let graces = self.graces.get(&node).into_iter().flatten();
+        let parts = graces.map(|(began, part)| part.saturating_sub(timeout.since(*began)));
         let owed = MOMENT.min(MOMENT.saturating_mul(3).saturating_sub(parts.sum()));
         let has_store = |back: &Option<Time>| back.is_some_and(|at| life.clock.since(at) >= owed);
         ensure!(
@@ -143,14 +148,14 @@ mod tests {
     use doyen_core::store::encode;
 
     /// The verdict on a start that is aborted so many milliseconds after the launch and after the
-    /// store's return.
-    fn given_up(waits: u64, back: Option<u64>) -> bool {
+    /// store has returned for each of these times.
+    fn given_up(waits: u64, backs: &[u64]) -> bool {
         let mut history = History::cluster(FullStartTimeout::default(), vec![]);
         history.creates_context(&server(1, 1), "a");
         history.launches(9, "a", 1, 1);
         history.takes_context(9, "a");
-        history.wait(waits - back.unwrap_or_default());
-        if let Some(back) = back {
+        history.wait(waits - backs.iter().sum::<u64>());
+        for &back in backs {
             history.input(1, &Input::Timeout);
             for reachable in [false, true] {
                 history.event(1, ClusterEvent::StoreReachable { reachable });
@@ -170,10 +175,12 @@ mod tests {
     #[test]
     fn a_context_gets_its_time_to_start_and_a_moment_with_the_store() {
         for (waits, back, good) in [
-            (61_000, None, true),
-            (30_000, None, false),
-            (61_000, Some(6_000), true),
-            (61_000, Some(1_000), false),
+            (61_000, &[][..], true),
+            (30_000, &[], false),
+            (61_000, &[6_000], true),
+            (61_000, &[1_000], false),
+            (61_000, &[4_000; 4], false),
+            (76_000, &[4_000; 4], true),
         ] {
             assert_eq!(given_up(waits, back), good, "{waits} {back:?}");
         }

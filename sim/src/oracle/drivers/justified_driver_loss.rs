@@ -27,6 +27,7 @@ use doyen_core::records::call::CallState;
 use doyen_core::records::context::{
     ContextState, DriverPhase, IntentKind, IntentNumber, OwnerRecord,
 };
+use doyen_core::records::host_fault::{HostFault, TRIES_MAX};
 use doyen_core::records::restart::Lease;
 use doyen_core::store::transaction::{Operation, Transaction, TransactionId};
 use doyen_core::time::Time;
@@ -45,6 +46,8 @@ pub(crate) struct JustifiedDriverLoss {
     proved: BTreeSet<(NodeId, ContextId, Option<Incarnation>)>,
     /// The launches that each server saw fail.
     failed: BTreeSet<(NodeId, ContextId, IntentNumber)>,
+    /// Those that another server refused, but not for a fault of its host.
+    refused: BTreeSet<(NodeId, ContextId, IntentNumber)>,
     /// The roster that each server last reported.
     rosters: BTreeMap<Incarnation, Vec<Identity>>,
     /// When each server last heard from a driver, directly or through a member.
@@ -145,10 +148,14 @@ impl JustifiedDriverLoss {
         if let Placement::Launched {
             context,
             intent,
-            error: Some(_),
+            error: Some(error),
         } = response
         {
-            self.failed.insert((node, context.clone(), *intent));
+            let launches = match HostFault::untag(error) {
+                Some(_) => &mut self.failed,
+                None => &mut self.refused,
+            };
+            launches.insert((node, context.clone(), *intent));
         }
         if let Placement::Dead {
             context, driver, ..
@@ -356,18 +363,10 @@ impl JustifiedDriverLoss {
         if relaunched || context.state == ContextState::Stopping {
             return Ok(());
         }
-        // E10: a late or lost launcher ends a start that the holder cannot launch itself.
-        let own = facts
-            .last_at_node(holder)
-            .map(|life| life.identity.address.to_string());
-        let cause = context
-            .error
-            .as_ref()
-            .map_or_else(|| context.restarts().cause, |error| error.message.clone());
-        let is_late = context.server() != own.as_deref() && cause.contains("No driver took");
-        let failed = is_late || self.failed.contains(&(holder, id.clone(), intent));
+        let (launch, waited) = ((holder, id.clone(), intent), at.since(since));
+        let failed = self.failed.contains(&launch)
+            || has_no_launcher(holder, id, waited, self.refused.contains(&launch), facts);
         let dead = self.proved.contains(&(holder, id.clone(), None));
-        let waited = at.since(since);
         let due: Duration = percent(facts.times.driver_take, 95);
         ensure!(
             NAME,
@@ -379,6 +378,33 @@ impl JustifiedDriverLoss {
         );
         Ok(())
     }
+}
+
+/// E10: a holder that cannot launch a driver itself ends the start when another server has refused,
+/// is lost, or has had its time.
+fn has_no_launcher(
+    holder: NodeId,
+    id: &ContextId,
+    waited: Duration,
+    is_refused: bool,
+    facts: &Facts,
+) -> bool {
+    let before = facts.changes.iter().find_map(|change| match change {
+        Change::Context(changed, step) if changed == id => step.was(),
+        _ => None,
+    });
+    let (Some(before), Some(holder)) = (before, facts.last_at_node(holder)) else {
+        return false;
+    };
+    let (own, failed) = (holder.identity.address.to_string(), before.failed_hosts());
+    let timeout = facts.times.driver_take;
+    let cannot_launch = facts.drains.drained.had(&own, facts.at, timeout)
+        || failed.iter().any(|host| host.server == own);
+    let may_be_lost = !facts.envelope.free_of(facts.at, timeout, !envelope::LAUNCH);
+    let is_last_try = failed.len() + 1 >= TRIES_MAX;
+    before.server() != Some(own.as_str())
+        && cannot_launch
+        && (is_refused || may_be_lost || is_last_try || waited >= percent(timeout, 85))
 }
 
 fn is_deleted_by_force(id: &ContextId, facts: &Facts) -> bool {

@@ -4,13 +4,14 @@
 //! Assumes that the holder runs and reaches the store. Rules E2, S9, W5.
 
 use crate::oracle::support::facts::Facts;
-use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
+use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::Seen;
-use doyen_core::identity::ContextId;
+use doyen_core::identity::{ContextId, Identity};
 use doyen_core::output::{Effect, Output};
-use doyen_core::records::context::{IntentKind, IntentNumber};
+use doyen_core::records::context::{ContextRecord, IntentKind, IntentNumber};
+use doyen_core::records::host_fault::HostFault;
 use doyen_core::time::Time;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -63,21 +64,40 @@ impl Oracle for LaunchRecovery {
                 launcher: office.value.holder.clone(),
             };
             let launched = self.launched.contains(&(id.clone(), intent.number));
-            // E10: after a late launch, a holder that cannot launch waits longer for the next.
-            let is_patient = context.at > office.at
-                && !context.value.failed_hosts().is_empty()
-                && waits <= facts.times.driver_take + SOON;
-            let launched = taken || is_patient || (launched && intent.kind == own);
+            let may_wait = (context.at > office.at
+                && follows_late_launch(&context.value, &intent.kind, &office.value.holder))
+                || has_no_server(&intent.kind, &office.value.holder, facts);
+            let launched = taken
+                || (launched && intent.kind == own)
+                || (may_wait && waits <= facts.times.driver_take + SOON);
             ensure!(
                 NAME,
                 at,
-                waits <= SOON || launched || facts.drains(context.value.server()),
+                waits <= SOON || launched,
                 "not launched",
                 "context {id} has waited {waits:.3?} for its driver, and no server launches it"
             );
         }
         Ok(())
     }
+}
+
+/// E10: after a late launch of another server, the next such launch gets most of the timeout.
+fn follows_late_launch(context: &ContextRecord, kind: &IntentKind, holder: &Identity) -> bool {
+    let own = holder.address.to_string();
+    matches!(kind, IntentKind::Launch { launcher } if launcher != holder)
+        && context
+            .failed_hosts()
+            .iter()
+            .any(|host| host.fault == HostFault::NoDriver && host.server != own)
+}
+
+/// E20: a launch on a drained server waits while the holder has no other.
+fn has_no_server(kind: &IntentKind, holder: &Identity, facts: &Facts) -> bool {
+    let may_miss_one = !facts.envelope.free_of(facts.at, SOON, !envelope::LAUNCH);
+    matches!(kind, IntentKind::Launch { launcher } if facts.is_drained(launcher))
+        && facts.is_drained(holder)
+        && (may_miss_one || facts.servers().all(|life| facts.is_drained(&life.identity)))
 }
 
 #[cfg(test)]

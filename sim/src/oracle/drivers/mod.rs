@@ -21,3 +21,4 @@ pub(super) mod sound_placement;
 pub(super) mod timely_endings;
 pub(super) mod timely_expiry;
 pub(super) mod truthful_endings;
+pub(super) mod truthful_silence;

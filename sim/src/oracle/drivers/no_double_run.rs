@@ -1,5 +1,5 @@
 //! `no_double_run`: a context with restart policy `never` runs at most one attempt, and a job's
-//! code runs at most once. An engine that ran no job and failed by its host is no attempt (E10).
+//! code runs at most once. An ad-hoc context may start again if its host could not prepare its job (E10).
 //!
 //! A job that ran is never recorded by its driver as not run, since its client would submit it
 //! again. A job that did not start is never recorded as run, unless an attempt of it was numbered.
@@ -97,7 +97,7 @@ impl Oracle for NoDoubleRun {
             }
             Seen::Input {
                 node,
-                input: Input::EffectReport(report),
+                input: Input::EffectReport(report @ EffectReport::JobRefused { .. }),
                 ..
             } if host_error(report).is_some() => {
                 let life = facts.last_at_node(*node);
@@ -165,8 +165,14 @@ impl NoDoubleRun {
         facts: &Facts,
     ) -> Result<(), Violation> {
         let earlier = self.engines.insert(context.clone(), driver);
+        let is_adhoc = facts
+            .records
+            .contexts
+            .get(context)
+            .is_none_or(|it| it.value.adhoc);
         let earlier = earlier.filter(|earlier| {
-            !self.on_broken_host.contains(earlier)
+            !is_adhoc
+                || !self.on_broken_host.contains(earlier)
                 || self.running.contains_key(earlier)
                 || self.jobs.values().any(|driver| driver == earlier)
         });

@@ -25,7 +25,8 @@ use doyen_core::identity::{ContextId, JobId, Role};
 use doyen_core::input::{EffectReport, Input};
 use doyen_core::output::{Effect, Output};
 use doyen_core::records::call::{CallOutcome, CallRecord, CallState};
-use doyen_core::records::context::{ContextRecord, ContextState, IntentKind};
+use doyen_core::records::context::{ContextRecord, ContextState, DriverPhase, IntentKind};
+use doyen_core::records::host_fault::HostFault;
 use doyen_core::records::job::JobRecord;
 use doyen_core::records::restart::RestartPolicy;
 use doyen_core::time::Time;
@@ -132,8 +133,11 @@ impl PolicyCompliance {
         facts: &Facts,
     ) -> Result<(), Violation> {
         let (old, id, policy) = (&before.value, &new.id, new.restart_policy());
-        // E10: a move to another host is no restart.
-        if new.intent.is_some() && new.failed_hosts().len() > old.failed_hosts().len() {
+        if leaves_broken_host(old, new, facts) {
+            return Ok(());
+        }
+        if is_moved_by_drain(old, new, facts) {
+            *self.moves.entry(id.clone()).or_default() += 1;
             return Ok(());
         }
         if new.state == ContextState::Restarting
@@ -144,10 +148,9 @@ impl PolicyCompliance {
         let Some(policy) = policy else { return Ok(()) };
         let count = self.restarts.get(id).copied().unwrap_or_default();
         let kind = new.intent.as_ref().map(|intent| &intent.kind);
-        if old.intent.is_none()
-            && !new.has_just_moved()
-            && matches!(kind, Some(IntentKind::Launch { .. }))
-        {
+        if old.intent.is_none() && matches!(kind, Some(IntentKind::Launch { .. })) {
+            let request = new.last_move().filter(|_| new.has_just_moved());
+            let count = request.map_or(count, |request| request.retries + 1);
             let (waited, due) = (at.since(before.at), policy.backoff(count));
             ensure!(
                 NAME,
@@ -184,11 +187,7 @@ impl PolicyCompliance {
         facts: &Facts,
     ) -> Result<(), Violation> {
         let id = &context.id;
-        let moves = self.moves.entry(id.clone()).or_default();
-        if context.has_just_moved() {
-            *moves += 1;
-            return Ok(());
-        }
+        let moves = self.moves.get(id).copied().unwrap_or_default();
         let count = self.restarts.entry(id.clone()).or_default();
         *count += 1;
         let is_allowed = policy.is_some_and(|policy| {
@@ -197,7 +196,7 @@ impl PolicyCompliance {
         ensure!(
             NAME,
             at,
-            is_allowed && context.attempt() == *count + *moves + 1,
+            is_allowed && context.attempt() == *count + moves + 1,
             "too many",
             "context {id} began restart {count} as attempt {}, which its policy does not allow",
             context.attempt()
@@ -235,6 +234,40 @@ fn may_reset(policy: &RestartPolicy, facts: &Facts) -> bool {
     };
     facts.at.since(Time::ZERO) >= Duration::from_millis(policy.reset_after_ms)
         || facts.faults.iter().any(jumps)
+}
+
+/// E10: an ad-hoc context whose driver has ended with a fault of its host is launched elsewhere, as
+/// the same attempt.
+fn leaves_broken_host(old: &ContextRecord, new: &ContextRecord, facts: &Facts) -> bool {
+    let phase = facts
+        .records
+        .lives
+        .get(&new.id)
+        .map(|life| &life.value.phase);
+    new.adhoc
+        && (old.state, new.state) == (ContextState::Running, ContextState::Restarting)
+        && new.attempt() == old.attempt()
+        && new.server() != old.server()
+        && matches!(phase, Some(DriverPhase::Ended { error: Some(error), .. }) if HostFault::of(error).is_some())
+}
+
+/// E20: the attempt followed a request to move, or ended after its deadline; or it is a start after
+/// such a move that has failed by its host.
+fn is_moved_by_drain(old: &ContextRecord, new: &ContextRecord, facts: &Facts) -> bool {
+    let is_next = new.attempt() == old.attempt() + 1 && new.has_just_moved();
+    let Some((before, after)) = old.last_move().zip(new.last_move()).filter(|_| is_next) else {
+        return false;
+    };
+    if old.state == ContextState::Restarting {
+        let blame = format!("server {} ", old.server().unwrap_or_default());
+        return old.has_just_moved()
+            && after.retries == before.retries + 1
+            && new.restarts().cause.contains(&blame);
+    }
+    let status = facts.records.lives.get(&new.id);
+    let has_followed = status.is_some_and(|life| life.value.is_moving(old.attempt()));
+    before.attempt == old.attempt()
+        && (has_followed || (before.deadline.is_some() && after.ended >= before.deadline))
 }
 
 fn job_ended(at: Time, job: &JobRecord, facts: &Facts) -> Result<(), Violation> {

@@ -133,7 +133,7 @@ impl SoundPlacement {
         let faults = envelope::ANY & !envelope::ORDERLY;
         let is_available = |life: &Process| {
             let is_member = facts.roster().is_some_and(|all| all.lists(&life.identity));
-            let is_drained = facts.drains(Some(&life.identity.address.to_string()));
+            let is_drained = facts.is_drained(&life.identity);
             is_member && !life.leaves && !is_drained && at.since(life.began) > CONNECTED_AFTER
         };
         ensure!(

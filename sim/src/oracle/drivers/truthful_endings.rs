@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | a context is `FINISHED` only if it was deleted or its driver ended gracefully (E6) | nothing |
 //! | a deleted context is `FINISHED`, unless its start had failed or its driver is declared lost (E5) | nothing |
-//! | a driver that stops a healthy engine by itself reports no failure (E11) | no `stop-context-on-job-error` |
+//! | a driver that stops a healthy engine by itself reports no failure but a move (E10, E11, E20) | no `stop-context-on-job-error` |
 //! | the holder reports no "unexpected termination" to the jobs of a `FINISHED` context (J5) | nothing |
 //! | a job that was `RUNNING` is not recorded as never run (J5) | nothing |
 //!
@@ -22,9 +22,11 @@ use doyen_core::identity::{ContextId, Identity};
 use doyen_core::input::{Command, EffectReport, Input};
 use doyen_core::output::{Effect, Output};
 use doyen_core::records::context::{ContextRecord, ContextState, DriverPhase, LifeRecord};
+use doyen_core::records::drain::MOVE_ERROR_CLASS;
+use doyen_core::records::host_fault::HostFault;
 use doyen_core::records::job::{JobRecord, JobState};
 use doyen_core::time::Time;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const NAME: &str = "truthful_endings";
 
@@ -33,6 +35,8 @@ const NAME: &str = "truthful_endings";
 pub(crate) struct TruthfulEndings {
     /// What each driver knows of its engine.
     engines: BTreeMap<NodeId, Engine>,
+    /// Drivers whose host could not prepare a job.
+    unprepared: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +44,7 @@ enum Engine {
     Ready,
     /// Its driver stopped it while it was ready.
     Stopped,
-    /// It died, was stopped before it was ready, its host failed, or its driver was terminated.
+    /// It died, was stopped before it was ready, or its driver was terminated.
     Failed,
 }
 
@@ -89,8 +93,10 @@ impl TruthfulEndings {
             {
                 self.note_end(node, Engine::Failed);
             }
-            Input::EffectReport(report) if host_error(report).is_some() => {
-                self.note_end(node, Engine::Failed);
+            Input::EffectReport(report @ EffectReport::JobRefused { .. })
+                if host_error(report).is_some() =>
+            {
+                self.unprepared.insert(node);
             }
             Input::EffectReport(EffectReport::EngineEnded { .. })
             | Input::Command(Command::Leave) => self.note_end(node, Engine::Failed),
@@ -114,18 +120,28 @@ impl TruthfulEndings {
         step: &Transition<LifeRecord>,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let Some(DriverPhase::Ended { orderly: false, .. }) = step.now().map(|life| &life.phase)
+        let Some(DriverPhase::Ended {
+            orderly: false,
+            error,
+        }) = step.now().map(|life| &life.phase)
         else {
             return Ok(());
         };
         let driver = facts.life(by.incarnation);
         let engine = driver.and_then(|driver| self.engines.get(&driver.node));
         let context = facts.records.contexts.get(id);
+        // E10, E20: it leaves its host, and gives that as the reason.
+        let may_leave = driver.is_some_and(|driver| self.unprepared.contains(&driver.node))
+            && context.is_some_and(|it| it.value.adhoc || it.value.restart_policy().is_some());
+        let leaves = error.as_ref().is_some_and(|error| {
+            (may_leave && HostFault::of(error).is_some())
+                || (facts.is_moving(id) && error.error_class == MOVE_ERROR_CLASS)
+        });
         ensure!(
             NAME,
             at,
             engine != Some(&Engine::Stopped)
-                || facts.is_moving(id)
+                || leaves
                 || context.is_none_or(|context| context
                     .value
                     .settings
@@ -215,7 +231,7 @@ mod tests {
     use super::*;
     use crate::oracle::support::history::{History, context_record, job_record, layout, server};
     use doyen_core::identity::JobId;
-    use doyen_core::records::job::JobError;
+    use doyen_core::records::job::{JobError, JobRefusal};
     use doyen_core::store::encode;
 
     fn owned_context() -> History {
@@ -275,6 +291,21 @@ mod tests {
             history.driver_ends(1, "a", is_graceful);
             assert_eq!(fingerprint(&mut history).as_deref(), expected);
         }
+    }
+
+    #[test]
+    fn a_job_that_the_host_could_not_prepare_excuses_no_other_failure() {
+        let mut history = owned_context();
+        history.engine_is_ready(1);
+        let error = HostFault::DiskFull.mark(JobError::default());
+        let (job, refusal) = (JobId::new("j"), JobRefusal::LoadingFailed { error });
+        history.input(
+            101,
+            &Input::EffectReport(EffectReport::JobRefused { job, refusal }),
+        );
+        history.output(101, &Output::Effect(Effect::StopEngine));
+        history.driver_ends(1, "a", false);
+        assert_eq!(fingerprint(&mut history).as_deref(), Some("false failure"));
     }
 
     #[test]

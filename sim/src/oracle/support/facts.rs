@@ -1,14 +1,14 @@
 //! The state of a run that all oracles share: processes, disruptions and the store's records.
 
+use super::drains::{DrainHistory, KNOWN_AFTER};
 use super::envelope::{self, Envelope};
 use super::load::LoadHistory;
 use super::records::{Change, ClusterRecords, Kind, Records, kind};
 use super::relay::time_to_move;
 use super::strategies::Strategies;
 use super::truth::{Failure, GroundTruth};
-use crate::schedule::model::{At, FaultKind, Request, Schedule};
+use crate::schedule::model::{At, FaultKind, Schedule};
 use crate::schedule::quotas::ScheduledQuota;
-use crate::schedule::settings::address_of;
 use crate::schedule::settings::{QUORUM_SIZE, STRATEGY};
 use crate::trace::seen::{Deed, Ended, NodeId, Phase, Seen, Written};
 use doyen_core::config::{Config, Limits, Times};
@@ -128,8 +128,8 @@ pub struct Facts {
     pub(crate) expired: BTreeSet<JobId>,
     /// The split-brain strategy of each server.
     pub(crate) strategies: Strategies,
-    /// The addresses of the servers that the schedule drains at some time.
-    drained: BTreeSet<String>,
+    /// The drained servers, and those that report a broken host.
+    pub(crate) drains: DrainHistory,
     /// The quotas of the schedule.
     pub(crate) quotas: Vec<ScheduledQuota>,
     /// The loads of the schedule, and their goodput.
@@ -162,16 +162,12 @@ impl Facts {
             let list = if own.is_empty() { all.clone() } else { own };
             (server.name.clone(), list)
         });
-        let drained = schedule.workload.iter().filter_map(|ask| match &ask.what {
-            Request::Drain { server, .. } => Some(address_of(server).to_string()),
-            _ => None,
-        });
         let mut own_settings = schedule.servers.iter().flat_map(|one| one.settings.keys());
         Self {
             at: Time::ZERO,
             quotas: schedule.quotas().unwrap_or_default(),
             load: LoadHistory::new(schedule),
-            drained: drained.collect(),
+            drains: DrainHistory::default(),
             phase: (Phase::WarmUp, Time::ZERO),
             times: config.times.clone(),
             limits: config.limits.clone(),
@@ -206,9 +202,10 @@ impl Facts {
         }
     }
 
-    /// Whether the schedule drains the server with this address at some time (E20).
-    pub(crate) fn drains(&self, server: Option<&str>) -> bool {
-        server.is_some_and(|server| self.drained.contains(server))
+    /// Whether this server is drained, or was until a moment ago (E20).
+    pub(crate) fn is_drained(&self, server: &Identity) -> bool {
+        let address = server.address.to_string();
+        self.drains.drained.had(&address, self.at, KNOWN_AFTER)
     }
 
     /// Whether the current attempt of this context was asked to move (E20).

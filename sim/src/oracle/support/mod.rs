@@ -1,5 +1,6 @@
 //! What the oracles share: the state of the run, its faults, and the texts of violations.
 
+pub(crate) mod drains;
 pub mod envelope;
 pub mod facts;
 #[cfg(test)]

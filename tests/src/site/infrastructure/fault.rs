@@ -15,7 +15,6 @@ const DRAINED_WITHIN: Duration = Duration::from_secs(360);
 /// Well above what three servers and a driver need, and well below `max_connections`.
 const CONNECTIONS_MAX: usize = 40;
 const PROBE: &str = "probe";
-const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A fault that needs [`Site::start_with_infrastructure`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -182,7 +181,10 @@ impl Site {
                 self.run_new_contexts(host).await?;
                 self.until_named("slow-lookup", "").await
             }
-            InfrastructureFault::FullDisk => self.until_found_broken(host).await,
+            InfrastructureFault::FullDisk => {
+                self.run_new_contexts(host).await?;
+                self.until_named("host-broken", &address).await
+            }
             InfrastructureFault::StoreOutage => self.until_named("store-unavailable", "").await,
             InfrastructureFault::Drain => match self.run_new_contexts(host).await? {
                 0 => self.until_named("host-drained", &address).await,
@@ -236,21 +238,6 @@ impl Site {
             api.delete_context(name).await?;
         }
         Ok(drivers?.len())
-    }
-
-    /// Only a launch finds a host broken, and after an earlier fault it may get none for a minute.
-    async fn until_found_broken(&self, host: usize) -> Outcome<()> {
-        let address = self.cluster.server(host).address();
-        let start = Instant::now();
-        while start.elapsed() < 2 * SOON {
-            self.run_new_contexts(host).await?;
-            let evidence = self.evidence("host-broken").await;
-            if evidence.iter().any(|text| text.contains(&address)) {
-                return Ok(());
-            }
-            tokio::time::sleep(PROBE_INTERVAL).await;
-        }
-        Err(trouble(format!("no /readyz names {address} as broken")))
     }
 
     async fn until_named(&self, cause: &str, words: &str) -> Outcome<()> {

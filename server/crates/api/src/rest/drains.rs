@@ -6,7 +6,7 @@ use crate::http::reply::{self, Outcome};
 use crate::http::request::ApiRequest;
 use axum::http::StatusCode;
 use axum::response::Response;
-use doyen_core::jobs::drain::{DrainRequest, Fate};
+use doyen_core::jobs::drain::{DrainRequest, DrainTimeout, Fate};
 use doyen_core::records::drain;
 use doyen_service::drains::{self, Affected, REASON_CHARS_MAX, Report};
 use doyen_support::time::instant;
@@ -128,7 +128,11 @@ pub(super) async fn begin(app: &App, request: &ApiRequest) -> Outcome {
     let seconds = query.parsed("timeout", "a number of seconds")?;
     let timeout = Duration::from_secs(u64::from(seconds.unwrap_or(TIMEOUT_SECONDS)));
     let wanted = DrainRequest::Drain {
-        timeout: (query.boolean("cordon")? != Some(true)).then_some(timeout),
+        timeout: match (query.boolean("cordon")?, seconds) {
+            (Some(true), _) => DrainTimeout::Cordon,
+            (_, None) => DrainTimeout::Default(timeout),
+            (_, Some(_)) => DrainTimeout::Stated(timeout),
+        },
         user: request.caller.owner().to_owned(),
         reason: query.get("reason").map(str::to_owned),
     };
@@ -162,9 +166,12 @@ pub(super) fn describe_get() -> Description {
 pub(super) fn describe_begin() -> Description {
     let seconds =
         json!({"type": "integer", "minimum": 0, "maximum": u32::MAX, "default": TIMEOUT_SECONDS});
-    let reason = json!({"type": "string", "maxLength": REASON_CHARS_MAX});
+    let one_line = r"^[^\x00-\x1f\x7f-\x9f]*$";
+    let reason = json!({"type": "string", "maxLength": REASON_CHARS_MAX, "pattern": one_line});
     describe("Drain a server")
-        .details("It returns at once. Only a repeat with another timeout sets a new deadline.")
+        .details(
+            "It returns at once. Only a repeat that states another timeout sets a new deadline.",
+        )
         .query("timeout", &seconds, "Seconds that running jobs may take.")
         .query("cordon", &boolean(false), "Only keep new contexts off it.")
         .query("reason", &reason, "A note for other operators.")

@@ -209,7 +209,7 @@ impl Host {
             biased;
             exit = job::exited(&mut jvm) => {
                 let is_started = exit.code.or(exit.signal).is_some();
-                let error = crate::host_fault::of_keeper(&exit.last_output).filter(|_| !is_started);
+                let error = crate::host_fault::of_keeper("doyen.EngineFailed", &exit.last_output).filter(|_| !is_started);
                 return Err(error.unwrap_or_else(|| ended_early(exit)));
             }
             accepted = rendezvous.accept() => accepted

@@ -89,15 +89,20 @@ causes! {
     BinaryStoreUnavailable: "binary-store-unavailable", Critical,
         "The binary store is unavailable",
         "Check the binary store. Uploads and new jobs may fail until it is back.";
-    AllServersDrained: "all-servers-drained", Critical,
+    NoUsableServer: "no-usable-server", Critical,
         "No context can start",
-        "Run `doyen drain SERVER --undo`, or start a server that is not drained.";
+        "Run `doyen drain SERVER --undo`, fix a broken host, or start another server.";
+    BucketUnsafe: "bucket-unsafe", Warning,
+        "The bucket does not check conditional writes",
+        "Upgrade the S3 service and restart the servers, or use another binary store. The cleanup \
+         can delete an object that is being uploaded again.";
     SlowLookup: "slow-lookup", Warning,
         "Name look-ups are slow or fail",
         "Check the name, and each name server in this host's /etc/resolv.conf.";
     HostBroken: "host-broken", Warning,
         "A host cannot run new contexts",
-        "Run `doyen doctor` on that host. It gets contexts again once it is well.";
+        "Run `doyen doctor` on that host. If its disk is full, check what jobs have left in \
+         `drivers/*/work` of its data directory. It gets contexts again once it is well.";
     DriverSilent: "driver-silent", Warning,
         "A driver is silent",
         "Find its context in the list of contexts, and check the driver's host.";

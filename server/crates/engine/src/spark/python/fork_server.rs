@@ -125,10 +125,12 @@ impl ForkServer {
                     }
                     _ => {}
                 },
-                Some(ChildEvent::Failed(reason)) => match crate::host_fault::of_keeper(&reason) {
-                    Some(error) => return Err(error),
-                    None => break (reason, String::new()),
-                },
+                Some(ChildEvent::Failed(reason)) => {
+                    match crate::host_fault::of_keeper("doyen.EngineFailed", &reason) {
+                        Some(error) => return Err(error),
+                        None => break (reason, String::new()),
+                    }
+                }
                 Some(ChildEvent::Exited(exit)) => {
                     break (format!("{python} {}", exit.in_words()), exit.last_output);
                 }
@@ -141,7 +143,7 @@ impl ForkServer {
         );
         Err(JobError {
             stack,
-            ..HostFault::NoSpark.error(message)
+            ..crate::host_fault::tagged(Some(HostFault::NoSpark), failed(message))
         })
     }
 

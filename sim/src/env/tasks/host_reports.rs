@@ -1,0 +1,56 @@
+//! Each server's reports of its own disk.
+
+use super::{Progress, Running, StepResult, SystemResponse};
+use crate::env::Env;
+use crate::env::events::Life;
+use crate::env::executor::Executor;
+use crate::schedule::model::{FaultKind, LaunchFault};
+use crate::trace::seen::Sink;
+use doyen_core::jobs::host_report::HostReport;
+use doyen_core::records::host_fault::HostFault;
+use std::time::Duration;
+
+impl SystemResponse for Option<HostFault> {
+    fn of(result: StepResult) -> Option<Self> {
+        match result {
+            StepResult::Host(fault) => Some(fault),
+            _ => None,
+        }
+    }
+}
+
+impl<X: Executor, S: Sink> Env<X, S> {
+    pub(super) fn has_full_disks(&self) -> bool {
+        let mut faults = self.schedule.faults.iter();
+        faults.any(|fault| {
+            matches!(
+                fault.kind,
+                FaultKind::Launches {
+                    how: LaunchFault::DiskFull,
+                    ..
+                }
+            )
+        })
+    }
+
+    pub(super) fn start_host_report(&mut self, life: Life) {
+        if let (Some(layout), Some(view)) = (self.layout_at(life), X::view(self, life.node)) {
+            let task = HostReport::new(&layout, view.identity);
+            self.start_task(life, Duration::ZERO, Running::HostReport(task));
+        }
+    }
+
+    pub(super) fn resume_host_report(
+        &mut self,
+        life: Life,
+        mut task: HostReport,
+        result: StepResult,
+    ) {
+        if let Progress::Requests(_) = self.advance_task(life, &mut task, result) {
+            let is_full = self.launch_fault(life.node, LaunchFault::DiskFull);
+            let result = StepResult::Host(is_full.then_some(HostFault::DiskFull));
+            self.respond_later(life, Duration::ZERO, result);
+        }
+        self.suspend(life, Running::HostReport(task));
+    }
+}
