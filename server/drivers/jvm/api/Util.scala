@@ -45,11 +45,13 @@ object SparkJobUtils {
     "spark.yarn.tags",
     "spark.sql.streaming.streamingQueryListeners")
 
-  /** The launch has settled these: a worker has its own copy of the keytab, and a proxy user none. */
+  /** The launch has settled these: a worker has its own copy of each file, a proxy user no keytab. */
   private val Settled = Set(
     "spark.master",
     "spark.kerberos.keytab",
     "spark.kerberos.principal",
+    "spark.kubernetes.driver.pod.name",
+    "spark.kubernetes.executor.podTemplateFile",
     "spark.yarn.keytab",
     "spark.yarn.principal")
 
