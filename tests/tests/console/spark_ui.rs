@@ -201,8 +201,15 @@ async fn guest(api: &Api, link: &str, bob: &str, kill: &str) {
     let shared = api.call(Call::post(format!("{grant}&right=use"), "")).await;
     shared.unwrap().expect(&[200]).unwrap();
     let page = as_bob().await.url().to_string();
-    let environment = reqwest::get(format!("{page}../environment/")).await;
-    let environment = environment.unwrap().text().await.unwrap();
+    let read = async |path: &str| {
+        let response = reqwest::get(format!("{page}../{path}")).await.unwrap();
+        response.error_for_status().unwrap().text().await.unwrap()
+    };
+    // The page of Spark 4.3 fetches the settings from its REST API.
+    let applications: Value = read("api/v1/applications").await.parse().unwrap();
+    let id = applications[0]["id"].as_str().unwrap();
+    let mut environment = read("environment/").await;
+    environment += &read(&format!("api/v1/applications/{id}/environment")).await;
     assert!(environment.contains("spark.es.auth.pass") && !environment.contains("hunter2"));
     let (_, action) = kill.split_once("/jobs/").unwrap();
     assert_eq!(status_of(&format!("{page}{action}")).await, 403);
