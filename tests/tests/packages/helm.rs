@@ -1,16 +1,17 @@
 //! The chart in `docs/deploy/helm`: rendered, installed into a real API server, and its configuration run.
 
+mod drivers;
 mod spark;
 
 use super::containers::{Containers, assert_all_known};
 use super::{output, refusal};
 use doyen_tests::api::Api;
-use doyen_tests::certificates::Authority;
 use doyen_tests::http::{Call, Client};
 use doyen_tests::program::{find_doyen, root};
 use doyen_tests::services::conda;
 use doyen_tests::services::kubernetes::{ADMIN, Kubernetes};
 use doyen_tests::services::postgres::Postgres;
+use rcgen::{CertificateParams, KeyPair};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::fs;
@@ -22,6 +23,11 @@ const INGRESS: &str = "jobs.example.org";
 /// The least that the chart installs with.
 const REQUIRED: &str = "image.repository=doyen,postgres.url=postgres://doyen@db/doyen,\
                         auth.tokenSecret.name=tokens";
+/// What the book recommends.
+const SAFE: &str = "drivers.namespace=spark,drivers.image=spark,networkPolicy.enabled=true,\
+                    postgres.passwordSecret.name=db";
+const BEHIND_INGRESS: &str = "ingress.host=jobs.example.org,sparkUi.enabled=true,\
+                              ingress.sparkUiHost=spark.example.org";
 
 /// Helm, without the user's own configuration and clusters.
 fn helm(home: &Path, arguments: &[&str]) -> Command {
@@ -73,6 +79,21 @@ fn the_chart_refuses_incomplete_or_unsafe_values() {
         ("driverAccess=proxy", "must be one of"),
         ("binaryStore=volume", "volume.claimName"),
         ("allowedOrigins={jobs.example.org}", "does not match"),
+        ("drivers.namespace=default", "choose another"),
+        ("drivers.namespace=spark", "drivers.image"),
+        (
+            "drivers.namespace=spark,spark.master=yarn",
+            "remove spark.master",
+        ),
+        (
+            "networkPolicy.enabled=true,spark.master=yarn",
+            "networkPolicy.workers",
+        ),
+        ("ingress.host=a,sparkUi.enabled=true", "ingress.sparkUiHost"),
+        (
+            "ingress.host=a,sparkUi.enabled=true,ingress.sparkUiHost=a",
+            "must differ",
+        ),
         ("replicas=2", "'replicas' not allowed"),
     ] {
         let error = refusal(&mut template(home.path(), values));
@@ -89,6 +110,67 @@ fn the_chart_sets_driver_access_only_if_it_is_not_the_default() {
     // `helm upgrade --reuse-values` from an older chart has no such value.
     for values in ["replicaCount=3", "driverAccess=direct", "driverAccess=null"] {
         assert!(!render(values).contains("driver-access"), "{values}");
+    }
+}
+
+#[needs(Helm)]
+#[test]
+fn unsafe_values_are_warned() {
+    let home = tempfile::tempdir().unwrap();
+    let notes = |values: &str| {
+        let mut install = helm(home.path(), &["install", "jobs", CHART, "--dry-run=client"]);
+        output(install.args(["--set", REQUIRED, "--set", values]))
+    };
+    assert!(!notes(SAFE).contains("WARNING"));
+    for (values, part) in [
+        // As `helm upgrade --reuse-values` from an older chart has them.
+        (
+            "drivers=null,ingress=null,networkPolicy=null,openShift=null",
+            "the pod's memory",
+        ),
+        (
+            "spark.deployMode=cluster,driverAccess=servers",
+            "the stores' passwords",
+        ),
+        ("rbac.create=true", "every Secret"),
+        (
+            &format!("{SAFE},drivers.existingNamespace=true"),
+            "take over a node",
+        ),
+        (
+            "auth.oidc.issuer=https://sso,auth.oidc.audience=a",
+            "role-names-grant",
+        ),
+        ("drivers.namespace=a,drivers.image=a", "ask for a login"),
+        (BEHIND_INGRESS, "set trustedProxies"),
+    ] {
+        assert!(notes(values).contains(part), "{values}");
+    }
+}
+
+#[needs(Helm)]
+#[test]
+fn a_container_of_the_values_is_merged_into_sparks() {
+    let home = tempfile::tempdir().unwrap();
+    let values = format!("{SAFE},drivers.podSpec.containers[0].workingDir=/w");
+    let objects = output(&mut template(home.path(), &values));
+    let line = "        workingDir: /w\n";
+    assert_eq!(objects.matches(line).count(), 2);
+    let usual = output(&mut template(home.path(), SAFE));
+    assert_eq!(objects.replace(line, ""), usual);
+}
+
+#[needs(Helm)]
+#[test]
+fn on_openshift_no_pod_has_a_fixed_id() {
+    let home = tempfile::tempdir().unwrap();
+    for is_openshift in [false, true] {
+        let values = format!("{SAFE},openShift={is_openshift}");
+        let objects = output(&mut template(home.path(), &values));
+        assert_eq!(objects.matches("runAsNonRoot: true").count(), 3);
+        for key in ["runAsUser:", "runAsGroup:", "fsGroup:"] {
+            assert_eq!(objects.contains(key), !is_openshift, "{key}");
+        }
     }
 }
 
@@ -116,25 +198,27 @@ fn every_store_and_login_of_the_chart_passes_config_check() {
     let folder = tempfile::tempdir().unwrap();
     let secrets = folder.path().join("secrets");
     create_token(&secrets);
-    let authority = Authority::new(folder.path(), "ca").unwrap();
-    let issued = authority.issue("jobs-doyen-0.jobs-doyen-peers.default.svc.cluster.local");
-    let issued = issued.unwrap();
-    let read = |file: &Path| fs::read_to_string(file).unwrap();
+    let key = KeyPair::generate().unwrap();
+    let names = ["*.jobs-doyen-peers.default.svc.cluster.local".to_owned()];
+    let certificate = CertificateParams::new(names).unwrap().self_signed(&key);
+    let certificate = certificate.unwrap();
     let keys = "[default]\naws_access_key_id = a\naws_secret_access_key = b\n";
     let available = [
         ("postgres-password", "secret".to_owned()),
         ("zookeeper-login", "doyen:secret".to_owned()),
         ("s3-credentials", keys.to_owned()),
-        ("http.crt", read(&issued.certificate_file)),
-        ("http.key", read(&issued.key_file)),
-        ("cluster.crt", read(&issued.certificate_file)),
-        ("cluster.key", read(&issued.key_file)),
-        ("cluster-ca.crt", read(authority.ca_file())),
+        ("http.crt", certificate.pem()),
+        ("http.key", key.serialize_pem()),
+        ("cluster.crt", certificate.pem()),
+        ("cluster.key", key.serialize_pem()),
+        ("cluster-ca.crt", certificate.pem()),
     ];
     for (file, text) in &available {
         fs::write(secrets.join(file), text).unwrap();
     }
     for values in [
+        SAFE,
+        BEHIND_INGRESS,
         "postgres.passwordSecret.name=db,tls.secretName=http,tls.clusterSecretName=peers",
         "store=zookeeper,zookeeper.connectionString=zk:2181,zookeeper.loginSecret.name=zk,\
          binaryStore=hdfs,hdfs.url=hdfs://namenode:8020/doyen",

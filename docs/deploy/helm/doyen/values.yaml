@@ -1,5 +1,6 @@
 # See "Containers and Helm" in the book. The chart runs no database and creates no Secret: it refers
 # to yours by name. You must set the store, and a login or auth.allowAnonymous.
+# Without drivers.namespace, job authors can read those Secrets.
 
 # Servers. Each is a seed node, so a change restarts all of them, one at a time.
 replicaCount: 3
@@ -48,14 +49,15 @@ volume:
 auth:
   # Holds the file that `doyen token create` writes.
   tokenSecret: { name: "", key: tokens }
-  # Bearer tokens of an OpenID Connect issuer. Grant permissions in extraConfig.
+  # Bearer tokens of an OpenID Connect issuer. In extraConfig, grant permissions, and set
+  # doyen.access.role-names-grant = off.
   oidc: { issuer: "", audience: "" }
   # Install without either. Unless extraConfig sets up a login, every pod can then run code here.
   allowAnonymous: false
-# Names that clients use besides those of the Service, such as an Ingress's.
+# Names that clients use besides those of the Service and of `ingress`.
 hostNames: []
 # Origins of web pages that may call the API. The console needs its own here if browsers reach it by
-# a name, as through an Ingress: https://jobs.example.org
+# a name other than ingress.host: https://jobs.example.org
 allowedOrigins: []
 # Addresses or networks of proxies whose X-Forwarded-For names the client, as 10.42.7.0/24. Any pod
 # in them can choose its address in the audit log and for the limit on failed logins.
@@ -67,6 +69,20 @@ tls:
   # seed node, and be valid for servers and clients.
   clusterSecretName: ""
 
+drivers:
+  # Runs all drivers and executors in this namespace, away from the servers' Secrets. It locks cluster
+  # mode, and replaces driverAccess, spark.deployMode, a local spark.master and rbac.create.
+  namespace: ""
+  # Spark's image, with the servers' version of Spark. Required with a namespace.
+  image: ""
+  # The chart then neither creates the namespace nor sets its pod security level.
+  existingNamespace: false
+  # As for an IAM role. For Python jobs, also name its variables in doyen.job-environment.
+  serviceAccountAnnotations: {}
+  # Merged into the spec of Spark's pods: imagePullSecrets, nodeSelector, or securityContext.runAsUser
+  # if the image's user is not 185. The first of `containers` is merged into Spark's.
+  podSpec: {}
+
 spark:
   master: "local[2]"
   # client: drivers run in the servers' pods and end with them. cluster: in pods of their own.
@@ -74,7 +90,8 @@ spark:
 # Further HOCON, which overrides what the chart generates.
 extraConfig: ""
 
-# In client mode the JVMs of contexts count towards these.
+# In client mode the JVMs of contexts count towards these. A kill for lack of memory ends all of them,
+# and the server.
 resources:
   requests: { cpu: 500m, memory: 2Gi }
 
@@ -98,9 +115,31 @@ connect:
   # Opens the Spark Connect gateway on port 15002 of the Service.
   enabled: false
 sparkUi:
-  # Serves Spark's UI on port 8095 of the Service. Behind an Ingress, set doyen.spark-ui.url in extraConfig.
+  # Serves Spark's UI on port 8095 of the Service. Behind an Ingress of your own, set
+  # doyen.spark-ui.url in extraConfig.
   enabled: false
 clusterDomain: cluster.local
+
+ingress:
+  # Serves the API and the console at https://HOST. Also set trustedProxies.
+  host: ""
+  # Another name, for Spark's UI. Required with host and sparkUi.enabled.
+  sparkUiHost: ""
+  className: ""
+  # A certificate for both names. Default: the controller's.
+  tlsSecretName: ""
+  # Over the chart's own, which are for ingress-nginx.
+  annotations: {}
+  sparkUiAnnotations: {}
+
+networkPolicy:
+  # Limits the connections to the servers, and to Spark's pods in drivers.namespace.
+  enabled: false
+  # Who may reach the Service's ports, as the `from` of a NetworkPolicy. Include the Ingress
+  # controller and Prometheus. Default: everyone.
+  clients: []
+  # Spark's workers outside drivers.namespace, in the same form. They may reach every port.
+  workers: []
 
 serviceAccount:
   # An existing account. Default: the chart creates one.
@@ -108,13 +147,15 @@ serviceAccount:
   annotations: {}
 rbac:
   # Lets the servers and their drivers manage Spark's pods in this namespace, and makes it the
-  # default of spark.kubernetes.namespace.
+  # default of spark.kubernetes.namespace. Jobs can then read all its Secrets: prefer drivers.namespace.
   create: false
 
 podDisruptionBudget:
   enabled: true
   maxUnavailable: 1
 
+# Leaves the user and group ids of all pods to the cluster, as OpenShift requires.
+openShift: false
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001

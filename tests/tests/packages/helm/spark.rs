@@ -18,15 +18,15 @@ use std::time::Duration;
 const NAMESPACE: &str = "/api/v1/namespaces/jobs";
 const MASTER: &str = "k8s://https://kubernetes.default.svc";
 /// A JVM starts, on the busiest machine.
-const SPARK_SOON: Duration = Duration::from_secs(300);
+pub(super) const SPARK_SOON: Duration = Duration::from_secs(300);
 
-async fn get(kubernetes: &Kubernetes, path: &str) -> Value {
+pub(super) async fn get(kubernetes: &Kubernetes, path: &str) -> Value {
     kubernetes.call(Method::GET, path, None).await.unwrap()
 }
 
-/// A token of the chart's service account.
-async fn token(kubernetes: &Kubernetes) -> String {
-    let path = format!("{NAMESPACE}/serviceaccounts/doyen/token");
+/// A token of a service account. `namespace` is its path.
+pub(super) async fn token(kubernetes: &Kubernetes, namespace: &str, account: &str) -> String {
+    let path = format!("{namespace}/serviceaccounts/{account}/token");
     let body = json!({"spec": {}});
     let request = kubernetes.call(Method::POST, &path, Some(&body)).await;
     let token = &request.unwrap()["status"]["token"];
@@ -84,7 +84,7 @@ async fn a_servers_pod_owns_its_executors_and_the_role_lets_a_context_delete_the
     );
     let arguments: Vec<&str> = install.split(' ').collect();
     release(&kubernetes, folder.path(), &arguments);
-    let token = token(&kubernetes).await;
+    let token = token(&kubernetes, NAMESPACE, "doyen").await;
     assert_rights(&kubernetes, folder.path(), &token);
     let set = "/apis/apps/v1/namespaces/jobs/statefulsets/doyen";
     let set = get(&kubernetes, set).await;

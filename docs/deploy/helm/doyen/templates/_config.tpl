@@ -4,7 +4,7 @@
 {{- $name := include "doyen.name" . -}}
 {{- $domain := include "doyen.podDomain" . -}}
 {{- $service := printf "%s.%s" $name .Release.Namespace -}}
-{{- $hostNames := concat (list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service $values.clusterDomain)) $values.hostNames -}}
+{{- $hostNames := concat (list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service $values.clusterDomain)) $values.hostNames (compact (list ($values.ingress).host ($values.ingress).sparkUiHost)) -}}
 {{- $seeds := list -}}
 {{- range $index := until (int $values.replicaCount) -}}
 {{- $seeds = append $seeds (printf "%s-%d%s:2552" $name $index $domain) -}}
@@ -19,13 +19,25 @@ doyen.spark-ui.port = 8095
 {{- if $values.connect.enabled }}
 doyen.connect.port = 15002
 {{- end }}
-spark.master = {{ toJson $values.spark.master }}
+doyen.cluster-mode.staging-port = 2553
+doyen.connect.driver-ports = "15100-15999"
+spark.master = {{ include "doyen.master" . | toJson }}
+{{- if ($values.drivers).namespace }}
+{{ include "doyen.driversConfig" . }}
+{{- else }}
 spark.submit.deployMode = {{ $values.spark.deployMode }}
 {{- if $values.rbac.create }}
 # The namespace of the role. Spark would use `default`.
 spark.context-settings.spark.kubernetes.namespace = {{ toJson .Release.Namespace }}
 {{- end }}
+{{- end }}
 doyen.host-names = {{ toJson $hostNames }}
+{{- with ($values.ingress).host }}
+doyen.console-url = "https://{{ . }}"
+{{- end }}
+{{- with ($values.ingress).sparkUiHost }}
+doyen.spark-ui.url = "https://{{ . }}"
+{{- end }}
 {{- with $values.allowedOrigins }}
 doyen.allowed-origins = {{ toJson . }}
 {{- end }}
@@ -36,7 +48,7 @@ doyen.access.trusted-proxies = {{ toJson . }}
 doyen.data-dir = "/var/lib/doyen/data"
 
 doyen.store = {{ $values.store }}
-{{- if eq ($values.driverAccess | default "direct") "servers" }}
+{{- if or ($values.drivers).namespace (eq ($values.driverAccess | default "direct") "servers") }}
 doyen.driver-access = servers
 {{- end }}
 {{- if eq $values.store "zookeeper" }}

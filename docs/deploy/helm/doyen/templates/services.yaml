@@ -30,3 +30,4 @@ spec:
   selector: {{- include "doyen.selector" . | nindent 4 }}
   ports:
     - { name: cluster, port: 2552, targetPort: cluster }
+    - { name: staging, port: 2553, targetPort: staging }

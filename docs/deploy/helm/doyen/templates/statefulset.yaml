@@ -1,5 +1,15 @@
 {{- $name := include "doyen.name" . }}
 {{- $secrets := include "doyen.secretSources" . }}
+{{- $master := include "doyen.master" . }}
+{{- $security := .Values.podSecurityContext }}
+{{- if and $security .Values.openShift }}
+{{- $security = omit $security "runAsUser" "runAsGroup" "fsGroup" }}
+{{- end }}
+{{- $annotations := dict }}
+{{- if (.Values.drivers).namespace }}
+{{- /* Only then does an eviction end no context. */}}
+{{- $_ := set $annotations "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "tmp,data" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -21,14 +31,14 @@ spec:
       annotations:
         # Servers do not reload their configuration.
         checksum/config: {{ include "doyen.config" . | sha256sum | quote }}
-        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- with .Values.podAnnotations | default dict | mergeOverwrite $annotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       serviceAccountName: {{ include "doyen.serviceAccount" . }}
       # Jobs can read the token, so it is mounted only where Spark needs it.
-      automountServiceAccountToken: {{ or .Values.rbac.create (hasPrefix "k8s://" .Values.spark.master) }}
+      automountServiceAccountToken: {{ or .Values.rbac.create (hasPrefix "k8s://" $master) }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 40 }}
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      securityContext: {{- toYaml $security | nindent 8 }}
       {{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" "affinity" }}
       {{- with index $.Values $key }}
       {{ $key }}: {{- toYaml . | nindent 8 }}
@@ -61,6 +71,7 @@ spec:
           ports:
             - { name: http, containerPort: 8090 }
             - { name: cluster, containerPort: 2552 }
+            - { name: staging, containerPort: 2553 }
             {{- if (.Values.sparkUi).enabled }}
             - { name: spark-ui, containerPort: 8095 }
             {{- end }}
