@@ -1,4 +1,4 @@
-"""The chart, and Spark's pods, in a namespace of their own."""
+"""The chart, and Spark's pods, each in a namespace of the pod security level `restricted`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from doyen_client import Client
+from doyen_client import Client, RequestError
 from support import STEP_SECONDS, output, run, step, until
 from work import (
     SLOW_SERVER,
@@ -23,6 +23,7 @@ from work import (
 )
 
 NAMESPACE = f"doyen-test-{uuid.uuid4().hex[:8]}"
+DRIVERS = f"{NAMESPACE}-drivers"
 KUBECTL = f"kubectl -n {NAMESPACE}"
 HELM = f"helm -n {NAMESPACE} upgrade --install doyen docs/deploy/helm/doyen --reuse-values"
 NODE_PORT = 30090
@@ -31,6 +32,17 @@ SLOW_NODE = (
     "probes.startup.timeoutSeconds=10,probes.readiness.timeoutSeconds=10,"
     "probes.startup.failureThreshold=300,probes.liveness.timeoutSeconds=30"
 )
+EXTRA_CONFIG = [
+    *SLOW_SERVER,
+    # The steady client's context has no Spark, and must suffer the faults of a server's pod.
+    'doyen.locks.roles.operators.max."spark.submit.deployMode" = unlimited',
+    "doyen.access.roles.operators = []",
+    "spark.context-settings.spark.kubernetes {",
+    "driver { request.cores = 200m, connectionTimeout = 120000, requestTimeout = 120000 }",
+    "submission { connectionTimeout = 120000, requestTimeout = 120000 }",
+    "executor.request.cores = 200m",
+    "}",
+]
 
 
 @dataclass
@@ -46,41 +58,46 @@ class Site:
 
 
 @contextmanager
-def installed(site: Site, work: Path, values: str) -> Iterator[Client]:
+def installed(site: Site, work: Path, servers: int, role: str) -> Iterator[Client]:
     create = ("token", "create", "admin", "--permissions", "*", "--file", work / "tokens")
-    token = output("", site.doyen, *create)
+    token = output("", site.doyen, *create, "--roles", role)
     repository, tag = site.image.rsplit(":", 1)
     run(f"kubectl create namespace {NAMESPACE}")
     try:
+        run(f"kubectl label namespace {NAMESPACE} pod-security.kubernetes.io/enforce=restricted")
         run(f"{KUBECTL} create secret generic doyen-tokens --from-file", work / "tokens")
         roll_out(
             f"image.repository={repository},image.tag={tag},postgres.url={site.postgres_url},"
-            f"auth.tokenSecret.name=doyen-tokens,service.type=NodePort,{SLOW_NODE},{values}"
+            f"auth.tokenSecret.name=doyen-tokens,service.type=NodePort,{SLOW_NODE},"
+            f"drivers.namespace={DRIVERS},drivers.image={site.spark_image},"
+            f"networkPolicy.enabled=true,replicaCount={servers}"
         )
         ports = {"spec": {"ports": [{"port": 8090, "nodePort": NODE_PORT}]}}
         run(f"{KUBECTL} patch service doyen -p", json.dumps(ports))
         yield client(f"http://{site.node}:{NODE_PORT}", token)
     finally:
         try:
-            run(f"{KUBECTL} cluster-info dump --output-directory", work / "dump")
+            dump = f"kubectl cluster-info dump --namespaces {NAMESPACE},{DRIVERS}"
+            run(dump, "--output-directory", work / "dump")
         finally:
-            run(f"kubectl delete namespace {NAMESPACE} --timeout {STEP_SECONDS}s")
+            delete = f"kubectl delete namespace --ignore-not-found --timeout {STEP_SECONDS}s"
+            run(delete, NAMESPACE, DRIVERS)
 
 
 def roll_out(values: str) -> None:
     with step("roll out"):
-        run(HELM, "--set", values, "--set-literal", "extraConfig=" + "\n".join(SLOW_SERVER))
+        run(HELM, "--set", values, "--set-literal", "extraConfig=" + "\n".join(EXTRA_CONFIG))
         run(f"{KUBECTL} rollout status statefulset/doyen --timeout {STEP_SECONDS}s")
 
 
 def live_pods(label: str) -> dict[str, Any]:
-    pods = json.loads(output(f"{KUBECTL} get pods -o json -l {label}"))["items"]
+    pods = json.loads(output(f"kubectl -n {DRIVERS} get pods -o json -l {label}"))["items"]
     ended = ("Succeeded", "Failed")
     return {it["metadata"]["name"]: it for it in pods if it["status"]["phase"] not in ended}
 
 
 def chart(site: Site, work: Path) -> None:
-    with installed(site, work, "replicaCount=3") as doyen:
+    with installed(site, work, 3, "operators") as doyen:
 
         def servers() -> set[str]:
             return {
@@ -101,25 +118,24 @@ def chart(site: Site, work: Path) -> None:
             wait_for_servers(doyen, 3)
 
 
+def assert_client_mode_is_refused(doyen: Client) -> None:
+    try:
+        doyen.create_context("beside", {"spark.submit.deployMode": "client"})
+    except RequestError as error:
+        assert error.code == "setting-locked", error
+    else:
+        raise AssertionError("a context runs in a server's pod")
+
+
 def spark(site: Site, work: Path) -> None:
-    values = (
-        "replicaCount=1,rbac.create=true,driverAccess=servers,spark.deployMode=cluster,"
-        "spark.master=k8s://https://kubernetes.default.svc"
-    )
     settings = {
         **SLOW_SPARK,
         "doyen.restart.policy": "on-failure",
         "spark.executor.instances": "1",
         "spark.executor.extraJavaOptions": "-XX:TieredStopAtLevel=1",
-        "spark.kubernetes.container.image": site.spark_image,
-        "spark.kubernetes.authenticate.driver.serviceAccountName": "doyen",
-        "spark.kubernetes.driver.request.cores": "200m",
-        "spark.kubernetes.executor.request.cores": "200m",
     }
-    for sender in ("submission", "driver"):
-        for timeout in ("connectionTimeout", "requestTimeout"):
-            settings[f"spark.kubernetes.{sender}.{timeout}"] = "120000"
-    with installed(site, work, values) as doyen:
+    with installed(site, work, 1, "authors") as doyen:
+        assert_client_mode_is_refused(doyen)
         with step("a context in cluster mode"):
             doyen.create_context("pods", settings)
         executor = python_job(doyen, "pods", work)
@@ -138,7 +154,7 @@ def spark(site: Site, work: Path) -> None:
             assert context.end_time is None and context.raw["attempt"] <= 2, context
             return context.state == "RUNNING" and context.raw["attempt"] == 2
 
-        run(f"{KUBECTL} delete pods -l spark-role=driver --wait=false")
+        run(f"kubectl -n {DRIVERS} delete pods -l spark-role=driver --wait=false")
         until("the context restarts", runs_again)
         assert python_job(doyen, "pods", work) != executor
         doyen.delete_context("pods")
