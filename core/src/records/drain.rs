@@ -29,7 +29,7 @@ pub const ALL_DRAINED: &str = "0 new contexts while every available server is dr
 pub struct DrainsRecord {
     /// By cluster address, which a server keeps across restarts.
     pub servers: BTreeMap<String, Drain>,
-    /// The servers that find their own hosts broken (E10).
+    /// The servers that find their own hosts broken (E10). Only the entries of members count.
     #[serde(default)]
     pub broken: BTreeMap<String, HostFault>,
     /// The last singleton holder that has read this list, and follows it.

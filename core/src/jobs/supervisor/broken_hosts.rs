@@ -28,7 +28,7 @@ const AVOID_MAX: Duration = Duration::from_secs(60);
 pub(super) struct BrokenHosts {
     marks: BTreeMap<String, Mark>,
     /// What servers have stored about themselves.
-    reported: BTreeMap<String, HostFault>,
+    pub(super) reported: BTreeMap<String, HostFault>,
     /// Servers with a launch that no driver took in time, and no success since.
     stalled: BTreeSet<String>,
 }
@@ -88,8 +88,19 @@ impl BrokenHosts {
             .reported
             .extract_if(.., |server, _| !stored.contains_key(server))
         {
-            self.marks.remove(&server);
-            node.event(ClusterEvent::HostRecovered { server });
+            let mark = self
+                .marks
+                .get(&server)
+                .filter(|mark| node.now() < mark.since.after(REMEMBERED_FOR));
+            if let Some(fault @ (HostFault::NoSpark | HostFault::NoExec)) =
+                mark.map(|mark| mark.fault)
+            {
+                // Room on the disk does not cure these.
+                node.event(ClusterEvent::HostBroken { server, fault });
+            } else {
+                self.marks.remove(&server);
+                node.event(ClusterEvent::HostRecovered { server });
+            }
         }
         for (server, &fault) in stored {
             let is_member = node

@@ -172,6 +172,15 @@ impl Supervisor {
         })
     }
 
+    /// Whether every host that the context may go to reports a broken disk, so that a launch would fail.
+    pub(super) fn awaits_disk(&self, node: &NodeHandle<'_>, context: &ContextRecord) -> bool {
+        let reported = &self.placer.broken.reported;
+        let reports = |member: &Identity| reported.contains_key(&member.address.to_string());
+        context.server().is_some()
+            && self.has_host(node, context, reports)
+            && !self.has_host(node, context, |member| !reports(member))
+    }
+
     fn has_host(
         &self,
         node: &NodeHandle<'_>,

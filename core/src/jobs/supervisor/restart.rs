@@ -200,6 +200,8 @@ impl Supervisor {
         let due = self.local(id).since.after(delay);
         if node.now() < due {
             self.wake(due);
+        } else if self.awaits_disk(node, context) {
+            self.wake(node.now().after(super::VERIFY_EVERY));
         } else if !self.drains.forbids_launch(&context.settings) {
             self.supersede(node, id, records);
         }

@@ -301,9 +301,11 @@ impl DrainedServers {
                 .driver
                 .is_some_and(|driver| self.interrupters.contains(&driver))
                 || deadline.is_some_and(|deadline| now >= *deadline)
-                || !facts
-                    .envelope
-                    .free_of(at, at.since(Time::ZERO), envelope::ANY),
+                || !facts.envelope.free_of(
+                    at,
+                    at.since(Time::ZERO),
+                    envelope::ANY & !envelope::ORDERLY
+                ),
             "interrupted",
             "the move of context {id} interrupted a job before the deadline"
         );
