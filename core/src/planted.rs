@@ -592,6 +592,10 @@ mod catalogue {
         SilentDespiteHeartbeats "silent-despite-heartbeats" ["truthful_silence"],
         /// No driver is listed as silent (E19).
         SilenceUnnoticed "silence-unnoticed" ["truthful_silence"],
+        /// The holder ignores what servers report about their own disks (E10).
+        HostReportsIgnored "host-reports-ignored" ["broken_hosts_avoided"],
+        /// A driver exits when half of its lease has passed (E7).
+        ExitsBeforeExpiry "exits-before-expiry" ["justified_exit"],
     }
 
     thread_local! {

@@ -48,7 +48,9 @@ impl Attempt {
     /// write, if it must.
     pub(super) fn keep_lease(&mut self, env: &mut Env) -> Option<String> {
         let until = self.life.expiry()?;
-        if env.now >= until {
+        let now = env.now;
+        planted!(ExitsBeforeExpiry => let now = now.after(env.policy?.lease().checked_div(2)?));
+        if now >= until {
             let seconds = env.policy?.lease().as_secs();
             return Some(format!(
                 "the lease of {seconds} s could not be renewed in the store"

@@ -84,6 +84,7 @@ impl BrokenHosts {
         node: &mut NodeHandle<'_>,
         stored: &BTreeMap<String, HostFault>,
     ) {
+        planted!(HostReportsIgnored => return);
         for (server, _) in self
             .reported
             .extract_if(.., |server, _| !stored.contains_key(server))
