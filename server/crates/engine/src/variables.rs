@@ -20,8 +20,10 @@ const TARGET_POLICY: &str = "doyen.target-policy";
 
 /// Adds the addresses of the site's hosts: one slow look-up would use up the time of a launch (E10).
 pub(super) fn add_addresses(variables: &mut BTreeMap<String, String>) {
-    let known = serde_json::to_string(&SITE_NAMES.known());
-    variables.insert(ADDRESSES.to_owned(), known.unwrap_or_default());
+    let known = SITE_NAMES.known();
+    if !known.is_empty() {
+        variables.insert(ADDRESSES.to_owned(), serde_json::json!(known).to_string());
+    }
 }
 
 /// Adds the server's policy, since a driver lacks parts of the configuration and its reloads.
