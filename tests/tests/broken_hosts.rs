@@ -249,7 +249,19 @@ async fn a_host_names_its_own_full_disk_and_no_drain_moves_a_context_there() {
     assert_named(&cluster, other, Cause::NoUsableServer, &cause).await;
     assert_eq!(api.get("/contexts/c").await.unwrap().json()["attempt"], 1);
 
+    let remount = |options: &str| {
+        let folder = cluster.path().join(format!("host-{other}"));
+        running::run(Command::new("mount").args(["-o", options]).arg(folder)).unwrap();
+    };
+    remount("remount,noexec");
     disks[other].make_room();
+    for index in [other, holder] {
+        assert_named(&cluster, index, Cause::HostBroken, "cannot run programs").await;
+    }
+    let report = api.get(&path).await.unwrap();
+    assert_eq!(report.json()["contexts"][0]["fate"], "blocked");
+
+    remount("remount,exec");
     let moved = wait::until("the context has moved", SOON, async || {
         let report = api.get(&path).await?;
         let is_done = report.json()["contexts"][0]["fate"] == "moved";

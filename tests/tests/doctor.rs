@@ -206,6 +206,8 @@ fn a_spark_and_java_that_cannot_serve_the_site_fail() {
     assert!(!without.0.to_string().contains("Spark Connect cannot"));
     let engine = "doyen.engine=spark";
     check(&old[..1], 17, &[engine]).has("spark", "fail", "SPARK_DIST_CLASSPATH");
+    let process = "spark.context-settings.doyen.engine=process";
+    check(&old[..1], 17, &[engine, process]).has("spark", "warn", "SPARK_DIST_CLASSPATH");
     let newest = check(&new, 25, &[&connect]).0.to_string();
     for complaint in ["supports Java", "is tested with", "Spark Connect cannot"] {
         assert!(!newest.contains(complaint), "{newest}");

@@ -7,12 +7,11 @@ use doyen_core::jobs::host_report::{CHECK_INTERVAL, HostReport};
 use doyen_core::output::ClusterEvent;
 use doyen_core::records::host_fault::{HostFault, REMEMBERED_FOR};
 use doyen_core::records::layout::Layout;
-use doyen_engine::host_fault::of_disk;
+use doyen_engine::host_fault::{is_noexec, of_disk};
 use doyen_support::health::{self, Cause};
 use doyen_support::task_runner::run_task;
 use std::collections::BTreeSet;
 use std::future::ready;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -23,11 +22,16 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) fn start(site: &Site<'_>) {
     let storage = &site.config.storage;
-    let folders = [storage.data_dir.clone(), storage.cache_dir.clone()];
+    let (data, cache) = (storage.data_dir.clone(), storage.cache_dir.clone());
+    let runs_programs = site.config.contexts.defaults_to_processes();
+    let check = move || {
+        let fault = of_disk(&data).or_else(|| of_disk(&cache));
+        fault.or_else(|| (runs_programs && is_noexec(&data)).then_some(HostFault::NoExec))
+    };
     let server = site.handle.view().identity.address.to_string();
     let (found, fault) = watch::channel(None);
     site.tasks
-        .spawn("the check of disks", keep_checking(server, folders, found));
+        .spawn("the check of disks", keep_checking(server, check, found));
     // The embedded store is on the same disk, and so are all its servers.
     if storage.store != StoreKind::Embedded {
         store_findings(site, fault);
@@ -42,14 +46,13 @@ fn report(server: &str, fault: HostFault) {
 
 async fn keep_checking(
     server: String,
-    folders: [PathBuf; 2],
+    check: impl Fn() -> Option<HostFault> + Clone + Send + 'static,
     found: watch::Sender<Option<HostFault>>,
 ) {
     let (mut previous, mut pending) = (None, None);
     loop {
         sleep(CHECK_INTERVAL).await;
-        let folders = folders.clone();
-        let check = move || folders.iter().find_map(|folder| of_disk(folder));
+        let check = check.clone();
         let running = pending.get_or_insert_with(|| tokio::task::spawn_blocking(check));
         let latest = match timeout(CHECK_TIMEOUT, running).await {
             Ok(result) => {

@@ -168,6 +168,13 @@ impl StorageConfig {
 }
 
 impl ContextsConfig {
+    /// Whether a context that names no engine gets the engine `process`.
+    pub fn defaults_to_processes(&self) -> bool {
+        let nested = self.defaults.pointer("/doyen/engine");
+        let engine = self.defaults.get("doyen.engine").or(nested);
+        engine.map_or(self.engine == "process", |engine| engine == "process")
+    }
+
     pub(super) fn new(
         values: &Values,
         locks: Locks,

@@ -167,10 +167,15 @@ pub(crate) fn check_room(folder: &Path) -> io::Result<()> {
     written.map_err(|error| named(&error, "cannot write into", folder))
 }
 
+/// Whether the folder's disk is mounted with `noexec`.
+#[must_use]
+pub fn is_noexec(folder: &Path) -> bool {
+    rustix::fs::statvfs(folder).is_ok_and(|disk| disk.f_flag.contains(StatVfsMountFlags::NOEXEC))
+}
+
 /// Checks that the programs of jobs can run from a folder.
 pub(crate) fn check_executable(class: &str, folder: &Path) -> Result<(), JobError> {
-    let disk = rustix::fs::statvfs(folder);
-    if disk.is_ok_and(|disk| disk.f_flag.contains(StatVfsMountFlags::NOEXEC)) {
+    if is_noexec(folder) {
         let error = JobError::new(class, "doyen.data-dir is mounted with noexec");
         return Err(tagged(Some(HostFault::NoExec), error));
     }

@@ -115,7 +115,9 @@ impl Doctor {
         let servers =
             async move |settings: &Settings| servers::check(settings, uses_tls, &connection).await;
         let has_connect = configuration.api.connect.is_some();
-        let spark = async move |settings: &Settings| spark::spark(settings, has_connect).await;
+        let is_default = !configuration.contexts.defaults_to_processes();
+        let spark =
+            async move |settings: &Settings| spark::spark(settings, is_default, has_connect).await;
         let budget = configuration.storage.budget;
         let headroom = async move |settings: &Settings| headroom::check(settings, budget).await;
         let access = configuration.contexts.driver_access;

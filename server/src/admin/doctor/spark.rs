@@ -18,9 +18,9 @@ const PYTHON_VERSION: &str = "import sys\n\
                               print('Python', sys.version.split()[0])\n\
                               sys.exit(sys.version_info < (3, 8))";
 
-pub(super) async fn spark(server: &Settings, has_connect: bool) -> Vec<Finding> {
+pub(super) async fn spark(server: &Settings, is_default: bool, has_connect: bool) -> Vec<Finding> {
     // With another default engine, only contexts that ask for Spark need it.
-    let verdict = if server.engine == "spark" {
+    let verdict = if is_default {
         Verdict::Fail
     } else {
         Verdict::Warn

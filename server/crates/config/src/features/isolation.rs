@@ -99,11 +99,9 @@ impl Configuration {
     /// For a user under the default locks. `None` without logins, where all callers are one.
     pub fn isolation(&self) -> Option<Isolation> {
         let (access, contexts) = (&self.security.access, &self.contexts);
-        let engine = contexts.defaults.pointer("/doyen/engine");
-        let engine = contexts.defaults.get("doyen.engine").or(engine);
         let is_confined = contexts.driver_access == DriverAccess::Servers
             && contexts.locks.requires_cluster_mode()
-            && engine.map_or(contexts.engine != "process", |engine| engine != "process");
+            && !contexts.defaults_to_processes();
         let isolation = if access.engine_user.is_some() {
             Isolation::EngineUser
         } else if is_confined {

@@ -163,7 +163,11 @@ fn sound_settings_get_no_remark() {
         "spark.context-settings { kafka.token-file = /t, doyen.engine = process }",
     ];
     for text in REQUESTS.map(|(text, _)| text).into_iter().chain(others) {
-        let report = report_of("site.conf", text);
+        let roles = match text.contains("oidc") {
+            true => "doyen.access.role-names-grant = off",
+            false => "",
+        };
+        let report = report_of("site.conf", &format!("{text}\n{roles}"));
         assert_eq!(
             (report.warnings(), report.errors),
             (vec![], vec![]),
