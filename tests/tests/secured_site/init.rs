@@ -84,6 +84,10 @@ fn every_kind_of_store_gives_valid_and_private_files() {
     ] {
         let folder = folder();
         let site = folder.path().join("site");
+        let authority = folder.path().join("db.crt");
+        let certificate = fs::read_to_string(&authority).unwrap();
+        let key = ["BEGIN", "END"].map(|word| format!("-----{word} PRIVATE KEY-----\n"));
+        fs::write(authority, key.join("AAAA\n") + &certificate).unwrap();
         let said = doyen(folder.path(), &format!("init --hosts {hosts} {flags}"), 0);
         assert!(
             !said.contains("sesame") && !said.contains("doyen_"),
@@ -96,6 +100,9 @@ fn every_kind_of_store_gives_valid_and_private_files() {
             "{flags}"
         );
         let files = contents(&site);
+        if flags.contains("--store-ca-file") {
+            assert_eq!(files[&site.join("common/store-ca.crt")], certificate);
+        }
         assert!(
             files.values().any(|text| text.contains(expected)),
             "{flags}"
@@ -165,6 +172,42 @@ fn a_refused_command_changes_nothing() {
         );
         assert!(contents(folder) == before, "{flags}");
     }
+}
+
+#[test]
+fn later_commands_keep_edits_and_remove_abandoned_drafts() {
+    let folder = folder();
+    let folder = folder.path();
+    let site = folder.join("site");
+    doyen(folder, &format!("init --hosts a {POSTGRES}"), 0);
+    let read = |name: &str| fs::read_to_string(site.join(name)).unwrap();
+    let edited = [
+        "hosts/a/host.conf",
+        "common/servers.conf",
+        "common/site.conf",
+        "client.env",
+    ];
+    for name in edited {
+        let text = read(name).replace("host-names = [", "host-names = [own, ");
+        fs::write(site.join(name), text + "# mine\n").unwrap();
+    }
+    let [killed, active] =
+        ["killed", "active"].map(|name| site.join(format!(".doyen-init-{name}")));
+    for draft in [&killed, &active] {
+        fs::create_dir_all(draft.join("hosts")).unwrap();
+    }
+    let lock = fs::File::open(&active).unwrap();
+    lock.lock().unwrap();
+    doyen(folder, "init add-host b", 0);
+    assert!(!killed.exists() && active.exists());
+    let said = doyen(folder, "init renew --public-name jobs", 0);
+    assert!(said.contains("old/2/hosts/a/host.conf"), "{said}");
+    assert!(said.contains("into it: doyen.host-names"), "{said}");
+    for name in edited {
+        assert!(read(name).ends_with("# mine\n"), "{name}");
+    }
+    let host = read("hosts/a/host.conf");
+    assert!(host.contains("[own, ") && host.contains("https://jobs"));
 }
 
 #[needs(OpenSsl)]

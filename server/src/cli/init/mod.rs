@@ -113,7 +113,7 @@ fn create(args: &InitArgs) -> anyhow::Result<String> {
         draft.write(&format!("hosts/{host}/host.conf"), &site.host_conf(host))?;
         write_certificate(&mut draft, &root, &site, host, args.folder.valid_for)?;
     }
-    write_host_lists(&mut draft, dir, &site)?;
+    write_host_lists(&mut draft, dir, &site, &site)?;
     draft.create(&target)?;
     for note in [stores.notes, next_steps::notes(&site, args)].concat() {
         text::error(&format!("doyen: {note}"));
@@ -124,14 +124,18 @@ fn create(args: &InitArgs) -> anyhow::Result<String> {
 fn add_host(host: &Host, folder: &FolderArgs) -> anyhow::Result<String> {
     let dir = &folder.dir;
     let (_lock, mut site) = open(dir).map_err(Usage)?;
-    let others = site.hosts.clone();
+    let before = site.clone();
     site.add(host).map_err(Usage)?;
     let mut draft = Draft::within(dir)?;
     draft.write(&format!("hosts/{host}/host.conf"), &site.host_conf(host))?;
     write_certificate(&mut draft, dir, &site, host, folder.valid_for)?;
-    write_host_lists(&mut draft, dir, &site)?;
+    write_host_lists(&mut draft, dir, &before, &site)?;
     draft.merge(dir)?;
-    Ok(next_steps::after_addition(host, &others, &quoted(dir)))
+    Ok(next_steps::after_addition(
+        host,
+        &before.hosts,
+        &quoted(dir),
+    ))
 }
 
 fn renew(
@@ -149,6 +153,7 @@ fn renew(
     let mut hosts = site.hosts.clone();
     hosts.retain(|host| named.is_empty() || named.contains(host));
     let mut draft = Draft::within(dir)?;
+    let before = site.clone();
     let new_name = public_name.filter(|name| !site.public_names.contains(name));
     site.public_names.extend(new_name.cloned());
     for host in &hosts {
@@ -159,9 +164,10 @@ fn renew(
         return Ok(next_steps::after_renewal(&hosts, &quoted(dir)));
     }
     for host in &hosts {
-        draft.write(&format!("hosts/{host}/host.conf"), &site.host_conf(host))?;
+        let (old, new) = (before.host_conf(host), site.host_conf(host));
+        draft.update(dir, &format!("hosts/{host}/host.conf"), &old, &new)?;
     }
-    write_host_lists(&mut draft, dir, &site)?;
+    write_host_lists(&mut draft, dir, &before, &site)?;
     draft.merge(dir)?;
     Ok(next_steps::after_naming(&hosts, &quoted(dir)))
 }
@@ -258,12 +264,17 @@ fn write_certificate(
 }
 
 /// The manifest comes last, so that an interrupted command can be repeated.
-fn write_host_lists(draft: &mut Draft, dir: &Path, site: &Site) -> anyhow::Result<()> {
-    draft.write("common/servers.conf", &site.servers_conf())?;
-    draft.write(
-        "client.env",
-        &site.client_env(&quoted(&std::path::absolute(dir)?)),
-    )?;
+fn write_host_lists(
+    draft: &mut Draft,
+    dir: &Path,
+    before: &Site,
+    site: &Site,
+) -> anyhow::Result<()> {
+    let (old, new) = (before.servers_conf(), site.servers_conf());
+    draft.update(dir, "common/servers.conf", &old, &new)?;
+    let folder = quoted(&std::path::absolute(dir)?);
+    let (old, new) = (before.client_env(&folder), site.client_env(&folder));
+    draft.update(dir, "client.env", &old, &new)?;
     draft.write(MANIFEST, &(serde_json::to_string_pretty(site)? + "\n"))?;
     Ok(())
 }

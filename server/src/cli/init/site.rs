@@ -71,7 +71,7 @@ impl Host {
 }
 
 /// What later commands need to know. It is stored as `site.json`.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Site {
     /// In the order of the seed list.
     pub(super) hosts: Vec<Host>,
@@ -135,7 +135,7 @@ impl Site {
             .map(|host| host.with_port(self.cluster_port))
             .collect();
         format!(
-            "# `doyen init add-host` writes this file again, from site.json.\n\
+            "# `doyen init add-host` updates the list of servers, and keeps your edits.\n\
              spark.jobserver.ha.masters = {}\n\
              akka.remote.netty.tcp.port = {}\n\
              spark.jobserver.port = {}\n",

@@ -2,11 +2,15 @@
 
 use super::args::StoresArgs;
 use anyhow::{Context as _, bail, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use doyen_support::hex::random_secret;
 use doyen_support::named_file;
 use doyen_support::net::tls::pem;
 use serde_json::json;
 use std::path::Path;
+
+const PEM_LINE_BYTES: usize = 48;
 
 #[derive(Default)]
 pub(super) struct Stores {
@@ -169,9 +173,19 @@ impl Stores {
         format!("/etc/doyen/site/{name}")
     }
 
+    /// Copies only certificates: the file may also hold a key.
     fn authority(&mut self, file: &Path) -> anyhow::Result<String> {
         pem::read_roots(file)?;
-        Ok(self.file("store-ca.crt", read(file)?))
+        let mut text = String::new();
+        for certificate in pem::certificates(file)? {
+            text.push_str("-----BEGIN CERTIFICATE-----\n");
+            for line in certificate.chunks(PEM_LINE_BYTES) {
+                STANDARD.encode_string(line, &mut text);
+                text.push('\n');
+            }
+            text.push_str("-----END CERTIFICATE-----\n");
+        }
+        Ok(self.file("store-ca.crt", text))
     }
 }
 
