@@ -130,6 +130,7 @@ impl Site<'_> {
             memory: config.api.memory,
             livy: Some(config.api.livy.clone()),
             locks: Reloadable::new(config.contexts.locks.clone()),
+            relays_spark_ui: config.api.spark_ui.port.is_some(),
             quotas: service::quotas::Quotas::new(config.security.quotas.clone()),
             warehouses: Some(Warehouses::of(&config.storage.data_dir)),
             tasks: self.tasks.clone(),

@@ -80,6 +80,10 @@ impl BrowserLogin {
         }
     }
 
+    pub(crate) fn is_cookie(seal: &Seal, text: &str) -> bool {
+        matches!(seal.open(text), Some(Cookie { .. }))
+    }
+
     /// The login of a cookie, which may have ended.
     pub async fn of_cookie(service: &Service, text: &str) -> Result<Option<Self>, Error> {
         let Some(Cookie { id, ends, content }) = service.seal().await?.open(text) else {

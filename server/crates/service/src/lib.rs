@@ -29,6 +29,7 @@ pub mod grants;
 pub mod headroom;
 pub mod idempotency;
 pub mod jobs;
+mod late_logouts;
 pub mod limits;
 pub mod livy;
 pub mod logs;
@@ -59,6 +60,7 @@ pub use gateway::Gateway;
 pub use overload::Overload;
 pub use payload::TextStream;
 pub use settings::Settings;
+pub use stored_logins::all_servers_read_slots;
 
 use crate::tasks::Supervisor;
 use crate::tasks::backlog::{Backlog, LastBacklog};
@@ -104,6 +106,8 @@ pub struct Extras {
     pub allowed_settings: Option<Vec<String>>,
     /// They know the users and roles that a grant may name.
     pub logins: Option<Arc<Logins>>,
+    /// Whether it issues passes for Spark's UI.
+    pub relays_spark_ui: bool,
     pub upload_policy: UploadPolicy,
     pub followers: Followers,
     pub memory: RequestMemory,
@@ -138,6 +142,7 @@ pub struct Service {
     workload: workload::WorkloadCache,
     recent_contexts: suggestions::RecentContexts,
     seal: std::sync::OnceLock<doyen_auth::seal::Seal>,
+    late_logouts: late_logouts::LateLogouts,
     started: Instant,
     /// Whether a request has found this server to be a member of its cluster.
     has_joined: AtomicBool,
@@ -172,6 +177,7 @@ impl Service {
             workload: workload::WorkloadCache::default(),
             recent_contexts: suggestions::RecentContexts::default(),
             seal: Default::default(),
+            late_logouts: late_logouts::LateLogouts::default(),
             started: Instant::now(),
             has_joined: AtomicBool::new(false),
         });
@@ -180,6 +186,7 @@ impl Service {
         contexts::spares::start(&service);
         quota_reload::start(&service);
         stored_logins::start(&service);
+        late_logouts::start(&service);
         if service.extras.probes_problems {
             problems::start(&service);
         }

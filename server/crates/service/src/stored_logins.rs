@@ -36,6 +36,8 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 const PAGE_RECORDS: usize = 16;
 const READERS: &str = "readers";
 const READERS_MAX: usize = 256;
+/// A server of any later version reads slots.
+const OLD_VERSIONS: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
 
 /// Where a login's tokens are, and what opens them.
 #[derive(Clone, Serialize, Deserialize)]
@@ -57,7 +59,7 @@ impl Sealed for SlotContent {
     const PURPOSE: &str = "tokens";
 }
 
-/// The servers that read slots. A version cannot tell: builds with and without them share one.
+/// The servers that read slots. Builds with and without them share the version 0.4.0.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Readers {
     servers: Vec<Identity>,
@@ -146,20 +148,20 @@ impl Slot {
 }
 
 /// False during an upgrade from a release that finds tokens only in cookies.
-pub(crate) async fn all_servers_read_slots(service: &Service) -> Result<bool, Error> {
+/// Such a release knows no keys of Spark's UI either.
+pub async fn all_servers_read_slots(service: &Service) -> Result<bool, Error> {
     let (readers, _) = readers(service).await?;
     let view = service.gateway.view();
-    let servers = view
-        .members
-        .iter()
-        .filter(|member| member.role == Role::Server);
+    let servers = view.members.iter().filter(|member| {
+        member.role == Role::Server && OLD_VERSIONS.contains(&member.version.as_str())
+    });
     let mut servers = servers.map(|member| &member.identity);
     Ok(servers.all(|server| *server == view.identity || readers.servers.contains(server)))
 }
 
 pub(super) fn start(service: &Arc<Service>) {
     let logins = service.extras.logins.as_ref();
-    if logins.is_none_or(|logins| logins.sign_on.is_none()) {
+    if logins.is_none_or(|logins| logins.sign_on.is_none()) && !service.extras.relays_spark_ui {
         return;
     }
     let weak = Arc::downgrade(service);

@@ -12,6 +12,7 @@ use doyen_core::store::transaction::{
 use doyen_runtime::store::MetaDataDao;
 use doyen_tests::fixtures::SOON;
 use doyen_tests::services::openid::{Provider, Vendor};
+use doyen_tests::services::postgres::Postgres;
 use doyen_tests::wait;
 use serde_json::json;
 
@@ -99,4 +100,29 @@ async fn stored_logins_are_limited_in_number_size_and_age() {
     });
     cleaned.await.unwrap();
     assert_eq!(site.status(0, &second).await, 200);
+}
+
+#[needs(Postgres)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_logout_during_an_outage_takes_effect_afterwards() {
+    let mut store = Postgres::start().await.unwrap();
+    let mut site = Site::prepare(1);
+    let provider = Provider::start(Vendor::Entra, &site.url(0, "")).await;
+    let url = store.url(store.port);
+    let settings = format!("doyen {{ store = postgres, postgres.url = {url:?} }}");
+    site.configure(0, &format!("{settings}\n{}", provider.settings()));
+    site.start_servers(&[0]).await;
+    let mut agent = site.log_in().await;
+    let (copy, other) = (agent.clone(), site.log_in().await);
+    store.kill();
+    let reply = agent.post(&site.url(0, "/console/logout"), "").await;
+    assert_eq!(reply.status, 503);
+    store.restart().await.unwrap();
+    let ended = wait::until("the logout", SOON, async || {
+        let found = [site.status(0, &other).await, site.status(0, &copy).await];
+        (found == [200, 401])
+            .then_some(())
+            .ok_or_else(|| format!("{found:?}"))
+    });
+    ended.await.unwrap();
 }

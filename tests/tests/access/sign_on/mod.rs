@@ -153,6 +153,9 @@ async fn each_recipe_logs_in_renews_and_logs_out() {
             assert!(agent.cookies().len() < COOKIE_BYTES_MAX, "{vendor:?}");
             assert_eq!(site.renew(0, &mut agent).await, 200, "{vendor:?}");
         }
+        let callback = site.url(0, "/console/login/callback?code=used&state=used");
+        assert_eq!(agent.open(&callback).await.status, 200);
+        assert_eq!(UserAgent::default().open(&callback).await.status, 403);
         let copy = agent.clone();
         let page = agent.log_out(&site.url(0, "")).await.text();
         assert!(page.contains("Logged out"), "{vendor:?}: {page}");

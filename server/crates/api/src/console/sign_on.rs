@@ -111,6 +111,10 @@ impl Flow<'_> {
             let pending: Pending = seal.open(self.cookies.get(&self.request.headers, name)?)?;
             (query.get("state") == Some(&pending.challenge.state)).then_some((name, pending))
         });
+        // The browser's history leads here again.
+        if pending.is_none() && self.cookies.login(&self.request.headers).await.is_ok() {
+            return Ok(redirect(sign_on.settings.console.as_str()));
+        }
         let stale =
             || refused("it was not begun in this browser, was already used, or took too long");
         let (name, pending) = pending.ok_or_else(stale)?;
@@ -172,6 +176,8 @@ impl Flow<'_> {
             Ok(next) => reply::success(StatusCode::OK, Some(next.as_str())),
             Err(why) => {
                 self.access.warn_unavailable(&why.to_string());
+                let cookie = self.cookies.login_text(&self.request.headers);
+                self.cookies.service.log_out_later(cookie);
                 reply::of_error(Error::unavailable(
                     "This browser has forgotten its login, but the store or the provider does not \
                      respond. Log out at the provider too.",

@@ -13,13 +13,12 @@ use crate::http::request::ApiRequest;
 use crate::ui_link::{Link, UiPage, is_offered};
 use axum::http::header::ACCEPT;
 use axum::http::{HeaderMap, StatusCode};
-use doyen_core::identity::Role;
 use doyen_core::records::context::ContextState;
 use doyen_core::time::Stamp;
 use doyen_jobs::connect::has_spark;
-use doyen_service::Error;
 use doyen_service::jobs::application::application_of;
 use doyen_service::spark_ui::{Located, locate};
+use doyen_service::{Error, all_servers_read_slots};
 use doyen_support::time::now;
 use maud::html;
 
@@ -100,18 +99,6 @@ fn is_navigation(headers: &HeaderMap) -> bool {
         || accept.is_some_and(|it| it.contains("application/xhtml+xml"))
 }
 
-/// A page from a server of 0.4.0 gets no key, so newer servers would refuse its scripts' requests.
-fn all_servers_know_keys(app: &App) -> bool {
-    let view = app.service.own_view();
-    let mut servers = view.members.iter().filter(|it| it.role == Role::Server);
-    servers.all(|it| knows_keys(&it.version, env!("CARGO_PKG_VERSION")))
-}
-
-/// Until the next release, a build has the number of the last one.
-fn knows_keys(version: &str, own: &str) -> bool {
-    version == own || version != "0.4.0"
-}
-
 /// Issues a pass, and redirects to the UI's port.
 async fn enter(app: &App, headers: &HeaderMap, found: Located, page: &UiPage) -> Outcome {
     let urls = browser::console_url(app, headers).zip(port_url(app, headers));
@@ -132,7 +119,8 @@ async fn enter(app: &App, headers: &HeaderMap, found: Located, page: &UiPage) ->
         );
     }
     let seal = app.service.seal().await?;
-    let is_bound = is_navigation(headers) && all_servers_know_keys(app);
+    // A page from a server of 0.4.0 gets no key, so newer servers would refuse its scripts' requests.
+    let is_bound = is_navigation(headers) && all_servers_read_slots(&app.service).await?;
     let mut sealed = seal.close(&Pass {
         context: found.context.id,
         attempt: found.attempt.unwrap_or_default(),
@@ -146,15 +134,4 @@ async fn enter(app: &App, headers: &HeaderMap, found: Located, page: &UiPage) ->
         sealed = seal.close(&BrowserKey(sealed));
     }
     Ok(redirect(&format!("{port}{sealed}/{page}")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_upgrade_from_0_4_0_leaves_passes_unbound() {
-        let known = ["0.4.0", "0.5.0", "0.6.0"].map(|version| knows_keys(version, "0.5.0"));
-        assert_eq!(known, [false, true, true]);
-    }
 }

@@ -61,11 +61,14 @@ impl Cookies<'_> {
         self,
         headers: &HeaderMap,
     ) -> Result<Option<BrowserLogin>, Error> {
-        let text: String = PARTS
+        BrowserLogin::of_cookie(self.service, &self.login_text(headers)).await
+    }
+
+    pub(crate) fn login_text(self, headers: &HeaderMap) -> String {
+        PARTS
             .iter()
             .map_while(|name| self.get(headers, name))
-            .collect();
-        BrowserLogin::of_cookie(self.service, &text).await
+            .collect()
     }
 
     pub(crate) async fn keep(
