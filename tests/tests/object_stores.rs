@@ -4,6 +4,8 @@
 mod postgres;
 #[path = "object_stores/s3.rs"]
 mod s3;
+#[path = "object_stores/s3_services.rs"]
+mod s3_services;
 
 use bytes::Bytes;
 use doyen::config::{BinaryKind, Settings};
@@ -17,7 +19,7 @@ use serde_json::json;
 use std::time::Duration;
 
 /// The binary store that this configuration selects.
-fn selected(text: &str) -> BinaryKind {
+pub(crate) fn selected(text: &str) -> BinaryKind {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), text).unwrap();
     Settings::load(Some(file.path())).unwrap().0.binaries

@@ -16,10 +16,14 @@ pub mod compilation;
 #[doc(hidden)]
 pub mod configured;
 mod contacts;
+#[doc(hidden)]
+pub mod drain;
 pub mod driver;
 #[doc(hidden)]
 pub mod end_cause;
 mod gateway;
+#[doc(hidden)]
+pub mod host_report;
 #[doc(hidden)]
 pub mod livy;
 #[doc(hidden)]

@@ -12,6 +12,7 @@ use doyen_api::rest::metrics::Meters;
 use doyen_api::{Gateway, Http, HttpSettings, ServeLimits};
 use doyen_config::drivers::without_stores;
 use doyen_config::features::driver_access::DriverAccess;
+use doyen_config::features::isolation::{self, Isolation};
 use doyen_config::{BinaryKind, Configuration, StoreKind, is_loopback, parse_untrusted};
 use doyen_core::identity::{ContextId, JobId, Role};
 use doyen_core::input::{EffectReport, NewCall, NewJob};
@@ -24,6 +25,7 @@ use doyen_engine::cluster::{ClusterLauncher, ClusterMode, ClusterSetup};
 use doyen_engine::container::lock_as_main_process;
 use doyen_engine::launcher::{ServerLauncher, Surroundings};
 use doyen_engine::shutdown::stop_drivers;
+use doyen_engine::target::TargetPolicy;
 use doyen_jobs::warehouse::Warehouses;
 use doyen_metadata::folders::FolderList;
 use doyen_runtime::host::{self, Decider, HostHandle, HostParts};
@@ -31,6 +33,7 @@ use doyen_runtime::launcher::Launcher;
 use doyen_runtime::store::{BinaryDao, BinaryError, MetaDataDao};
 use doyen_runtime::transport::attempts::{AttemptPort, Part};
 use doyen_service as service;
+use doyen_service::contexts::silence;
 use doyen_service::tasks::Supervisor;
 use doyen_service::tasks::recorder::{CloseOnDrop, Recorder};
 use doyen_stores::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
@@ -64,11 +67,20 @@ pub(super) struct Site<'a> {
     pub(super) folders: Arc<dyn FolderList>,
     pub(super) handle: &'a HostHandle,
     pub(super) tasks: Supervisor,
+    pub(super) target_policy: Reloadable<TargetPolicy>,
     requests: RequestThread,
     connections: ConnectionLimit,
 }
 
 impl Site<'_> {
+    /// Starts the tasks that pass on what core knows: to new drivers, and to the store.
+    fn follow_core(&self, surroundings: watch::Sender<Surroundings>, silent: silence::Lists) {
+        let task = follow(self.handle.clone(), surroundings);
+        self.tasks.spawn("the servers of new drivers", task);
+        let task = silence::keep_storing(Arc::clone(self.metadata), self.handle.clone(), silent);
+        self.tasks.spawn("silent drivers", task);
+    }
+
     /// Starts the tasks that requests depend on, and builds the doors.
     fn router(
         &self,
@@ -106,6 +118,7 @@ impl Site<'_> {
             spares: super::tasks::spares(self),
             backlog: super::tasks::backlog(self),
             headroom: super::headroom::start(self),
+            probes_problems: true,
             callback_hosts: config.jobs.callbacks.allowed_hosts.clone(),
             callback_counts: super::tasks::callbacks(self)?,
             has_engine_user: config.security.access.engine_user.is_some(),
@@ -117,11 +130,13 @@ impl Site<'_> {
             memory: config.api.memory,
             livy: Some(config.api.livy.clone()),
             locks: Reloadable::new(config.contexts.locks.clone()),
+            relays_spark_ui: config.api.spark_ui.port.is_some(),
             quotas: service::quotas::Quotas::new(config.security.quotas.clone()),
             warehouses: Some(Warehouses::of(&config.storage.data_dir)),
             tasks: self.tasks.clone(),
             folders: Some(Arc::clone(&self.folders)),
         };
+        super::broken_hosts::start(self);
         super::reload::start(self, &of_service, hangups, of_api.reload.clone());
         Ok(api::router_with(http, of_api, of_service))
     }
@@ -156,7 +171,7 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
     let recorder = Recorder::new(&config.recorder, &data_dir);
     let _recording = CloseOnDrop(recorder.clone());
     let mark = WatermarkFile::open(&data_dir);
-    let parts = parts(&config, recorder, mark.clone(), &metadata, effects.clone());
+    let (parts, silent) = parts(&config, recorder, mark.clone(), &metadata, effects.clone());
     let (handle, stopped) = start_host(parts, &config, Part::Server(port)).await?;
     log_start(&config, &listener, &data_dir)?;
     let site = Site {
@@ -166,11 +181,11 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
         binaries: &binaries,
         handle: &handle,
         tasks: Supervisor::default(),
+        target_policy: cluster_mode.target_policy(),
         requests: RequestThread::start("requests")?,
         connections,
     };
-    let task = follow(handle.clone(), surroundings);
-    site.tasks.spawn("the servers of new drivers", task);
+    site.follow_core(surroundings, silent);
     super::tasks::clean_up(&site, &data_dir, effects, &cluster_mode);
     let parts = Http {
         gateway: Arc::new(HostGateway(handle.clone(), cluster_mode)),
@@ -244,7 +259,10 @@ fn launcher(
     };
     let local = ServerLauncher::new(&program, file, data_dir, surroundings.clone());
     let local = local.map_err(Failure::failed)?;
+    let target_policy = Reloadable::new(TargetPolicy::of_server(config));
+    let job_environment = config.security.isolation.job_environment.clone();
     let local = local
+        .with_isolation(target_policy.clone(), job_environment.clone())
         .with_overrides(overrides, variables)
         .with_issuer(issuer.clone());
     let mode = ClusterMode::new(ClusterSetup {
@@ -256,6 +274,8 @@ fn launcher(
         metadata: Arc::clone(metadata),
         surroundings,
         issuer,
+        target_policy,
+        job_environment,
     });
     let local = Arc::new(local);
     Ok(ClusterLauncher { mode, local })
@@ -450,6 +470,11 @@ fn http_settings(config: &Configuration, data_dir: &Path) -> Result<HttpSettings
             "HTTP listens on {} without authentication: anyone who reaches it can run code",
             config.api.http.bind
         );
+        tracing::warn!("{text}");
+        http.warnings.push(text);
+    }
+    if config.isolation() == Some(Isolation::Missing) {
+        let text = format!("{}; {}", isolation::WARNING, isolation::REMEDY);
         tracing::warn!("{text}");
         http.warnings.push(text);
     }

@@ -5,6 +5,8 @@ use super::error::Error;
 use super::http::Client;
 use super::message::{CHECK_URL, Response};
 use doyen_support::errors::{has_cause, root_cause};
+use doyen_support::net::request::RequestFailure;
+use doyen_support::net::tls::flaw::{Flaw, refusal};
 use doyen_support::retry::{Retry, RetryPolicy};
 use reqwest::StatusCode;
 use std::io::{self, ErrorKind};
@@ -43,7 +45,8 @@ impl Failure {
         }
     }
 
-    pub(crate) fn of_transport(server: &Url, error: &reqwest::Error) -> Self {
+    pub(crate) fn of_transport(server: &Url, failure: &RequestFailure) -> Self {
+        let error = &failure.source;
         let closed_by = is_unanswered(error).then(|| Box::new(server.clone()));
         let (server, cause) = (server.as_str().trim_end_matches('/'), root_cause(error));
         let is_tls = has_cause(error, |_: &rustls::Error| true);
@@ -53,21 +56,17 @@ impl Failure {
         let is_not_tls = has_cause(error, |cause: &rustls::Error| {
             matches!(cause, rustls::Error::InvalidMessage(_))
         });
-        // The signature is bad if a trusted authority has the same name, such as `localhost`.
-        let untrusted = [
-            rustls::CertificateError::UnknownIssuer,
-            rustls::CertificateError::BadSignature,
-        ];
-        let untrusted = untrusted.into_iter().find(|kind| {
-            has_cause(error, |cause: &rustls::Error| {
-                matches!(cause, rustls::Error::InvalidCertificate(found) if found == kind)
-            })
-        });
-        let reason = if let Some(kind) = untrusted {
-            format!(
-                "TLS to {server} failed: its certificate is from an authority that is not trusted \
-                 ({kind:?}); give that authority's certificate with --ca-file or DOYEN_CA_FILE"
-            )
+        let reason = if let Some(flaw) = Flaw::behind(error) {
+            let remedy = match flaw {
+                Flaw::Untrusted(_) => {
+                    "give that authority's certificate with --ca-file or DOYEN_CA_FILE, and check \
+                     that the server sends its intermediates"
+                }
+                _ => flaw.remedy(),
+            };
+            format!("TLS to {server} failed: its certificate {flaw}; {remedy}")
+        } else if let Some(refusal) = refusal(error) {
+            format!("TLS to {server} failed: {refusal}; check --cert-file")
         } else if is_not_tls {
             format!("{server} does not speak TLS; use http://, or {CHECK_URL}")
         } else if is_tls {
@@ -79,6 +78,8 @@ impl Failure {
                 "{server} closes the connection without an answer, as a cluster port does, or a \
                  server that stops; {CHECK_URL}"
             )
+        } else if error.is_dns() || error.is_connect() && error.is_timeout() {
+            format!("no server answers at {server}: {failure}")
         } else if error.is_connect() {
             format!("no server answers at {server}: {cause}; is it running?")
         } else {

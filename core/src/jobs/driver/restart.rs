@@ -21,10 +21,13 @@ impl Reason {
     /// Whether another attempt may follow an end for this reason.
     pub(super) fn is_restartable(&self, env: &Env) -> bool {
         let Some(policy) = env.policy else {
-            return false;
+            return matches!(self, Self::HostFailed(_));
         };
         match self {
-            Self::Terminated(_) | Self::EngineDied(_) | Self::ApplicationFailed(_) => true,
+            Self::Terminated(_)
+            | Self::EngineDied(_)
+            | Self::HostFailed(_)
+            | Self::ApplicationFailed(_) => true,
             // An ad-hoc context has had its one job.
             Self::JobFailed(_) => {
                 policy.when == RestartWhen::Always && env.context().is_some_and(|one| !one.adhoc)
@@ -45,7 +48,9 @@ impl Attempt {
     /// write, if it must.
     pub(super) fn keep_lease(&mut self, env: &mut Env) -> Option<String> {
         let until = self.life.expiry()?;
-        if env.now >= until {
+        let now = env.now;
+        planted!(ExitsBeforeExpiry => let now = now.after(env.policy?.lease().checked_div(2)?));
+        if now >= until {
             let seconds = env.policy?.lease().as_secs();
             return Some(format!(
                 "the lease of {seconds} s could not be renewed in the store"

@@ -9,6 +9,7 @@ use super::features::connect::{self, ConnectSettings};
 use super::features::data::{self, DataSettings};
 use super::features::driver_access::{self, DriverAccess};
 use super::features::engine_user;
+use super::features::isolation::IsolationSettings;
 use super::features::livy::{self, LivySettings};
 use super::features::locks::Locks;
 use super::features::memory::{self, RequestMemory};
@@ -102,6 +103,7 @@ pub struct JobsConfig {
 #[derive(Clone, Debug)]
 pub struct SecurityConfig {
     pub access: AccessSettings,
+    pub isolation: IsolationSettings,
     pub quotas: QuotaSettings,
     pub tls: TlsSettings,
     /// Only for library users: the program reads `access`.
@@ -166,6 +168,13 @@ impl StorageConfig {
 }
 
 impl ContextsConfig {
+    /// Whether a context that names no engine gets the engine `process`.
+    pub fn defaults_to_processes(&self) -> bool {
+        let nested = self.defaults.pointer("/doyen/engine");
+        let engine = self.defaults.get("doyen.engine").or(nested);
+        engine.map_or(self.engine == "process", |engine| engine == "process")
+    }
+
     pub(super) fn new(
         values: &Values,
         locks: Locks,

@@ -3,7 +3,9 @@
 use super::attempt;
 use super::checks::{Check, Checks};
 use super::environment;
+use super::host_fault;
 use super::paths::DriverFolder;
+use super::target::TargetPolicy;
 use super::variables;
 use async_trait::async_trait;
 use doyen_core::identity::{Address, ClusterId, ContextId, Incarnation};
@@ -14,6 +16,7 @@ use doyen_core::records::context::IntentNumber;
 use doyen_core::records::job::JobError;
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::transport::attempts::AttemptPort;
+use doyen_support::reloadable::Reloadable;
 use doyen_support::rotated::append;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -40,6 +43,9 @@ pub struct ServerLauncher {
     surroundings: watch::Receiver<Surroundings>,
     /// Issues the credentials of drivers that reach the stores through servers.
     issuer: Option<AttemptPort>,
+    target_policy: Reloadable<TargetPolicy>,
+    /// `doyen.job-environment`.
+    job_environment: Vec<String>,
     checks: Checks,
 }
 
@@ -111,6 +117,8 @@ impl ServerLauncher {
             data_dir: std::path::absolute(data_dir)?,
             surroundings,
             issuer: None,
+            target_policy: Reloadable::default(),
+            job_environment: Vec::new(),
             checks: Checks::new(),
         })
     }
@@ -135,6 +143,15 @@ impl ServerLauncher {
         self
     }
 
+    /// Drivers follow this policy, and get the variables of these names for their jobs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_isolation(mut self, policy: Reloadable<TargetPolicy>, names: Vec<String>) -> Self {
+        self.target_policy = policy;
+        self.job_environment = names;
+        self
+    }
+
     fn launch(&self, context: &ContextId, intent: IntentNumber) -> io::Result<()> {
         let surroundings = self.surroundings.borrow().clone();
         let Some(cluster) = surroundings.cluster else {
@@ -151,18 +168,23 @@ impl ServerLauncher {
             servers: surroundings.servers,
         };
         let mut given = self.environment.clone();
+        variables::add_policy(&mut given, &self.target_policy.get());
+        variables::add_addresses(&mut given);
         if let Some(issuer) = &self.issuer {
             let attempt = AttemptId::new(context.clone(), intent, command.incarnation);
             variables::add_secret(&mut given, issuer.issue(&attempt)?);
         }
         let folder = DriverFolder::new(&self.data_dir, context)?;
         folder.make()?;
+        // A driver on a full disk could not even log why it exits.
+        host_fault::check_room(folder.path())?;
         let log = folder.driver_log();
         let log =
             append(&log).map_err(|e| doyen_support::errors::named(&e, "cannot write", &log))?;
         let mut child = tokio::process::Command::new(&self.program)
             .args(command.arguments())
             .env_clear()
+            .envs(environment::named(&self.job_environment))
             .envs(environment::of_attempt(context, command.incarnation))
             .stdin(variables::give(&given)?)
             .stdout(log.try_clone()?)
@@ -185,7 +207,11 @@ impl Launcher for ServerLauncher {
             Effect::Launch { context, intent } => {
                 let error = self.launch(&context.id, intent).err().map(|e| {
                     let what = format!("the driver of `{}` was not started: {e}", context.name);
-                    JobError::new("doyen.LaunchFailed", what)
+                    let error = JobError::new("doyen.LaunchFailed", what);
+                    match self.surroundings.borrow().cluster {
+                        Some(_) => host_fault::of_own_step(&e).mark(error),
+                        None => error,
+                    }
                 });
                 let report = EffectReport::Launched {
                     context: context.id,

@@ -3,6 +3,7 @@
 //! would queue behind.
 
 use super::refusal::Refusal;
+use crate::outage_log::OutageLog;
 use async_trait::async_trait;
 use doyen_core::load::{is_urgent_commit, is_urgent_read};
 use doyen_core::store::model::over_bounds;
@@ -40,7 +41,12 @@ pub trait Dial: Send + Sync + 'static {
     /// The timeout of one store operation.
     fn store_call(&self) -> Duration;
 
-    /// Dials once, and is dropped if that takes longer than 10 s. The task that is given carries the connection: it tells
+    /// How long one dial may take: 10 s by default.
+    fn dial_timeout(&self) -> Duration {
+        DIAL_MAX
+    }
+
+    /// Dials once, and is dropped after [`Dial::dial_timeout`]. The task that is given carries the connection: it tells
     /// `changes`, and says why it ended.
     ///
     /// # Errors
@@ -91,6 +97,10 @@ pub trait Session: Send + Sync + 'static {
     fn rollback(&self) -> Option<String> {
         None
     }
+
+    /// Logs the connection. Called for the first one, and after each failure that was logged.
+    #[doc(hidden)]
+    fn announce(&self) {}
 
     /// See [`MetaDataDao::losses`].
     #[doc(hidden)]
@@ -267,15 +277,19 @@ async fn stay_connected<D: Dial>(
     changes: broadcast::Sender<Change>,
 ) -> Option<String> {
     let mut previous: Option<Arc<Linked<D::Session>>> = None;
+    let mut log = OutageLog::default();
     while !tell.is_closed() {
         let dialling = match &previous {
             Some(previous) => dial.redial(&previous.session, &changes),
             None => dial.dial(&changes),
         };
-        let reason = match timeout(DIAL_MAX, dialling).await {
-            Err(_) => format!("no connection within {DIAL_MAX:?}"),
+        let reason = match timeout(dial.dial_timeout(), dialling).await {
+            Err(_) => format!("no connection within {:?}", dial.dial_timeout()),
             Ok(Err(reason)) => reason,
             Ok(Ok((session, mut carrier))) => {
+                if log.connected() {
+                    session.announce();
+                }
                 let hangs = Notify::new();
                 let linked = previous.insert(Arc::new(Linked { session, hangs }));
                 let _ = tell.send_replace(Ok(Arc::clone(linked)));
@@ -298,10 +312,10 @@ async fn stay_connected<D: Dial>(
             return Some(reason);
         }
         let reason = format!("{} is unavailable: {reason}", D::NAME);
-        let error = LineError::Disconnected { reason };
-        if tell.send_replace(Err(error.clone())).err().as_ref() != Some(&error) {
-            tracing::warn!("{error}");
+        if log.failed(&reason) {
+            tracing::warn!("{reason}");
         }
+        let _ = tell.send_replace(Err(LineError::Disconnected { reason }));
         sleep(PAUSE).await;
     }
     None

@@ -18,6 +18,7 @@ pub mod cluster;
 pub mod connect;
 pub mod contexts;
 pub mod data;
+pub mod drains;
 mod driver_port;
 mod error;
 pub mod events;
@@ -28,6 +29,7 @@ pub mod grants;
 pub mod headroom;
 pub mod idempotency;
 pub mod jobs;
+mod late_logouts;
 pub mod limits;
 pub mod livy;
 pub mod logs;
@@ -35,6 +37,7 @@ mod overload;
 pub mod owners;
 mod payload;
 mod private_uploads;
+mod problems;
 mod quota_reload;
 pub mod quotas;
 mod reads;
@@ -44,6 +47,7 @@ mod settings;
 pub mod sharing;
 pub mod spark_ui;
 pub mod store_admission;
+mod stored_logins;
 pub mod suggestions;
 pub mod tasks;
 mod turns;
@@ -56,6 +60,7 @@ pub use gateway::Gateway;
 pub use overload::Overload;
 pub use payload::TextStream;
 pub use settings::Settings;
+pub use stored_logins::all_servers_read_slots;
 
 use crate::tasks::Supervisor;
 use crate::tasks::backlog::{Backlog, LastBacklog};
@@ -91,6 +96,8 @@ pub struct Extras {
     pub spares: contexts::spares::Spares,
     pub backlog: LastBacklog,
     pub headroom: headroom::Headroom,
+    /// Whether it looks for problems in the records. The reports belong to the whole process.
+    pub probes_problems: bool,
     pub callback_hosts: AllowedHosts,
     pub callback_counts: Arc<Counts>,
     /// Whether jobs run as `doyen.engine-user`.
@@ -99,6 +106,8 @@ pub struct Extras {
     pub allowed_settings: Option<Vec<String>>,
     /// They know the users and roles that a grant may name.
     pub logins: Option<Arc<Logins>>,
+    /// Whether it issues passes for Spark's UI.
+    pub relays_spark_ui: bool,
     pub upload_policy: UploadPolicy,
     pub followers: Followers,
     pub memory: RequestMemory,
@@ -133,6 +142,7 @@ pub struct Service {
     workload: workload::WorkloadCache,
     recent_contexts: suggestions::RecentContexts,
     seal: std::sync::OnceLock<doyen_auth::seal::Seal>,
+    late_logouts: late_logouts::LateLogouts,
     started: Instant,
     /// Whether a request has found this server to be a member of its cluster.
     has_joined: AtomicBool,
@@ -167,6 +177,7 @@ impl Service {
             workload: workload::WorkloadCache::default(),
             recent_contexts: suggestions::RecentContexts::default(),
             seal: Default::default(),
+            late_logouts: late_logouts::LateLogouts::default(),
             started: Instant::now(),
             has_joined: AtomicBool::new(false),
         });
@@ -174,6 +185,11 @@ impl Service {
         contexts::configured::start(&service);
         contexts::spares::start(&service);
         quota_reload::start(&service);
+        stored_logins::start(&service);
+        late_logouts::start(&service);
+        if service.extras.probes_problems {
+            problems::start(&service);
+        }
         if service.extras.livy.is_some() {
             livy::start(&service);
         }

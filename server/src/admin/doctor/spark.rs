@@ -5,9 +5,9 @@ use anyhow::anyhow;
 use doyen_config::Settings;
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_engine::environment;
+use doyen_engine::request_settings::RequestSettings;
 use doyen_engine::spark::class_archive::{Sharing, Unusable};
 use doyen_engine::spark::{Installation, JvmFolders, default_python, site_files};
-use doyen_jobs::settings;
 use doyen_support::text::cut;
 use std::path::Path;
 use std::process::Stdio;
@@ -18,14 +18,14 @@ const PYTHON_VERSION: &str = "import sys\n\
                               print('Python', sys.version.split()[0])\n\
                               sys.exit(sys.version_info < (3, 8))";
 
-pub(super) async fn spark(server: &Settings, has_connect: bool) -> Vec<Finding> {
+pub(super) async fn spark(server: &Settings, is_default: bool, has_connect: bool) -> Vec<Finding> {
     // With another default engine, only contexts that ask for Spark need it.
-    let verdict = if server.engine == "spark" {
+    let verdict = if is_default {
         Verdict::Fail
     } else {
         Verdict::Warn
     };
-    let context = match settings::Settings::parse(&server.context_defaults.to_string()) {
+    let context = match RequestSettings::of_operator(&server.context_defaults.to_string()) {
         Ok(context) => context,
         Err(why) => {
             return vec![Finding::failed(

@@ -2,6 +2,8 @@
 
 pub(super) mod abandoned_applications;
 pub(super) mod bounded_lease;
+pub(super) mod broken_hosts_avoided;
+pub(super) mod drained_servers;
 pub(super) mod driver_self_fencing;
 pub(super) mod engine_contract;
 mod executors;
@@ -19,3 +21,4 @@ pub(super) mod sound_placement;
 pub(super) mod timely_endings;
 pub(super) mod timely_expiry;
 pub(super) mod truthful_endings;
+pub(super) mod truthful_silence;

@@ -25,7 +25,8 @@ use doyen_core::identity::{ContextId, JobId, Role};
 use doyen_core::input::{EffectReport, Input};
 use doyen_core::output::{Effect, Output};
 use doyen_core::records::call::{CallOutcome, CallRecord, CallState};
-use doyen_core::records::context::{ContextRecord, ContextState, IntentKind};
+use doyen_core::records::context::{ContextRecord, ContextState, DriverPhase, IntentKind};
+use doyen_core::records::host_fault::HostFault;
 use doyen_core::records::job::JobRecord;
 use doyen_core::records::restart::RestartPolicy;
 use doyen_core::time::Time;
@@ -39,6 +40,8 @@ const NAME: &str = "policy_compliance";
 pub(crate) struct PolicyCompliance {
     /// How often each context was restarted.
     restarts: BTreeMap<ContextId, u32>,
+    /// How often each was moved off a drained server, which `drained_servers` judges.
+    moves: BTreeMap<ContextId, u32>,
     /// How often each job has failed under each driver, and when last.
     failures: BTreeMap<(JobId, NodeId), (u32, Time)>,
 }
@@ -130,6 +133,13 @@ impl PolicyCompliance {
         facts: &Facts,
     ) -> Result<(), Violation> {
         let (old, id, policy) = (&before.value, &new.id, new.restart_policy());
+        if leaves_broken_host(old, new, facts) {
+            return Ok(());
+        }
+        if is_moved_by_drain(old, new, facts) {
+            *self.moves.entry(id.clone()).or_default() += 1;
+            return Ok(());
+        }
         if new.state == ContextState::Restarting
             && (old.state != new.state || new.attempt() > old.attempt())
         {
@@ -139,6 +149,8 @@ impl PolicyCompliance {
         let count = self.restarts.get(id).copied().unwrap_or_default();
         let kind = new.intent.as_ref().map(|intent| &intent.kind);
         if old.intent.is_none() && matches!(kind, Some(IntentKind::Launch { .. })) {
+            let request = new.last_move().filter(|_| new.has_just_moved());
+            let count = request.map_or(count, |request| request.retries + 1);
             let (waited, due) = (at.since(before.at), policy.backoff(count));
             ensure!(
                 NAME,
@@ -175,6 +187,7 @@ impl PolicyCompliance {
         facts: &Facts,
     ) -> Result<(), Violation> {
         let id = &context.id;
+        let moves = self.moves.get(id).copied().unwrap_or_default();
         let count = self.restarts.entry(id.clone()).or_default();
         *count += 1;
         let is_allowed = policy.is_some_and(|policy| {
@@ -183,7 +196,7 @@ impl PolicyCompliance {
         ensure!(
             NAME,
             at,
-            is_allowed && context.attempt() == *count + 1,
+            is_allowed && context.attempt() == *count + moves + 1,
             "too many",
             "context {id} began restart {count} as attempt {}, which its policy does not allow",
             context.attempt()
@@ -223,9 +236,44 @@ fn may_reset(policy: &RestartPolicy, facts: &Facts) -> bool {
         || facts.faults.iter().any(jumps)
 }
 
+/// E10: an ad-hoc context whose driver has ended with a fault of its host is launched elsewhere, as
+/// the same attempt.
+fn leaves_broken_host(old: &ContextRecord, new: &ContextRecord, facts: &Facts) -> bool {
+    let phase = facts
+        .records
+        .lives
+        .get(&new.id)
+        .map(|life| &life.value.phase);
+    new.adhoc
+        && (old.state, new.state) == (ContextState::Running, ContextState::Restarting)
+        && new.attempt() == old.attempt()
+        && new.server() != old.server()
+        && matches!(phase, Some(DriverPhase::Ended { error: Some(error), .. }) if HostFault::of(error).is_some())
+}
+
+/// E20: the attempt followed a request to move, or ended after its deadline; or it is a start after
+/// such a move that has failed by its host.
+fn is_moved_by_drain(old: &ContextRecord, new: &ContextRecord, facts: &Facts) -> bool {
+    let is_next = new.attempt() == old.attempt() + 1 && new.has_just_moved();
+    let Some((before, after)) = old.last_move().zip(new.last_move()).filter(|_| is_next) else {
+        return false;
+    };
+    if old.state == ContextState::Restarting {
+        let blame = format!("server {} ", old.server().unwrap_or_default());
+        return old.has_just_moved()
+            && after.retries == before.retries + 1
+            && new.restarts().cause.contains(&blame);
+    }
+    let status = facts.records.lives.get(&new.id);
+    let has_followed = status.is_some_and(|life| life.value.is_moving(old.attempt()));
+    before.attempt == old.attempt()
+        && (has_followed || (before.deadline.is_some() && after.ended >= before.deadline))
+}
+
 fn job_ended(at: Time, job: &JobRecord, facts: &Facts) -> Result<(), Violation> {
     let is_interrupted = job.error.as_ref().is_some_and(|error| {
-        error.error_class == "doyen.EngineEnded" || error.message.starts_with("Unexpected")
+        ["doyen.EngineEnded", "doyen.Drained"].contains(&error.error_class.as_str())
+            || error.message.starts_with("Unexpected")
     });
     ensure!(
         NAME,

@@ -1,5 +1,6 @@
 //! The state of a run that all oracles share: processes, disruptions and the store's records.
 
+use super::drains::{DrainHistory, KNOWN_AFTER};
 use super::envelope::{self, Envelope};
 use super::load::LoadHistory;
 use super::records::{Change, ClusterRecords, Kind, Records, kind};
@@ -127,6 +128,8 @@ pub struct Facts {
     pub(crate) expired: BTreeSet<JobId>,
     /// The split-brain strategy of each server.
     pub(crate) strategies: Strategies,
+    /// The drained servers, and those that report a broken host.
+    pub(crate) drains: DrainHistory,
     /// The quotas of the schedule.
     pub(crate) quotas: Vec<ScheduledQuota>,
     /// The loads of the schedule, and their goodput.
@@ -164,6 +167,7 @@ impl Facts {
             at: Time::ZERO,
             quotas: schedule.quotas().unwrap_or_default(),
             load: LoadHistory::new(schedule),
+            drains: DrainHistory::default(),
             phase: (Phase::WarmUp, Time::ZERO),
             times: config.times.clone(),
             limits: config.limits.clone(),
@@ -196,6 +200,18 @@ impl Facts {
             by_incarnation: BTreeMap::new(),
             by_node: Vec::new(),
         }
+    }
+
+    /// Whether this server is drained, or was until a moment ago (E20).
+    pub(crate) fn is_drained(&self, server: &Identity) -> bool {
+        let address = server.address.to_string();
+        self.drains.drained.had(&address, self.at, KNOWN_AFTER)
+    }
+
+    /// Whether the current attempt of this context was asked to move (E20).
+    pub(crate) fn is_moving(&self, context: &ContextId) -> bool {
+        let context = self.records.contexts.get(context);
+        context.is_some_and(|context| context.value.current_move().is_some())
     }
 
     /// Applies an observation, before any oracle sees it.

@@ -60,6 +60,9 @@ pub(crate) enum Operation {
     OpenApi,
     GetCluster,
     Leave,
+    GetDrain,
+    DrainServer,
+    UndoDrain,
     LivyVersion,
     ListBatches,
     CreateBatch,
@@ -141,6 +144,9 @@ pub(crate) const OPERATIONS: &[(Operation, Method, &str)] = &[
     (Operation::OpenApi, Method::GET, "/openapi.json"),
     (Operation::GetCluster, Method::GET, "/cluster"),
     (Operation::Leave, Method::POST, "/cluster/leave"),
+    (Operation::GetDrain, Method::GET, "/cluster/drains/{server}"),
+    (Operation::DrainServer, Method::PUT, "/cluster/drains/{server}"),
+    (Operation::UndoDrain, Method::DELETE, "/cluster/drains/{server}"),
     (Operation::LivyVersion, Method::GET, "/version"),
     (Operation::ListBatches, Method::GET, "/batches"),
     (Operation::CreateBatch, Method::POST, "/batches"),
@@ -210,6 +216,11 @@ impl Operation {
         OPERATIONS.iter().any(|(operation, _, path)| {
             *operation == self && roots.iter().any(|root| path.starts_with(root))
         })
+    }
+
+    /// Whether it creates something for clients that repeat it after any 5xx, without a key.
+    pub(crate) const fn is_repeated_blindly(self) -> bool {
+        matches!(self, Self::CreateSession | Self::PostStatement)
     }
 
     /// Whether it creates a context, a job or an upload, which a quota may refuse.

@@ -84,7 +84,7 @@ pub(super) async fn run(
         .await
         .and_then(|result| {
             let written = fs::write(&files.result, json!(result).to_string());
-            written.map_err(|error| JobEnd::io("the result cannot be written", &error))
+            written.map_err(|error| JobEnd::io_after_start("the result cannot be written", &error))
         });
     let _ = fs::remove_file(&run.file);
     match kept {
@@ -103,7 +103,7 @@ impl<'a> Run<'a> {
         job: &'a JobId,
         files: &'a JobFiles,
     ) -> io::Result<Self> {
-        let bytes_max = result_limit::of(base.job_settings().get(result_limit::SETTING));
+        let bytes_max = base.job_settings().result_limit();
         let bytes_max = bytes_max.map_err(io::Error::other)?;
         // Readers of JSON keep 53 bits.
         let number = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))? >> 11;
@@ -218,7 +218,8 @@ impl<'a> Run<'a> {
             }
         });
         let read = read.await.unwrap_or_else(|error| Err(error.into()));
-        let (bytes, entry) = read.map_err(|error| JobEnd::io("a piece cannot be read", &error))?;
+        let (bytes, entry) =
+            read.map_err(|error| JobEnd::io_after_start("a piece cannot be read", &error))?;
         let warnings = written.warnings.iter().take(WARNINGS_MAX);
         Ok(Piece {
             bytes: bytes.into(),

@@ -1,17 +1,21 @@
 //! Records in PostgreSQL.
 //!
-//! A commit is one call of a function in the database (`schema.sql`), which also notifies watchers.
+//! A commit is one call of a procedure in the database (`schema.sql`), which also notifies watchers.
 //! Guards hold because commits are serialised; a few hundred a second are far more than a cluster
 //! makes. `connect.rs` finds the primary, and `history.rs` detects a failover that lost commits.
 
-#[doc(hidden)]
-pub mod capacity;
 mod connect;
+#[doc(hidden)]
+pub mod diagnosis;
 mod history;
 #[doc(hidden)]
 pub mod listing;
+mod login;
 mod pages;
+mod parameters;
 mod plain;
+mod problem;
+mod silence;
 #[doc(hidden)]
 pub mod tls;
 
@@ -21,7 +25,7 @@ pub use plain::PlainConnection;
 use super::line::{Dial, Line, Session};
 use anyhow::anyhow;
 use async_trait::async_trait;
-use connect::{Connection, explain, text};
+use connect::{Connection, setup_timed_out, text};
 use doyen_core::store::content::Content;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{
@@ -29,19 +33,31 @@ use doyen_core::store::transaction::{
 };
 use doyen_core::time::Stamp;
 use doyen_support::named_file;
+use futures_util::FutureExt;
 use futures_util::future::try_join3;
 use history::{History, LOSS_RECORDED, Status};
+use problem::explain;
+use silence::Sweeps;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Config, Error, Row};
 
+/// For everything between the login and the first operation.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Each step has a shorter timeout of its own, but a name may have many addresses.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The SQLSTATE with which the function reports a failed operation.
 const REFUSED: &str = "DY001";
+const APPLY: &str = "CALL doyen_apply($1, $2, $3, $4, $5, $6, NULL, NULL)";
+/// For a role without that procedure. It keeps its lock until Sync, or until [`silence::sweep`].
+const PLAIN_COMMIT: &str =
+    "SELECT stamp, doyen_commits() FROM doyen_commit($1, $2, $3, $4, $5, $6) stamp";
 const READ_ONLY: &str = "the server has become read-only";
 const NO_FSYNC: &str =
     "PostgreSQL runs with `fsync = off`: a crash of its host loses acknowledged jobs";
@@ -58,15 +74,28 @@ pub struct PostgresOptions {
 }
 
 impl PostgresOptions {
-    async fn connect(&self, changes: &broadcast::Sender<Change>) -> anyhow::Result<Connection> {
-        Connection::to_primary(&self.with_password()?, changes).await
+    async fn connect(
+        &self,
+        changes: Option<&broadcast::Sender<Change>>,
+        sweeps: Sweeps,
+    ) -> anyhow::Result<Connection> {
+        let config = self.with_password()?;
+        // Boxed, because the future is large.
+        Connection::to_primary(&config, self.store_call, changes, sweeps)
+            .boxed()
+            .await
     }
 
     fn with_password(&self) -> anyhow::Result<Config> {
         let mut config = self.config.clone();
         if let Some(file) = &self.password_file {
             let password = named_file::read_text(file);
-            let password = password.map_err(|error| anyhow!("{}: {error}", file.display()))?;
+            let password = password.map_err(|error| {
+                anyhow!(
+                    "{} (`doyen.postgres.password-file`): {error}",
+                    file.display()
+                )
+            })?;
             config.password(password.trim_end());
         }
         Ok(config)
@@ -78,12 +107,14 @@ pub type PostgresStore = Line<PostgresSession>;
 
 /// A connection to it.
 pub struct PostgresSession {
-    client: Client,
+    client: Arc<Client>,
     store_id: String,
     history: Arc<History>,
     /// The run of the server; see [`History`].
     run: i64,
     has_fsync: bool,
+    commit_statement: &'static str,
+    host: String,
     close: mpsc::Sender<String>,
 }
 
@@ -96,12 +127,15 @@ impl Dial for PostgresOptions {
         self.store_call
     }
 
+    fn dial_timeout(&self) -> Duration {
+        DIAL_TIMEOUT
+    }
+
     async fn dial(
         &self,
         changes: &broadcast::Sender<Change>,
     ) -> Result<(PostgresSession, JoinHandle<String>), String> {
-        let opened = PostgresSession::open(self, Arc::default(), changes).await;
-        opened.map_err(|error| error.to_string())
+        PostgresSession::open(self, None, changes, Sweeps::Regularly).await
     }
 
     async fn redial(
@@ -109,8 +143,40 @@ impl Dial for PostgresOptions {
         previous: &PostgresSession,
         changes: &broadcast::Sender<Change>,
     ) -> Result<(PostgresSession, JoinHandle<String>), String> {
-        let opened = PostgresSession::open(self, Arc::clone(&previous.history), changes).await;
-        opened.map_err(|error| error.to_string())
+        PostgresSession::open(self, Some(previous), changes, Sweeps::Regularly).await
+    }
+}
+
+/// How a driver reaches the store. There may be hundreds, so regular sweeps are left to servers.
+#[doc(hidden)]
+pub struct DriverOptions(pub PostgresOptions);
+
+#[async_trait]
+impl Dial for DriverOptions {
+    type Session = PostgresSession;
+    const NAME: &'static str = PostgresOptions::NAME;
+
+    fn store_call(&self) -> Duration {
+        self.0.store_call
+    }
+
+    fn dial_timeout(&self) -> Duration {
+        DIAL_TIMEOUT
+    }
+
+    async fn dial(
+        &self,
+        changes: &broadcast::Sender<Change>,
+    ) -> Result<(PostgresSession, JoinHandle<String>), String> {
+        PostgresSession::open(&self.0, None, changes, Sweeps::OnRequest).await
+    }
+
+    async fn redial(
+        &self,
+        previous: &PostgresSession,
+        changes: &broadcast::Sender<Change>,
+    ) -> Result<(PostgresSession, JoinHandle<String>), String> {
+        PostgresSession::open(&self.0, Some(previous), changes, Sweeps::OnRequest).await
     }
 }
 
@@ -118,32 +184,47 @@ impl PostgresSession {
     /// Connects to the primary, and creates the tables if they are missing.
     async fn open(
         options: &PostgresOptions,
-        history: Arc<History>,
+        previous: Option<&Self>,
         changes: &broadcast::Sender<Change>,
+        sweeps: Sweeps,
+    ) -> Result<(Self, JoinHandle<String>), String> {
+        let history = previous.map_or_else(Arc::default, |session| Arc::clone(&session.history));
+        let connection = options.connect(Some(changes), sweeps).await;
+        let connection = connection.map_err(|error| error.to_string())?;
+        let host = connection.host.clone();
+        timeout(SETUP_TIMEOUT, Self::set_up(connection, history))
+            .await
+            .unwrap_or_else(|_| Err(anyhow!(setup_timed_out(SETUP_TIMEOUT))))
+            .map_err(|error| format!("{host}: {error}"))
+    }
+
+    async fn set_up(
+        connection: Connection,
+        history: Arc<History>,
     ) -> anyhow::Result<(Self, JoinHandle<String>)> {
-        let connection = options.connect(changes).await?;
-        let at_host = |error: anyhow::Error| anyhow!("{}: {error}", connection.host);
-        let prepared = connection.prepare(options.store_call).await;
-        prepared.map_err(at_host)?;
-        let run = history.verify(&connection).await.map_err(at_host)?;
+        connection.prepare().await?;
+        let run = history.verify(&connection).await?;
         let value = async |query| {
             let value = text(&connection.client, query).await;
-            value.map_err(|error| at_host(anyhow!(explain(&error))))
+            value.map_err(|error| anyhow!(explain(&error)))
         };
         let store_id = value("SELECT id FROM doyen_store").await?;
         let has_fsync = value("SHOW fsync").await? != "off";
-        tracing::info!(host = connection.host, "connected to PostgreSQL");
+        let commit_statement = match connection.can_call("doyen_apply").await {
+            Ok(true) => APPLY,
+            Ok(false) => PLAIN_COMMIT,
+            Err(error) => return Err(anyhow!(explain(&error))),
+        };
         let session = Self {
             client: connection.client,
             store_id,
             history,
             run,
             has_fsync,
+            commit_statement,
+            host: connection.host,
             close: connection.close,
         };
-        if let Some(warning) = session.warning() {
-            tracing::warn!("{warning}");
-        }
         Ok((session, connection.task))
     }
 
@@ -188,6 +269,19 @@ impl Session for PostgresSession {
         &self.store_id
     }
 
+    fn announce(&self) {
+        tracing::info!(host = self.host, "connected to PostgreSQL");
+        if self.commit_statement == PLAIN_COMMIT {
+            tracing::warn!(
+                "the role may not create or call doyen_apply, so a host that dies during a commit \
+                 delays the others by seconds; grant it CREATE on its schema for one start"
+            );
+        }
+        if let Some(warning) = self.warning() {
+            tracing::warn!("{warning}");
+        }
+    }
+
     async fn commit(&self, transaction: &Transaction) -> CommitOutcome {
         let all = &transaction.operations;
         let (folders, names): (Vec<&str>, Vec<&str>) = all
@@ -208,9 +302,16 @@ impl Session for PostgresSession {
             versions.push(version.map(|version| i64::from(version.0)));
         }
         let id = &transaction.id.0;
-        let call = "SELECT stamp, doyen_commits() FROM doyen_commit($1, $2, $3, $4, $5, $6) stamp";
-        let given: [&(dyn ToSql + Sync); 6] = [id, &kinds, &folders, &names, &contents, &versions];
-        let answer = self.client.query_one(call, &given).await;
+        let call = self.commit_statement;
+        let given: [(&(dyn ToSql + Sync), Type); 6] = [
+            (id, Type::TEXT),
+            (&kinds, Type::TEXT_ARRAY),
+            (&folders, Type::TEXT_ARRAY),
+            (&names, Type::TEXT_ARRAY),
+            (&contents, Type::TEXT_ARRAY),
+            (&versions, Type::INT8_ARRAY),
+        ];
+        let answer = self.client.query_typed_one(call, &given).await;
         match answer.and_then(|row| Ok((stamp(&row, 0)?, row.try_get(1)?))) {
             Ok((stamp, commits)) => {
                 self.history.advance(self.run, commits);
@@ -270,6 +371,8 @@ fn outcome(error: &Error) -> CommitOutcome {
             }),
         // It is shutting down, perhaps behind the commit.
         code if code.starts_with("57") || code.starts_with("08") => CommitOutcome::Unknown,
+        // Out of memory, or a lock timeout: these can also follow the procedure's commit.
+        "53200" | "55P03" => CommitOutcome::Unknown,
         _ => CommitOutcome::NotSent {
             reason: explain(error),
         },

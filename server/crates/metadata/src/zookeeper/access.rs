@@ -8,9 +8,9 @@
 //! admit both.
 
 use super::{ZooKeeperError, ZooKeeperOptions};
-use anyhow::anyhow;
 use doyen_support::encoding::trimmed_lines;
 use doyen_support::named_file;
+use doyen_support::net::dial::{self, DialError, Step};
 use doyen_support::net::tls::pem;
 use std::path::{Path, PathBuf};
 use zookeeper_client::{Client, Connector, Error, SaslOptions, TlsOptions};
@@ -56,23 +56,14 @@ impl ZooKeeperOptions {
         if let Some(login) = &self.login {
             connector = login.apply(connector).map_err(anyhow::Error::msg)?;
         }
-        let servers = &self.servers;
-        let connected = match &self.tls {
-            Some(tls) => {
-                let options = tls.options().map_err(anyhow::Error::msg)?;
-                connector.with_tls(options).secure_connect(servers).await
-            }
-            None => connector.connect(servers).await,
-        };
-        connected.map_err(|error| match error {
-            Error::NoHosts | Error::Timeout => anyhow!(self.nobody()),
-            Error::AuthFailed => anyhow!("ZooKeeper at {servers} refuses the credentials"),
-            other => anyhow!("ZooKeeper at {servers}: {other}"),
-        })
+        if let Some(tls) = &self.tls {
+            connector = connector.with_tls(tls.options().map_err(anyhow::Error::msg)?);
+        }
+        self.dial(&connector).await
     }
 
-    /// Why no server took a session: a failed handshake of TLS looks like a server that is not there.
-    fn nobody(&self) -> String {
+    /// Why no server took a session. The crate does not say why one that was reached took none.
+    pub(super) fn nobody(&self, failures: &[DialError]) -> String {
         let servers = &self.servers;
         let tls = self.tls.as_ref().map(|tls| {
             let file = tls.ca.display();
@@ -90,10 +81,17 @@ impl ZooKeeperOptions {
         } else {
             ""
         };
+        let causes = match failures.iter().any(|error| error.step() == Step::Response) {
+            true => format!(
+                "; they hang or have no quorum{}{ticket}",
+                tls.unwrap_or_default()
+            ),
+            false => String::new(),
+        };
         format!(
-            "no ZooKeeper server of {servers} accepts a session: none is listening, or they have no \
-             quorum{}{ticket}; see `spark.jobserver.zookeeperdao.connection-string`",
-            tls.unwrap_or_default()
+            "no ZooKeeper server of {servers} accepts a session: {}{causes}; see \
+             `spark.jobserver.zookeeperdao.connection-string`",
+            dial::describe_all(failures)
         )
     }
 }
@@ -111,7 +109,7 @@ impl Login {
     pub(super) fn apply(&self, connector: Connector) -> Result<Connector, ZooKeeperError> {
         let (scheme, file) = match self {
             Self::Password { scheme, file } => (scheme, file),
-            Self::Kerberos => return with_kerberos(connector),
+            Self::Kerberos => return with_kerberos(connector, None),
             // The server takes the identity from the TLS handshake.
             Self::Certificate => return Ok(connector),
         };
@@ -140,14 +138,24 @@ impl Login {
     }
 }
 
+/// `host` is that of the server's principal, if the crate dials another.
 #[cfg(feature = "kerberos")]
 #[expect(clippy::unnecessary_wraps, reason = "a build without it fails")]
-fn with_kerberos(connector: Connector) -> Result<Connector, ZooKeeperError> {
-    Ok(connector.with_sasl(SaslOptions::gssapi()))
+pub(super) fn with_kerberos(
+    connector: Connector,
+    host: Option<&str>,
+) -> Result<Connector, ZooKeeperError> {
+    Ok(connector.with_sasl(match host {
+        Some(host) => SaslOptions::gssapi().with_hostname(host.to_owned()),
+        None => SaslOptions::gssapi(),
+    }))
 }
 
 #[cfg(not(feature = "kerberos"))]
-fn with_kerberos(_connector: Connector) -> Result<Connector, ZooKeeperError> {
+pub(super) fn with_kerberos(
+    _connector: Connector,
+    _host: Option<&str>,
+) -> Result<Connector, ZooKeeperError> {
     Err(ZooKeeperError::NoKerberos)
 }
 

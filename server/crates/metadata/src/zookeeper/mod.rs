@@ -24,9 +24,11 @@
 //! | a folder on the way is missing | made ahead of the transaction, on the same connection |
 
 mod access;
+mod bridge;
 mod children;
 mod client;
 mod clock;
+mod dial;
 mod listing;
 mod multi;
 mod node;

@@ -101,8 +101,45 @@ impl HdfsBinaries {
         match tokio::join!(self.names.another_has(usual), self.names.another_has(other)) {
             (true, _) => there(self.names.read(usual).await),
             (_, true) => there(self.names.read(other).await),
-            _ => Ok(None),
+            _ => self.find_taken(name, &places).await,
         }
+    }
+
+    /// An object that a sweep has taken away. A put may have renewed it just before, and a sweep that
+    /// stalls does not bring it back.
+    async fn find_taken(
+        &self,
+        name: &str,
+        places: &[String],
+    ) -> Result<Option<FileReader>, Trouble> {
+        let taken = self.taken(name).await?;
+        // It may have been brought back meanwhile.
+        for path in taken.iter().chain(places) {
+            if let Some(reader) = there(self.names.read(path).await)? {
+                return Ok(Some(reader));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The copies of an object that sweeps have taken away.
+    async fn taken(&self, name: &str) -> Result<Vec<String>, Trouble> {
+        let end = format!("{TAKEN}{}", escape(name));
+        let paths = self.temporaries().await?.into_iter().map(|file| file.path);
+        Ok(paths.filter(|path| path.ends_with(&end)).collect())
+    }
+
+    async fn delete_all(&self, paths: &[String]) -> Result<(), BinaryError> {
+        for path in paths {
+            let deleted = self.names.delete(path).await;
+            deleted.map_err(|e| self.at(path)(&e))?;
+        }
+        Ok(())
+    }
+
+    async fn temporaries(&self) -> Result<Vec<FileStatus>, Trouble> {
+        let list = |client| page(client, self.names.temporaries(), String::new(), None);
+        Ok(self.names.ask(list).await?.0)
     }
 
     /// Where the predecessor has what we call so.
@@ -167,11 +204,7 @@ impl HdfsBinaries {
 
     /// Removes what crashed writers left behind.
     async fn sweep(&self) -> Result<(), Trouble> {
-        let folder = self.names.temporaries();
-        let listed = self
-            .names
-            .ask(|client| page(client, folder.clone(), String::new(), None));
-        for file in listed.await?.0 {
+        for file in self.temporaries().await? {
             if let Some((_, name)) = last_part(&file).split_once(TAKEN) {
                 self.bring_back(&file.path, name).await?;
             } else if self.names.age(&file).await? > LEFTOVER_AFTER {
@@ -263,11 +296,13 @@ impl BinaryDao for HdfsBinaries {
 
     async fn delete(&self, name: &str) -> Result<(), BinaryError> {
         let path = self.path(name)?;
-        for path in self.places(&path).iter().chain(&self.of_predecessor(name)) {
-            let deleted = self.names.delete(path).await;
-            deleted.map_err(|e| self.at(path)(&e))?;
-        }
-        Ok(())
+        let places = self.places(&path);
+        self.delete_all(&places).await?;
+        let mut others = self.taken(name).await.map_err(|e| self.at(&path)(&e))?;
+        // Once more, since a sweep may have brought a copy back.
+        others.extend(places);
+        others.extend(self.of_predecessor(name));
+        self.delete_all(&others).await
     }
 
     async fn list(&self) -> Result<Vec<String>, BinaryError> {
