@@ -125,15 +125,9 @@ async fn a_job_whose_binary_does_not_fit_moves_or_fails_with_the_host() {
     let (api, holder) = (cluster.api(0), cluster.holder().await.unwrap());
     let created = api.create_context("local", &LOCAL).await.unwrap();
     created.expect(&[200]).unwrap();
-    // That is enough for a driver.
-    disks[1 - holder].fill(5_000_000);
-    for _ in 0..5 {
-        runs_once(&cluster).await;
-    }
 
     // It fits on neither host, also once their caches are emptied.
     let large = format!("#!/bin/sh\n{}", "#".repeat(16_000_000));
-    disks[1 - holder].make_room();
     api.upload_executable("large", large).await.unwrap();
     for disk in &disks {
         disk.fill(9_000_000);
@@ -154,6 +148,13 @@ async fn a_job_whose_binary_does_not_fit_moves_or_fails_with_the_host() {
     );
     assert_gone(&cluster, holder, Cause::HostBroken).await;
     disks.iter().for_each(Disk::make_room);
+
+    // That is enough for a driver. It comes last, since the host stays marked after the failure.
+    disks[1 - holder].fill(5_000_000);
+    for _ in 0..5 {
+        runs_once(&cluster).await;
+    }
+    disks[1 - holder].make_room();
     stop_clean(cluster, &["local"]).await;
 }
 
