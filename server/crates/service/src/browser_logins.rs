@@ -1,8 +1,8 @@
 //! The logins of browsers. A sealed cookie names the slot of the store that has the tokens, so a login
 //! holds at every server.
 
-use crate::stored_logins::{self, Slot, all_servers_read_slots};
-use crate::{Error, Service};
+use crate::stored_logins::{self, Slot};
+use crate::{Error, Service, all_servers_are_upgraded};
 use doyen_auth::seal::{Seal, Sealed};
 use doyen_auth::sign_on::{SignOn, Tokens};
 use doyen_core::records::cluster::ClusterRecord;
@@ -123,7 +123,7 @@ impl BrowserLogin {
         };
         let whole = cookie(CookieContent::Tokens(sign_on.essential(&self.tokens)));
         let fits = whole.len() <= bytes_max;
-        if fits && self.slot.is_none() && !all_servers_read_slots(service).await.unwrap_or(true) {
+        if fits && self.slot.is_none() && !all_servers_are_upgraded(service).await.unwrap_or(true) {
             return Ok(whole);
         }
         let stored = match self.slot.clone() {

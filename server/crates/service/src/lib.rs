@@ -51,6 +51,7 @@ mod stored_logins;
 pub mod suggestions;
 pub mod tasks;
 mod turns;
+mod upgraded_servers;
 mod upload;
 pub mod workload;
 
@@ -60,7 +61,7 @@ pub use gateway::Gateway;
 pub use overload::Overload;
 pub use payload::TextStream;
 pub use settings::Settings;
-pub use stored_logins::all_servers_read_slots;
+pub use upgraded_servers::all_servers_are_upgraded;
 
 use crate::tasks::Supervisor;
 use crate::tasks::backlog::{Backlog, LastBacklog};
@@ -185,6 +186,7 @@ impl Service {
         contexts::configured::start(&service);
         contexts::spares::start(&service);
         quota_reload::start(&service);
+        upgraded_servers::start(&service);
         stored_logins::start(&service);
         late_logouts::start(&service);
         if service.extras.probes_problems {

@@ -3,10 +3,9 @@
 //! A user has a fixed number of slots, so logins cannot fill the store. They lie in one folder of
 //! reports whose name is not hexadecimal, and which the cleanup of reports therefore does not visit.
 
-use crate::{Error, Service};
+use crate::{Error, Service, upgraded_servers};
 use doyen_auth::seal::{Seal, Sealed};
 use doyen_auth::sign_on::Tokens;
-use doyen_core::identity::{Identity, Role};
 use doyen_core::records::cluster::Secret;
 use doyen_core::store::Versioned;
 use doyen_core::store::content::Record;
@@ -31,13 +30,8 @@ const ATTEMPTS_MAX: usize = 8;
 /// The logout of a page that was left open still needs its ID token.
 const KEPT_AFTER_END_MS: u64 = 3 * 24 * 3_600_000;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const PAGE_RECORDS: usize = 16;
-const READERS: &str = "readers";
-const READERS_MAX: usize = 256;
-/// A server of any later version reads slots.
-const OLD_VERSIONS: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
 
 /// Where a login's tokens are, and what opens them.
 #[derive(Clone, Serialize, Deserialize)]
@@ -57,12 +51,6 @@ struct SlotContent(Tokens);
 
 impl Sealed for SlotContent {
     const PURPOSE: &str = "tokens";
-}
-
-/// The servers that read slots. Builds with and without them share the version 0.4.0.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Readers {
-    servers: Vec<Identity>,
 }
 
 impl SlotRecord {
@@ -147,21 +135,9 @@ impl Slot {
     }
 }
 
-/// False during an upgrade from a release that finds tokens only in cookies.
-/// Such a release knows no keys of Spark's UI either.
-pub async fn all_servers_read_slots(service: &Service) -> Result<bool, Error> {
-    let (readers, _) = readers(service).await?;
-    let view = service.gateway.view();
-    let servers = view.members.iter().filter(|member| {
-        member.role == Role::Server && OLD_VERSIONS.contains(&member.version.as_str())
-    });
-    let mut servers = servers.map(|member| &member.identity);
-    Ok(servers.all(|server| *server == view.identity || readers.servers.contains(server)))
-}
-
 pub(super) fn start(service: &Arc<Service>) {
     let logins = service.extras.logins.as_ref();
-    if logins.is_none_or(|logins| logins.sign_on.is_none()) && !service.extras.relays_spark_ui {
+    if logins.is_none_or(|logins| logins.sign_on.is_none()) {
         return;
     }
     let weak = Arc::downgrade(service);
@@ -169,16 +145,14 @@ pub(super) fn start(service: &Arc<Service>) {
         .extras
         .tasks
         .spawn("the cleanup of logins", async move {
-            let mut pause = RETRY_PAUSE_MIN;
+            let mut pause = RETRY_PAUSE;
             while let Some(service) = weak.upgrade() {
                 pause = if !service.gateway.view().takes_calls {
-                    RETRY_PAUSE_MIN
-                } else if register(&service).await.is_err() {
-                    RETRY_PAUSE_MAX.min(pause * 2)
+                    RETRY_PAUSE
+                } else if let Err(error) = clean(&service).await {
+                    tracing::debug!(%error, "old logins stay until the next cleanup");
+                    CLEANUP_INTERVAL.min(pause * 2)
                 } else {
-                    if let Err(error) = clean(&service).await {
-                        tracing::debug!(%error, "old logins stay until the next cleanup");
-                    }
                     CLEANUP_INTERVAL
                 };
                 drop(service);
@@ -187,34 +161,9 @@ pub(super) fn start(service: &Arc<Service>) {
         });
 }
 
-async fn readers(service: &Service) -> Result<(Readers, Option<Version>), Error> {
-    let key = key(service, READERS)?;
-    let found = service.read(Query::keys([key.clone()])).await?;
-    let readers = record::<Readers>(&found, &key, "the readers of logins");
-    let version = found.records.get(&key).map(|stored| stored.version);
-    Ok((
-        readers.map(|readers| readers.value).unwrap_or_default(),
-        version,
-    ))
-}
-
-async fn register(service: &Service) -> Result<(), Error> {
-    let (mut readers, version) = readers(service).await?;
-    let own = service.gateway.view().identity.clone();
-    if readers.servers.contains(&own) {
-        return Ok(());
-    }
-    readers
-        .servers
-        .retain(|server| server.address != own.address);
-    readers.servers.insert(0, own);
-    readers.servers.truncate(READERS_MAX);
-    write(service, &key(service, READERS)?, version, Some(&readers)).await
-}
-
 async fn clean(service: &Service) -> Result<(), Error> {
-    let readers = key(service, READERS)?;
-    let Some(folder) = readers.folder() else {
+    let servers = upgraded_servers::key(service)?;
+    let Some(folder) = servers.folder() else {
         return Ok(());
     };
     let mut next = Some(Query::default().with_page(folder.clone(), PAGE_RECORDS));
@@ -222,7 +171,7 @@ async fn clean(service: &Service) -> Result<(), Error> {
         let found = service.read(query.clone()).await?;
         for key in found.records.keys() {
             if key.is_in(&folder)
-                && *key != readers
+                && *key != servers
                 && let Some(slot) = SlotRecord::of(&found, key)
                 && slot.value.is_obsolete(found.stamp)
             {
@@ -234,7 +183,7 @@ async fn clean(service: &Service) -> Result<(), Error> {
     Ok(())
 }
 
-fn key(service: &Service, name: &str) -> Result<Key, Error> {
+pub(crate) fn key(service: &Service, name: &str) -> Result<Key, Error> {
     Ok(service.layout()?.report("login", name))
 }
 
@@ -260,7 +209,7 @@ where
             if let Ok(done) = attempt().await {
                 return Ok(done);
             }
-            sleep(RETRY_PAUSE_MIN).await;
+            sleep(RETRY_PAUSE).await;
         }
         attempt().await
     };

@@ -18,7 +18,7 @@ use doyen_core::time::Stamp;
 use doyen_jobs::connect::has_spark;
 use doyen_service::jobs::application::application_of;
 use doyen_service::spark_ui::{Located, locate};
-use doyen_service::{Error, all_servers_read_slots};
+use doyen_service::{Error, all_servers_are_upgraded};
 use doyen_support::time::now;
 use maud::html;
 
@@ -120,7 +120,7 @@ async fn enter(app: &App, headers: &HeaderMap, found: Located, page: &UiPage) ->
     }
     let seal = app.service.seal().await?;
     // A page from a server of 0.4.0 gets no key, so newer servers would refuse its scripts' requests.
-    let is_bound = is_navigation(headers) && all_servers_read_slots(&app.service).await?;
+    let is_bound = is_navigation(headers) && all_servers_are_upgraded(&app.service).await?;
     let mut sealed = seal.close(&Pass {
         context: found.context.id,
         attempt: found.attempt.unwrap_or_default(),
