@@ -42,6 +42,19 @@ pub struct Tokens {
     pub(crate) id: Option<String>,
 }
 
+impl Tokens {
+    /// `None` if they have no refresh token.
+    pub fn without_refresh(&self) -> Option<Self> {
+        let mut rest = self.clone();
+        rest.refresh.take().map(|_| rest)
+    }
+
+    /// The refresh tokens are not compared.
+    pub fn differ_from(&self, other: &Self) -> bool {
+        self.bearer != other.bearer || self.id != other.id
+    }
+}
+
 pub struct SignOn {
     pub settings: SignOnSettings,
     endpoint: TokenEndpoint,

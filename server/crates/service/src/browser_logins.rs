@@ -3,6 +3,7 @@
 
 use crate::stored_logins::{self, Slot};
 use crate::{Error, Service, all_servers_are_upgraded};
+use doyen_auth::Rejection;
 use doyen_auth::seal::{Seal, Sealed};
 use doyen_auth::sign_on::{SignOn, Tokens};
 use doyen_core::records::cluster::ClusterRecord;
@@ -13,6 +14,7 @@ use doyen_core::time::Stamp;
 use doyen_stores::records::record;
 use doyen_support::time::now;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use std::time::Duration;
 use uuid::{NoContext, Timestamp, Uuid};
 
@@ -41,6 +43,8 @@ pub struct BrowserLogin {
     ends: Stamp,
     pub tokens: Tokens,
     slot: Option<Slot>,
+    /// Whether the slot has got these tokens. Writing them again could undo a later renewal.
+    is_stored: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,6 +81,7 @@ impl BrowserLogin {
             ends,
             tokens,
             slot: None,
+            is_stored: false,
         }
     }
 
@@ -92,7 +97,7 @@ impl BrowserLogin {
         let (tokens, slot) = match content {
             CookieContent::Tokens(tokens) => (tokens, None),
             CookieContent::Slot(slot) => match slot.read(service).await? {
-                Some((tokens, _)) => (tokens, Some(slot)),
+                Some(found) => (found.tokens, Some(slot)),
                 None => return Ok(None),
             },
         };
@@ -100,8 +105,27 @@ impl BrowserLogin {
             id,
             ends,
             tokens,
+            is_stored: slot.is_some(),
             slot,
         }))
+    }
+
+    /// Gets new tokens, which are not checked yet. It goes on if the browser leaves.
+    pub async fn renew(mut self, service: Arc<Service>) -> Result<Self, Rejection> {
+        let task = tokio::spawn(async move {
+            let logins = service.extras.logins.as_ref();
+            let sign_on = logins.and_then(|logins| logins.sign_on.as_ref());
+            let sign_on = sign_on.ok_or(Rejection::Missing)?;
+            if let Some(slot) = &self.slot {
+                let renewed = slot.renew(&service, sign_on, &self.tokens).await?;
+                (self.tokens, self.is_stored) = (renewed.tokens, renewed.is_stored);
+            } else {
+                self.tokens = sign_on.renew(&self.tokens).await?;
+            }
+            Ok(self)
+        });
+        task.await
+            .unwrap_or_else(|error| Err(Rejection::Unavailable(error.to_string())))
     }
 
     /// Stores the tokens, and returns the cookie. Beside an older server, or if the store takes no
@@ -127,6 +151,7 @@ impl BrowserLogin {
             return Ok(whole);
         }
         let stored = match self.slot.clone() {
+            Some(slot) if self.is_stored => Ok(slot),
             Some(slot) => {
                 let updated = slot.update(service, &self.tokens, self.ends).await;
                 updated.map(|()| slot)

@@ -61,8 +61,8 @@ pub(super) fn start(service: &Arc<Service>) {
     });
 }
 
-pub(crate) fn key(service: &Service) -> Result<Key, Error> {
-    stored_logins::key(service, "readers")
+fn key(service: &Service) -> Result<Key, Error> {
+    stored_logins::key(service, stored_logins::UPGRADED_SERVERS)
 }
 
 async fn read(service: &Service) -> Result<(Registry, Option<Version>), Error> {

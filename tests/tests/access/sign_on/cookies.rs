@@ -14,6 +14,7 @@ use doyen_tests::fixtures::SOON;
 use doyen_tests::services::openid::{Provider, Vendor};
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::wait;
+use futures_util::future::join_all;
 use serde_json::json;
 
 #[needs(Heavy)]
@@ -50,6 +51,26 @@ async fn a_login_moves_into_the_store_once_all_servers_read_it_and_outlasts_its_
     assert_eq!(site.status(1, &agent).await, 200);
     agent.post(&site.url(1, "/console/logout"), "").await;
     assert_eq!(site.status(1, &whole).await, 401);
+}
+
+#[tokio::test]
+async fn tabs_that_renew_together_at_two_servers_use_no_refresh_token_twice() {
+    let mut site = Site::prepare(2);
+    let provider = Provider::start(Vendor::Entra, &site.url(0, "")).await;
+    (0..2).for_each(|index| site.configure(index, &provider.settings()));
+    site.start_servers(&[0, 1]).await;
+    let stored = wait::until("a stored login", SOON, async || {
+        let agent = site.log_in().await;
+        let bytes = agent.cookies().len();
+        (bytes < COOKIE_BYTES_MAX).then_some(agent).ok_or(bytes)
+    });
+    let agent = stored.await.unwrap();
+    let failure = (Some("server_error"), 502);
+    for (error, status) in [(None, 200), failure, (None, 200)] {
+        provider.change(|mock| mock.token_error = error);
+        let tabs = [0, 1, 0, 1].map(async |index| site.renew(index, &mut agent.clone()).await);
+        assert_eq!(join_all(tabs).await, [status; 4]);
+    }
 }
 
 async fn read(store: &EmbeddedStore, key: &Key) -> Snapshot {
@@ -113,10 +134,12 @@ async fn a_logout_during_an_outage_takes_effect_afterwards() {
     site.configure(0, &format!("{settings}\n{}", provider.settings()));
     site.start_servers(&[0]).await;
     let mut agent = site.log_in().await;
-    let (copy, other) = (agent.clone(), site.log_in().await);
+    let (copy, mut other) = (agent.clone(), site.log_in().await);
     store.kill();
-    let reply = agent.post(&site.url(0, "/console/logout"), "").await;
-    assert_eq!(reply.status, 503);
+    let logout = site.url(0, "/console/logout");
+    let callback = site.url(0, "/console/login/callback?code=used&state=used");
+    let (logout, reopened) = tokio::join!(agent.post(&logout, ""), other.open(&callback));
+    assert_eq!([logout.status, reopened.status], [503, 502]);
     store.restart().await.unwrap();
     let ended = wait::until("the logout", SOON, async || {
         let found = [site.status(0, &other).await, site.status(0, &copy).await];

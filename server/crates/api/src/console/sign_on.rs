@@ -16,6 +16,7 @@ use doyen_service::Error;
 use doyen_service::browser_logins::BrowserLogin;
 use maud::html;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use url::Url;
 
 /// The time that a user has at the provider.
@@ -112,8 +113,12 @@ impl Flow<'_> {
             (query.get("state") == Some(&pending.challenge.state)).then_some((name, pending))
         });
         // The browser's history leads here again.
-        if pending.is_none() && self.cookies.login(&self.request.headers).await.is_ok() {
-            return Ok(redirect(sign_on.settings.console.as_str()));
+        if pending.is_none() {
+            match self.cookies.login(&self.request.headers).await {
+                Ok(_) => return Ok(redirect(sign_on.settings.console.as_str())),
+                Err(why @ Rejection::Unavailable(_)) => return Err(self.failure(&why)),
+                Err(_) => {}
+            }
         }
         let stale =
             || refused("it was not begun in this browser, was already used, or took too long");
@@ -165,8 +170,8 @@ impl Flow<'_> {
     }
 
     async fn renewed(&mut self) -> Result<BrowserLogin, Rejection> {
-        let mut login = self.cookies.login(&self.request.headers).await?;
-        login.tokens = self.cookies.sign_on.renew(&login.tokens).await?;
+        let login = self.cookies.login(&self.request.headers).await?;
+        let login = login.renew(Arc::clone(self.cookies.service)).await?;
         self.identify(&login).await.map(|()| login)
     }
 

@@ -11,6 +11,7 @@ use doyen_auth::Rejection;
 use doyen_auth::sign_on::SignOn;
 use doyen_service::browser_logins::BrowserLogin;
 use doyen_service::{Error, Service};
+use std::sync::Arc;
 
 /// A browser drops a cookie of more than 4,096 bytes. Only a login with its tokens needs several.
 const PART_BYTES: usize = 3_800;
@@ -19,7 +20,7 @@ const PARTS: [&str; 3] = ["login", "login-2", "login-3"];
 #[derive(Clone, Copy)]
 pub(crate) struct Cookies<'a> {
     pub(crate) sign_on: &'a SignOn,
-    pub(crate) service: &'a Service,
+    pub(crate) service: &'a Arc<Service>,
 }
 
 impl Cookies<'_> {

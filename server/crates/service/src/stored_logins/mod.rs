@@ -3,7 +3,9 @@
 //! A user has a fixed number of slots, so logins cannot fill the store. They lie in one folder of
 //! reports whose name is not hexadecimal, and which the cleanup of reports therefore does not visit.
 
-use crate::{Error, Service, upgraded_servers};
+mod renewal;
+
+use crate::{Error, Service};
 use doyen_auth::seal::{Seal, Sealed};
 use doyen_auth::sign_on::Tokens;
 use doyen_core::records::cluster::Secret;
@@ -32,6 +34,8 @@ const KEPT_AFTER_END_MS: u64 = 3 * 24 * 3_600_000;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const PAGE_RECORDS: usize = 16;
+/// The only record in the folder that is no slot.
+pub(crate) const UPGRADED_SERVERS: &str = "readers";
 
 /// Where a login's tokens are, and what opens them.
 #[derive(Clone, Serialize, Deserialize)]
@@ -40,7 +44,16 @@ pub(crate) struct Slot {
     secret: Secret,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// What a read has found in a slot.
+pub(crate) struct OpenSlot {
+    pub(crate) tokens: Tokens,
+    record: SlotRecord,
+    version: Version,
+    /// The time since its last write.
+    age: Duration,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct SlotRecord {
     ends: Stamp,
     tokens: String,
@@ -103,12 +116,17 @@ impl Slot {
     }
 
     /// `None` if it was freed, or another login has taken it.
-    pub(crate) async fn read(&self, service: &Service) -> Result<Option<(Tokens, Version)>, Error> {
+    pub(crate) async fn read(&self, service: &Service) -> Result<Option<OpenSlot>, Error> {
         let key = key(service, &self.name)?;
         let found = service.read(Query::keys([key.clone()])).await?;
         Ok(SlotRecord::of(&found, &key).and_then(|slot| {
             let SlotContent(tokens) = Seal::of(&self.secret).open(&slot.value.tokens)?;
-            Some((tokens, slot.version))
+            Some(OpenSlot {
+                tokens,
+                record: slot.value,
+                version: slot.version,
+                age: Duration::from_millis(found.stamp.0.saturating_sub(slot.modified.0)),
+            })
         }))
     }
 
@@ -128,7 +146,7 @@ impl Slot {
 
     /// Does nothing to a slot that this login has lost.
     async fn replace(&self, service: &Service, new: Option<&SlotRecord>) -> Result<(), Error> {
-        let Some((_, version)) = self.read(service).await? else {
+        let Some(OpenSlot { version, .. }) = self.read(service).await? else {
             return Ok(());
         };
         write(service, &key(service, &self.name)?, Some(version), new).await
@@ -162,7 +180,7 @@ pub(super) fn start(service: &Arc<Service>) {
 }
 
 async fn clean(service: &Service) -> Result<(), Error> {
-    let servers = upgraded_servers::key(service)?;
+    let servers = key(service, UPGRADED_SERVERS)?;
     let Some(folder) = servers.folder() else {
         return Ok(());
     };
