@@ -216,7 +216,8 @@ async fn manager(master: &str, target: &Target, folder: &Path) -> String {
         ),
     ];
     let properties = properties.map(|(key, value)| (key.to_owned(), value));
-    let listed = doyen_engine::managers::list_once(master, properties.into(), folder);
+    let policy = Default::default();
+    let listed = doyen_engine::managers::list_once(&policy, master, properties.into(), folder);
     format!("{:#}", listed.await.unwrap_err())
 }
 

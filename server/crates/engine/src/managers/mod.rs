@@ -7,10 +7,12 @@ pub(super) mod spark_submit;
 mod standalone;
 mod yarn;
 
+use crate::target::{OwnSettings, Purpose, TargetPolicy, Unchecked};
 use anyhow::anyhow;
+use doyen_config::features::locks::spark::MASTER;
 use manager::{Manager, Target};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Whether executors of this master are processes of their own, which a manager can kill.
@@ -21,12 +23,27 @@ pub(super) fn has_manager(master: &str) -> bool {
 /// Lists the applications of a cluster, for tests of the connection to it.
 #[doc(hidden)]
 pub async fn list_once(
+    policy: &TargetPolicy,
     master: &str,
-    properties: BTreeMap<String, String>,
+    mut properties: BTreeMap<String, String>,
     hadoop_conf: &Path,
 ) -> anyhow::Result<()> {
     let environment = [("HADOOP_CONF_DIR".into(), hadoop_conf.display().to_string())];
-    let target = Target::for_tests(master, properties, environment.into());
+    properties.insert(MASTER.to_owned(), master.to_owned());
+    let asked = Unchecked {
+        properties,
+        site: BTreeMap::new(),
+        default_master: "",
+        spark_home: PathBuf::new(),
+        spark_version: String::new(),
+    };
+    let own = OwnSettings {
+        policy,
+        environment: &environment.into(),
+        store_login: None,
+        impersonation: None,
+    };
+    let target = Target::checked(asked, own, Purpose::Supervise)?;
     of(&target)?.applications().await.map(drop)
 }
 

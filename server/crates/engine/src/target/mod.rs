@@ -10,13 +10,26 @@ use crate::kerberos;
 use doyen_config::features::locks::spark::{DEPLOY_MODE, MASTER};
 use doyen_stores::binaries::hdfs::KeytabLogin;
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::path::PathBuf;
 
 type Properties = BTreeMap<String, String>;
 
-/// Where a context's driver is to run. No `Debug`: properties may hold secrets.
+/// Where a context's driver is to run. Other modules can read it, but neither make nor change it.
 #[derive(Clone)]
-pub(crate) struct Target {
+pub(crate) struct Target(TargetFields);
+
+impl Deref for Target {
+    type Target = TargetFields;
+
+    fn deref(&self) -> &TargetFields {
+        &self.0
+    }
+}
+
+/// No `Debug`: properties may hold secrets.
+#[derive(Clone)]
+pub(crate) struct TargetFields {
     /// `spark.master`.
     pub(crate) master: String,
     /// The context's Spark settings over this server's `spark-defaults.conf`, with secrets.
@@ -29,12 +42,7 @@ pub(crate) struct Target {
     pub(crate) spark_home: PathBuf,
     /// Its version, as `3.5.6`.
     pub(crate) spark_version: String,
-    _checked: Checked,
 }
-
-/// Keeps other modules from making a [`Target`].
-#[derive(Clone)]
-struct Checked;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -74,33 +82,34 @@ impl Target {
         let mut properties = own.policy.admit(asked.properties, &asked.site, purpose)?;
         kerberos::choose_login(&mut properties, own.store_login);
         let master = properties.get(MASTER).map(String::as_str);
-        Ok(Self {
+        Ok(Self(TargetFields {
             master: master.unwrap_or(asked.default_master).to_owned(),
             properties,
             environment: own.environment.clone(),
             impersonation: own.impersonation,
             spark_home: asked.spark_home,
             spark_version: asked.spark_version,
-            _checked: Checked,
-        })
+        }))
     }
 
     /// A target without a Spark, from values that no request has given.
+    #[cfg(test)]
     pub(crate) fn for_tests(master: &str, properties: Properties, environment: Properties) -> Self {
-        Self {
+        Self(TargetFields {
             master: master.to_owned(),
             properties,
             environment,
             impersonation: None,
             spark_home: PathBuf::new(),
             spark_version: String::new(),
-            _checked: Checked,
-        }
+        })
     }
 
     /// Doyen's settings decide the deploy mode, whatever `spark-defaults.conf` says.
     pub(crate) fn in_client_mode(mut self) -> Self {
-        self.properties.insert(DEPLOY_MODE.into(), "client".into());
+        self.0
+            .properties
+            .insert(DEPLOY_MODE.into(), "client".into());
         self
     }
 
