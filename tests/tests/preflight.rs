@@ -92,6 +92,27 @@ async fn what_stops_a_start_fails_both_checks_and_exits_with_1_if_it_may_pass() 
 }
 
 #[tokio::test]
+async fn only_a_host_needs_the_files_of_a_postgresql_url() {
+    let with = |query: &str| {
+        let url = format!("postgres://127.0.0.1:1/doyen?{query}");
+        site(&format!(
+            "doyen {{ store = postgres, postgres.url = {url:?} }}"
+        ))
+    };
+    for (query, words, code_elsewhere) in [
+        ("sslmode=verify-full&sslrootcert=@/late", "cannot read", 0),
+        ("sslcert=@/late&sslkey=@/late", "cannot read", 0),
+        ("sslrootcert=late", "absolute path", 2),
+        ("sslmode=sure", "sslmode must be", 2),
+    ] {
+        let (code, said) = doyen(&with(query), &["config", "check", "--json"]).await;
+        assert!(code == Some(2) && said.contains(words), "{query}: {said}");
+        let (code, said) = doyen(&with(query), &["config", "check", "--skip-host-checks"]).await;
+        assert_eq!(code, Some(code_elsewhere), "{query}: {said}");
+    }
+}
+
+#[tokio::test]
 async fn an_invalid_text_exits_with_2_although_a_file_is_missing_too() {
     let site = site("doyen.cluster-mode.programs-dir = @/late\nspark.jobserver.port = many");
     assert_eq!(doyen(&site, &["server"]).await.0, Some(2));

@@ -47,8 +47,6 @@ fn report(site: &Path, host: &str) -> Value {
         let name = named.split(['"', '&']).next().unwrap();
         assert!(etc.path().join(name).is_file(), "{name}");
     }
-    let moved = settings.replace("/etc/doyen/site", etc.path().to_str().unwrap());
-    fs::write(etc.path().join("site.conf"), moved).unwrap();
     let line = "config check --json --skip-host-checks --config site.conf";
     serde_json::from_str(&doyen(etc.path(), line, 0)).unwrap()
 }

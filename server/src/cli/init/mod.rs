@@ -91,12 +91,7 @@ fn create(args: &InitArgs) -> anyhow::Result<String> {
     );
     let target = std::path::absolute(dir)?;
     let parent = target.parent().unwrap_or(&target);
-    check_settings(
-        Draft::within(parent)?,
-        &site,
-        &site_conf,
-        &stores.local_overrides,
-    )?;
+    check_settings(Draft::within(parent)?, &site, &site_conf)?;
 
     let mut draft = Draft::within(parent)?;
     draft.write("common/site.conf", &site_conf)?;
@@ -189,19 +184,14 @@ fn open(dir: &Path) -> anyhow::Result<(File, Site)> {
 }
 
 /// Reads the settings as the first server will, but for its files.
-fn check_settings(
-    mut scratch: Draft,
-    site: &Site,
-    site_conf: &str,
-    overrides: &[String],
-) -> anyhow::Result<()> {
+fn check_settings(mut scratch: Draft, site: &Site, site_conf: &str) -> anyhow::Result<()> {
     let first = site.hosts.first().context("--hosts is empty")?;
     scratch.write("servers.conf", &site.servers_conf())?;
     scratch.write("host.conf", &site.host_conf(first))?;
     let file = scratch.write("site.conf", site_conf)?;
     let (_, report) = Configuration::inspect(
         Input::File(Some(&file)),
-        overrides,
+        &[],
         BTreeMap::new(),
         Scope::Nothing,
     );

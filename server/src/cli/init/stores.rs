@@ -20,8 +20,6 @@ pub(super) struct Stores {
     pub(super) files: Vec<(&'static str, String)>,
     /// What the operator still has to see to.
     pub(super) notes: Vec<&'static str>,
-    /// Overrides for a check on this machine, which lacks the files that a URL names.
-    pub(super) local_overrides: Vec<String>,
     pub(super) is_shared: bool,
 }
 
@@ -78,18 +76,6 @@ impl Stores {
             "doyen.postgres.url",
             &format!("{address}?{}", parameters.join("&")),
         );
-        let needs_files = [
-            "sslmode=verify-ca",
-            "sslmode=verify-full",
-            "sslrootcert=",
-            "sslcert=",
-            "sslkey=",
-        ];
-        parameters.retain(|part| !needs_files.iter().any(|start| part.starts_with(start)));
-        let local = format!("{address}?{}", parameters.join("&"));
-        let local = json!(local.trim_end_matches('?'));
-        self.local_overrides
-            .push(format!("doyen.postgres.url={local}"));
         match &args.store_password_file {
             Some(file) => {
                 let path = self.file("postgres-password", read(file)?);

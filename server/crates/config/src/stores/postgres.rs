@@ -56,7 +56,8 @@ pub(crate) fn hide_passwords(context: &mut Context<'_>) {
 }
 
 fn from_url(context: &mut Context<'_>, key: &str, url: &str) -> PostgresOptions {
-    let config = tls::parse_with(url, parse_url).unwrap_or_else(|cause| {
+    let parsed = tls::parse_for_host(url, parse_url, context.is_site_host);
+    let config = parsed.unwrap_or_else(|cause| {
         let form = match key {
             JDBC_URL => "jdbc:postgresql://HOST/DATABASE",
             _ => "postgres://USER@HOST/DATABASE",

@@ -45,12 +45,24 @@ pub fn parse_with<E: Display>(
     text: &str,
     parse: impl Fn(&str) -> Result<Config, E>,
 ) -> anyhow::Result<Config> {
+    parse_for_host(text, parse, true)
+}
+
+/// The same. For another host than this one, it opens no file.
+///
+/// # Errors
+/// As [`parse_with`].
+pub fn parse_for_host<E: Display>(
+    text: &str,
+    parse: impl Fn(&str) -> Result<Config, E>,
+    is_this_host: bool,
+) -> anyhow::Result<Config> {
     let (kept, taken) = super::parameters::divide(text).map_err(|error| anyhow!(": {error}"))?;
     let mut config = parse(&kept).map_err(|error| anyhow!("{error:#}"))?;
     if !taken.is_empty() {
         let options = format!("{}{MARK}{taken}", config.get_options().unwrap_or_default());
         config.options(options);
-        Tls::of(&config).map_err(|error| anyhow!(": {error}"))?;
+        Tls::for_host(&config, is_this_host).map_err(|error| anyhow!(": {error}"))?;
     }
     Ok(config)
 }
@@ -64,6 +76,11 @@ pub(super) fn own_options(config: &Config) -> Option<&str> {
 impl Tls {
     /// Reads the files that a configuration names. That is done for each connection, so they can be renewed.
     pub(super) fn of(config: &Config) -> anyhow::Result<Self> {
+        Self::for_host(config, true)
+    }
+
+    /// For another host the result lacks its certificates, and must not make a connection.
+    fn for_host(config: &Config, is_this_host: bool) -> anyhow::Result<Self> {
         let carried = config.get_options().and_then(|all| all.split_once(MARK));
         let carried = carried.map_or("", |(_, parameters)| parameters);
         let given: Parameters<'_> = form_urlencoded::parse(carried.as_bytes()).collect();
@@ -90,17 +107,18 @@ impl Tls {
             _ if mode == "disable" => Ok(None),
             // Drivers have a working directory of their own.
             Some(path) if !path.starts_with('/') => Err(anyhow!("{name} must be an absolute path")),
+            _ if !is_this_host => Ok(None),
             Some(path) => Ok(Some(PathBuf::from(&**path))),
             None => Ok(default_file(default)),
         };
         let roots = match is_system {
-            true if mode == "verify-full" => Some(pem::system_roots()),
+            true if mode == "verify-full" => is_this_host.then(pem::system_roots),
             true => bail!("sslrootcert=system needs sslmode=verify-full"),
             false => file("sslrootcert", "root.crt")?
                 .map(|file| pem::read_roots(&file))
                 .transpose()?,
         };
-        if roots.is_none() && mode.starts_with("verify") {
+        if is_this_host && roots.is_none() && mode.starts_with("verify") {
             bail!(
                 "sslmode={mode} needs sslrootcert=FILE, sslrootcert=system or ~/.postgresql/root.crt"
             );
