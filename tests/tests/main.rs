@@ -29,6 +29,7 @@ mod driver_access;
 mod drivers;
 mod explain;
 mod failover;
+mod guide;
 mod ha_document;
 mod hdfs;
 mod headroom;

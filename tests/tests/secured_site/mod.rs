@@ -1,8 +1,7 @@
-//! `doyen init`, the book's page that uses it, and certificates that cannot work.
+//! `doyen init`, and certificates that cannot work.
 
 mod certificates;
 mod init;
-mod page;
 
 use doyen_tests::program::find_doyen;
 use std::path::Path;

@@ -20,6 +20,8 @@ mount --bind "$PROGRAM" /usr/local/bin/doyen
 python3 -m venv --without-pip /opt/pyspark
 mount --bind -o ro "$PYSPARK"/lib/python*/site-packages /opt/pyspark/lib/python*/site-packages
 mount --bind -o ro "$JOB_API" /usr/local/share/doyen/jvm
+install -D -m 644 "$RULES" /usr/local/share/doyen/deploy/prometheus-rules.yml
+[ -e /usr/local/bin/promtool ] || ln -s "$PROMTOOL" /usr/local/bin/promtool
 for tool in ssh scp systemctl; do
     install "$LAB/stand-ins.sh" /usr/local/bin/$tool
 done

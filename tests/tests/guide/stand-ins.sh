@@ -23,7 +23,7 @@ case "${0##*/} $*" in
         ssh "${target%%:*}" install -m "$(stat -c %a "$file")" "$(realpath "$file")" "${target#*:}"
     done ;;
 "systemctl daemon-reload") ;;
-"systemctl enable --now doyen@site") start ;;
+"systemctl enable --now doyen@site" | "systemctl start doyen@site") start ;;
 "systemctl stop doyen@site") stop ;;
 "systemctl restart doyen@site") stop && start ;;
 *) echo "no stand-in for: $0 $*" >&2 && exit 1 ;;

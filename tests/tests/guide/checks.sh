@@ -1,0 +1,65 @@
+# What pages.py runs after the commands of a section, in the same shell.
+
+## guide/start.md: Configure
+install -d -m 700 data
+ln -s "$JOB_API" data/jvm
+echo "$SHORT_RUN" >>doyen.conf
+
+## guide/schedule.md: Add it to cron
+code=0
+env -i sh -c "$(cut -d' ' -f6- nightly.cron)" || code=$?
+[ $code = 10 ]
+grep -q 'no orders for' nightly.log
+
+## operations/secured-site.md: Start the servers
+up() { until [ "$(doyen members | grep -c ':2552 .* Up')" = $1 ]; do sleep 1; done; }
+status() { curl -s -o /dev/null -w '%{http_code}' --cacert site/common/ca.crt "$@"; }
+up 3
+for host in $HOSTS; do
+  [ "$(status https://$host:8090/jobs)" = 401 ]
+  [ "$(status https://$host:8090/metrics)" = 401 ]
+  [ "$(status http://$host:8090/jobs)" = 400 ]
+  curl -sf --cacert site/common/ca.crt https://$host:8090/readyz >ready
+  cat ready; [ "$(grep -ciE 'administrator|TLS|authentication' ready)" = 0 ]
+done
+ssh root@a.example.org doyen doctor --config /etc/doyen/site/site.conf --ca-file /etc/doyen/site/ca.crt >report
+[ "$(grep -c '^ok .*accepts connections with TLS' report)" = 2 ]
+
+## operations/secured-site.md: Run Spark
+grep -q 4950 page.out
+for host in $HOSTS; do
+  link=https://$host:8090/console/spark/${UI##*/}
+  [ "$(status $link)" = 401 ]
+  curl -sfL --cacert site/common/ca.crt -u admin:$(cat site/admin.token) $link >ui
+  grep -q 'Spark Jobs' ui
+done
+printf '#!/bin/sh\necho \\"$(id -un; cat /etc/doyen/site/postgres-password 2>&1)\\" >&3\n' >who.sh
+doyen upload who.sh
+doyen contexts create plain --engine process
+[ "$(doyen submit who main --context plain --wait)" = \
+  '"doyen-jobs cat: /etc/doyen/site/postgres-password: Permission denied"' ]
+
+## operations/secured-site.md: Add users
+until doyen contexts --token-file ann.token --json >seen; do sleep 1; done
+[ "$(cat seen)" = '[]' ]
+
+## operations/secured-site.md: Add a host
+up 4
+
+## operations/secured-site.md: Renew the certificates
+presented() { openssl s_client -connect $1:8090 </dev/null 2>/dev/null | openssl x509; }
+for host in $HOSTS; do
+  until [ "$(presented $host)" = "$(cat site/hosts/$host/host.crt)" ]; do sleep 1; done
+done
+
+## operations/secured-site.md: Next steps
+doyen contexts delete plain
+
+## guide/monitor.md: Give Prometheus a token
+code=0
+doyen jobs --token-file prometheus/doyen.token || code=$?
+[ $code = 77 ]
+
+## guide/backup.md: Rehearse a restore
+[ "$(stat -c %a monday.backup)" = 600 ]
+cmp rehearsal-tokens site/common/tokens

@@ -1,0 +1,81 @@
+//! Runs the commands of the book's guide, unchanged, and compares the outputs that it shows.
+//! `pages.py` reads the chapters, and says how their blocks are marked.
+
+mod site;
+
+use doyen_tests::hosts::Network;
+use doyen_tests::jvm;
+use doyen_tests::needs::Need;
+use doyen_tests::program::{find_doyen, root};
+use doyen_tests::running::{Running, run, tail};
+use doyen_tests::services::debian;
+use std::env;
+use std::ffi::OsStr;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+const LIMIT: Duration = Duration::from_secs(600);
+
+/// What `pages.py` prints.
+fn pages(arguments: &[&str]) -> String {
+    let program = root().join("tests/tests/guide/pages.py");
+    run(Command::new("python3").arg(program).args(arguments)).unwrap()
+}
+
+/// Runs a part of the guide on a host of its own, where the default ports are free. `doyen` and
+/// `tool` come first in its `PATH`.
+async fn follow(part: &str, tool: &Path, variables: &[(&str, &OsStr)]) {
+    let home = tempfile::tempdir().unwrap();
+    let network = Network::create(1).unwrap();
+    let first = [find_doyen(), tool].map(|program| program.parent().unwrap().to_owned());
+    let inherited = env::var_os("PATH").unwrap();
+    let path = env::join_paths(first.into_iter().chain(env::split_paths(&inherited))).unwrap();
+    let mut shell = network.host(0).command(Path::new("bash"));
+    shell
+        .arg("-c")
+        .arg(pages(&["script", part]))
+        .env_clear()
+        .envs(env::var_os("JAVA_HOME").map(|java| ("JAVA_HOME", java)))
+        .envs(variables.iter().copied())
+        .env("PATH", path)
+        .env("HOME", home.path())
+        .env("LAB", home.path());
+    let mut shell = Running::start(shell, home.path(), part).unwrap();
+    let ended = shell.wait(LIMIT).await;
+    assert!(
+        ended.is_ok_and(|status| status.success()),
+        "{}\n{}",
+        shell.stdout(),
+        tail(&shell.stderr(), 80)
+    );
+}
+
+#[test]
+fn every_block_is_run_or_has_a_reason() {
+    pages(&["audit"]);
+}
+
+#[needs(Heavy, Spark, Notebook, Hosts)]
+#[tokio::test]
+async fn a_user_runs_a_script_a_query_and_a_notebook() {
+    let python = Need::Spark.python();
+    jvm::JobApi::without_archive(find_doyen(), &python).unwrap();
+    let job_api = jvm::folder();
+    let notebook = Need::Notebook.python();
+    let variables = [
+        ("JOB_API", job_api.as_os_str()),
+        ("NOTEBOOK_PYTHON", notebook.as_os_str()),
+        ("SHORT_RUN", OsStr::new(jvm::SHORT_RUN)),
+    ];
+    follow("user", &python, &variables).await;
+}
+
+#[needs(Hosts, Curl)]
+#[tokio::test]
+async fn a_job_survives_its_server() {
+    let curl = debian::tool("curl", "curl", &mut |_| ()).unwrap();
+    let libraries = curl.environment();
+    let libraries = libraries.map(|(name, folder)| (name, folder.as_os_str()));
+    follow("failover", curl.program(), libraries.as_slice()).await;
+}

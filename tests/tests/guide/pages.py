@@ -1,0 +1,150 @@
+"""Turns chapters of the guide into a Bash script that checks the outputs which they show.
+
+    script PART       print the script of one of `PARTS`
+    audit             fail if a chapter is in no part, or a block is neither run nor excused
+    cells PAGE        run a page's cells in IPython
+    compare EXPECTED  compare standard input with a shown output
+
+A block `sh` runs. A block `text` is the standard output of the block before it, where `…` stands
+for any text, and alone on a line for any lines. Any other block needs a comment on the line above:
+`<!-- file: NAME -->`, `<!-- cell -->` or `<!-- not run: REASON -->`.
+"""
+
+from __future__ import annotations
+
+import io
+import re
+import shlex
+import sys
+from contextlib import redirect_stderr, redirect_stdout
+from dataclasses import dataclass
+from pathlib import Path
+
+PROGRAM = Path(__file__).resolve()
+BOOK = PROGRAM.parents[3] / "docs/src"
+# The chapters that share a shell. `mod.rs` has a test for each part.
+PARTS = {
+    "user": [f"guide/{name}.md" for name in ["start", "script", "schedule", "query", "notebook"]],
+    "failover": ["guide/failover.md"],
+    "site": ["operations/secured-site.md", "guide/monitor.md", "guide/backup.md"],
+}
+TOKEN = re.compile(
+    r"^## (?P<title>[^\n]+)"
+    r"|^(?:<!-- (?P<mark>[^\n]+) -->\n)?```(?P<language>\w*)\n(?P<text>.*?)^```$",
+    re.MULTILINE | re.DOTALL,
+)
+
+
+@dataclass
+class Step:
+    kind: str
+    place: str
+    text: str
+    argument: str = ""
+    output: str | None = None
+
+
+def sections(page: str) -> dict[str, list[Step]]:
+    source = (BOOK / page).read_text(encoding="utf-8")
+    stray = re.search(r"(```|~~~|\n\n {4}).*", TOKEN.sub("", source))
+    assert not stray, f"{page}: no test runs this block: {stray}"
+    steps: list[Step] = []
+    found = {page: steps}
+    for token in TOKEN.finditer(source):
+        place = f"{page}:{len(source[: token.start()].splitlines()) + 1}"
+        kind, _, argument = (token["mark"] or token["language"] or "").partition(": ")
+        if token["title"]:
+            steps = found.setdefault(f"{page}: {token['title']}", [])
+        elif kind == "text":
+            has_command = steps and steps[-1].kind in ("sh", "cell") and steps[-1].output is None
+            assert has_command, f"{place}: this output follows no command that runs"
+            steps[-1].output = token["text"]
+        else:
+            is_known = kind in ("sh", "cell") or (kind in ("file", "not run") and argument.strip())
+            assert is_known, f"{place}: no test runs this block; mark it <!-- not run: REASON -->"
+            steps.append(Step(kind, place, token["text"], argument))
+    return found
+
+
+def checks() -> dict[str, str]:
+    pieces = re.split(r"(?m)^## (.+)\n", PROGRAM.with_name("checks.sh").read_text(encoding="utf-8"))
+    return dict(zip(pieces[1::2], pieces[2::2]))
+
+
+def script(part: str) -> str:
+    program = shlex.quote(str(PROGRAM))
+    lines = ['set -eux -o pipefail; cd "$LAB"']
+    for page in PARTS[part]:
+        cells_ran = False
+        for title, steps in sections(page).items():
+            for step in steps:
+                lines.append(f": {step.place}")
+                if step.kind == "file":
+                    lines.append(f"printf %s {shlex.quote(step.text)} >{step.argument}")
+                elif step.kind == "cell" and not cells_ran:
+                    lines.append(f'"$NOTEBOOK_PYTHON" {program} cells {page}')
+                    cells_ran = True
+                elif step.kind == "sh" and step.output is None:
+                    lines.append(step.text)
+                elif step.kind == "sh" and step.output is not None:
+                    lines.append(f'{{\n{step.text}}} >"$LAB/shown"')
+                    expected = shlex.quote(step.output)
+                    lines.append(f'python3 {program} compare {expected} <"$LAB/shown"')
+            lines.append(checks().get(title, ""))
+    return "\n".join(lines)
+
+
+def matches(expected: str, actual: str) -> bool:
+    def lines(text: str) -> list[str]:
+        return [" ".join(line.split()) for line in text.splitlines() if line.strip()]
+
+    pattern = "".join(
+        r"(?:.*\n)*" if line == "…" else ".*".join(map(re.escape, line.split("…"))) + "\n"
+        for line in lines(expected)
+    )
+    return bool(re.fullmatch(pattern, "".join(line + "\n" for line in lines(actual))))
+
+
+def compare(expected: str, actual: str) -> None:
+    print(actual, end="")
+    assert matches(expected, actual), f"the guide shows\n{expected}but the output is\n{actual}"
+
+
+def cells(page: str) -> None:
+    from IPython.core.interactiveshell import InteractiveShell
+
+    shell = InteractiveShell.instance()
+    for steps in sections(page).values():
+        for step in (step for step in steps if step.kind == "cell"):
+            with redirect_stdout(io.StringIO()) as out, redirect_stderr(io.StringIO()) as errors:
+                result = shell.run_cell(step.text)
+            # sparkmagic reports a failure only on standard error.
+            failure = re.search(r"(?i)\berror\b", errors.getvalue())
+            has_failed = not result.success or failure
+            assert not has_failed, f"{step.place}\n{out.getvalue()}{errors.getvalue()}"
+            # A browser shows this widget as a progress bar, and then removes it.
+            compare(step.output or "…", re.sub(r"FloatProgress\(.*", "", out.getvalue()))
+
+
+def audit() -> None:
+    pages = {page for part in PARTS.values() for page in part}
+    chapters = {str(path.relative_to(BOOK)) for path in (BOOK / "guide").rglob("*.md")}
+    assert chapters <= pages, f"no test runs {chapters - pages}"
+    titles = {title for page in pages for title in sections(page)}
+    assert set(checks()) <= titles, f"the guide lacks the sections {set(checks()) - titles}"
+    assert matches("…\na … c", "first\n a  b c\n")
+    assert not matches("a … c", "a b c\nmore\n")
+    assert not matches("a … c", "a b\nb c\n")
+
+
+if __name__ == "__main__":
+    verb, *arguments = sys.argv[1:]
+    if verb == "script":
+        print(script(arguments[0]))
+    elif verb == "compare":
+        compare(arguments[0], sys.stdin.read())
+    elif verb == "cells":
+        cells(arguments[0])
+    else:
+        assert verb == "audit", __doc__
+        audit()
