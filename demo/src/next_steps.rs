@@ -15,6 +15,7 @@ use xtask::venv::PYSPARK;
 const EXAMPLE: &str = "\
 . target/try/env
 doyen server --set doyen.data-dir=target/try 2> target/try/log &
+doyen run server/drivers/examples/script/count_words.py -- to be or not to be
 doyen contexts create etl
 doyen run server/drivers/examples/script/count_words.py --context etl -- to be or not to be
 doyen sql --context etl 'select * from global_temp.counts where count > 1'
