@@ -71,7 +71,7 @@ async fn a_user_runs_a_script_a_query_and_a_notebook() {
     follow("user", &python, &variables).await;
 }
 
-#[needs(Hosts, Curl)]
+#[needs(Heavy, Hosts, Curl)]
 #[tokio::test]
 async fn a_job_survives_its_server() {
     let curl = debian::tool("curl", "curl", &mut |_| ()).unwrap();
