@@ -21,6 +21,8 @@ pub enum Release {
     V0_3_0,
     /// A released state between 0.3.0 and 0.4.0. It has Livy's API, SQL, grants, quotas and spares.
     Commit1b809747,
+    /// 0.4.0.
+    V0_4_0,
 }
 
 impl Release {
@@ -34,6 +36,7 @@ impl Release {
             Self::V0_2_0 => "38f32aef",
             Self::V0_3_0 => "ef64599a",
             Self::Commit1b809747 => "1b809747",
+            Self::V0_4_0 => "034ed681",
         })
     }
 }

@@ -12,6 +12,7 @@ use doyen_tests::load::{ORDERS, Orders, sum_up};
 use doyen_tests::ports;
 use doyen_tests::program::{Release, find_doyen};
 use doyen_tests::services::haproxy::HaProxy;
+use doyen_tests::services::postgres::Postgres;
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use history::History;
 use std::net::Ipv4Addr;
@@ -31,7 +32,7 @@ struct Site {
 
 impl Site {
     async fn start(released: &Path, options: Options, program_of: fn(usize) -> String) -> Self {
-        let has_embedded_store = !options.extra.contains("zookeeperdao");
+        let has_embedded_store = !options.extra.contains("store = ");
         let cluster = operator::start(released, options, program_of).await;
         let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
         let backends = SERVERS.map(|index| cluster.server(index).http_address());
@@ -174,4 +175,27 @@ async fn from_1b809747_with_the_embedded_store_no_request_fails_and_nothing_is_l
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_1b809747_with_zookeeper_no_request_fails_and_nothing_is_lost() {
     with_zookeeper(Release::Commit1b809747).await;
+}
+
+#[needs(Heavy, Release0_4_0, Spark, HaProxy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_0_4_0_with_the_embedded_store() {
+    with_the_embedded_store(Release::V0_4_0).await;
+}
+
+#[needs(Heavy, Release0_4_0, Spark, HaProxy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_0_4_0_with_zookeeper() {
+    with_zookeeper(Release::V0_4_0).await;
+}
+
+#[needs(Heavy, Release0_4_0, Spark, HaProxy, Postgres)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_0_4_0_with_postgresql_and_relayed_drivers() {
+    let store = Postgres::start().await.unwrap();
+    let mut options = Options::new(find_doyen(), SERVERS.len());
+    options.use_postgres(&store.url(store.port));
+    options.extra.push_str("doyen.driver-access = servers\n");
+    let program_of = |index| format!("bin-{index}/doyen");
+    upgrade_and_roll_back(Release::V0_4_0, options, program_of).await;
 }

@@ -94,6 +94,9 @@ pub(super) enum Part {
     /// Rolling upgrades from commit 1b809747, and back
     #[value(name = "upgrade-1b809747")]
     Upgrade1b809747,
+    /// Rolling upgrades from release 0.4.0 on each store, and back
+    #[value(name = "upgrade-0.4.0")]
+    Upgrade0_4_0,
     /// Builds without default features, and with `kerberos`
     Features,
     /// Each fuzz target, briefly
@@ -125,6 +128,7 @@ impl Part {
             (true, _) if needs(Need::Release0_2_0) => Self::Upgrade0_2_0,
             (true, _) if needs(Need::Release0_3_0) => Self::Upgrade0_3_0,
             (true, _) if needs(Need::Release1b809747) => Self::Upgrade1b809747,
+            (true, _) if needs(Need::Release0_4_0) => Self::Upgrade0_4_0,
             (true, _) if needs(Need::Optimised) => Self::LargeSite,
             (true, _) if is_in("plain_spark") && is_in("runs") => Self::SparkSubmit,
             (true, _) if is_in("plain_spark") => Self::PlainSpark,
@@ -170,7 +174,8 @@ impl Part {
             | Self::Upgrade0_1_0
             | Self::Upgrade0_2_0
             | Self::Upgrade0_3_0
-            | Self::Upgrade1b809747 => self.run_tests(steps, tools, scope),
+            | Self::Upgrade1b809747
+            | Self::Upgrade0_4_0 => self.run_tests(steps, tools, scope),
             Self::Madsim => {
                 let tests = steps.calls(&super::madsim(&tools.nextest));
                 tests.and(simulations::short_madsim(steps))
@@ -284,6 +289,7 @@ mod tests {
             ("a", &[Heavy, Spark, Release0_2_0], "upgrade-0.2.0"),
             ("a", &[Heavy, Need::Release0_3_0], "upgrade-0.3.0"),
             ("a", &[Heavy, Need::Release1b809747], "upgrade-1b809747"),
+            ("a", &[Heavy, Need::Release0_4_0], "upgrade-0.4.0"),
         ] {
             let test = Test {
                 binary: "doyen-tests::programs".to_owned(),
