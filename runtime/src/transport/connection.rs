@@ -35,6 +35,7 @@ pub(crate) async fn run(hub: &Hub, connection: Connection, mut held: Held) {
         mut writer,
         peer,
         attempt,
+        close_first,
         ..
     } = connection;
     let token = held.token.clone();
@@ -48,7 +49,7 @@ pub(crate) async fn run(hub: &Hub, connection: Connection, mut held: Held) {
         tracing::debug!(%peer, %error, "connection ended");
     }
     // Closed before it is reported: the peer must not think that it is still heard.
-    drop((reader, writer));
+    drop((reader, writer, close_first));
     hub.leave(held).await;
 }
 

@@ -12,7 +12,7 @@ use super::me::Me;
 use super::socket::connect;
 use super::table::Direction;
 use crate::dial::Step;
-use crate::platform::{sleep, timeout};
+use crate::platform::{CloseFirst, sleep, timeout};
 use doyen_core::identity::{Address, Identity};
 use doyen_core::input::{Input, LinkEvent};
 use std::io;
@@ -93,6 +93,11 @@ pub(super) fn is_driver(process: &Identity) -> bool {
     process.address.port() == 0
 }
 
+/// Whether a proof of death waits for the end of such a connection (S4).
+pub(super) fn is_server_link(dialler: &Identity, lane: Lane) -> bool {
+    lane == Lane::Main && !is_driver(dialler)
+}
+
 /// Why an attempt failed.
 pub(crate) enum DialError {
     /// The peer's machine refused the connection.
@@ -170,6 +175,7 @@ async fn attempt_once(
         Some(_) => Dialler::Attempt,
         None => Dialler::Anybody,
     };
+    let close_first = is_server_link(&me.identity, lane).then(|| CloseFirst::link(&stream));
     let mut step = Step::Tls;
     let shake = async {
         let halves = tls.dialled(address.host(), stream, dialler).await?;
@@ -178,9 +184,11 @@ async fn attempt_once(
     };
     let shaken = timeout(HANDSHAKE_TIMEOUT, shake).await;
     let late = || crate::dial::DialError::timed_out(step, address, HANDSHAKE_TIMEOUT);
-    shaken
+    let mut connection = shaken
         .unwrap_or_else(|_| Err(Failure::Dial(late().into())))
-        .map_err(Attempt::Failed)
+        .map_err(Attempt::Failed)?;
+    connection.close_first = close_first;
+    Ok(connection)
 }
 
 /// Keeps `address` dialled until `token` says otherwise.

@@ -2,14 +2,14 @@
 
 use super::attempts::{Accepted, StoreConnection};
 use super::connection::{Connection, run, run_beats};
-use super::dialler::is_driver;
+use super::dialler::{is_driver, is_server_link};
 use super::encryption::Dialler;
 use super::handshake::accept;
 use super::hello::{Failure, HANDSHAKE_TIMEOUT, Lane};
 use super::hub::Hub;
 use super::socket::prepare;
 use super::table::Direction;
-use crate::platform::{TcpListener, TcpStream, sleep, spawn, timeout};
+use crate::platform::{CloseFirst, TcpListener, TcpStream, sleep, spawn, timeout};
 use doyen_core::identity::Identity;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -92,6 +92,7 @@ impl Strangers {
 
 /// Accepts until the transport ends.
 pub(crate) async fn listen(hub: Arc<Hub>, listener: TcpListener) {
+    let _close_first = CloseFirst::listener(&listener);
     let permits = Arc::new(Permits {
         servers: Arc::new(Semaphore::new(SERVERS_MAX)),
         drivers: Arc::new(Semaphore::new(DRIVERS_MAX)),
@@ -133,11 +134,16 @@ async fn serve(
     let me = hub.me();
     let shake = async {
         prepare(&stream)?;
+        // The handshake consumes the stream before it shows who has dialled.
+        let close_first = CloseFirst::link(&stream);
         let (halves, dialler) = me.tls.accepted(stream).await?;
-        let connection = accept(halves, &me).await?;
+        let mut connection = accept(halves, &me).await?;
         if dialler == Dialler::Attempt && connection.attempt.is_none() {
             let reason = "it has neither a certificate nor a driver's credential";
             return Err(Failure::Rejected(reason.to_owned()));
+        }
+        if is_server_link(&connection.peer, connection.lane) {
+            connection.close_first = Some(close_first);
         }
         Ok(connection)
     };

@@ -1,6 +1,7 @@
 //! Production: tokio and the kernel.
 
 mod alarm;
+mod close_order;
 pub(super) mod resolver;
 
 use super::Tuning;
@@ -11,6 +12,7 @@ use std::net::SocketAddr;
 use tokio::net::TcpSocket;
 
 pub(crate) use alarm::Alarm;
+pub(crate) use close_order::CloseFirst;
 pub(crate) use tokio::net::{TcpListener, TcpStream};
 pub(crate) use tokio::spawn;
 pub(crate) use tokio::sync::watch;

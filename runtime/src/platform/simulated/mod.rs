@@ -39,7 +39,7 @@ pub use timers::{sleep, sleep_until, timeout};
 
 pub(crate) use madsim::task::yield_now;
 pub(crate) use sockets::{
-    TcpListener, TcpStream, is_abandoned, is_outdated, listen, lookup_host, tune,
+    CloseFirst, TcpListener, TcpStream, is_abandoned, is_outdated, listen, lookup_host, tune,
 };
 pub(crate) use tasks::{Aside, Id, JoinSet, consume_budget, spawn};
 pub(crate) use timers::Alarm;

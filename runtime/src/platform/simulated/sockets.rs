@@ -270,3 +270,16 @@ pub(crate) const fn is_outdated(_: &str, _: SocketAddr) -> bool {
 pub(crate) fn is_abandoned(_: &TcpStream) -> impl Future<Output = bool> + use<> {
     std::future::ready(false)
 }
+
+/// Simulated sockets have no descriptors, and those of a dead process close at one instant.
+pub(crate) struct CloseFirst;
+
+impl CloseFirst {
+    pub(crate) const fn listener(_: &TcpListener) -> Self {
+        Self
+    }
+
+    pub(crate) const fn link(_: &TcpStream) -> Self {
+        Self
+    }
+}

@@ -15,6 +15,7 @@
 use super::hello::{Failure, Frame, Hello, Lane, check, check_dialled_as};
 use super::me::Me;
 use super::proof::{Prover, attempt_secret, prove, verify};
+use crate::platform::CloseFirst;
 use crate::platform::timeout;
 use bytes::{Bytes, BytesMut};
 use doyen_core::identity::{Address, Identity};
@@ -46,6 +47,8 @@ pub(crate) struct Established<R, W> {
     pub(crate) attempt: Option<AttemptId>,
     /// The edition of [`Me`] that was said.
     pub(crate) edition: u64,
+    /// Set on the main lane between two servers.
+    pub(crate) close_first: Option<CloseFirst>,
 }
 
 /// The codec of all frames, for a bound.
@@ -331,6 +334,7 @@ fn established<R, W>(talk: Talk<R, W>, me: &Me, peer: Identity, lane: Lane) -> E
         proved: me.credentials.is_some(),
         attempt: None,
         edition: me.edition,
+        close_first: None,
     }
 }
 
