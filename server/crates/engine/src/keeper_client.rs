@@ -150,10 +150,11 @@ impl Keeper {
 
     /// Tells the keeper the lease, if there is one, and from then on each renewal (E7).
     pub(super) async fn follow_lease(self: &Arc<Self>, mut lease: watch::Receiver<Option<u64>>) {
-        let Some(until_boot_nanos) = *lease.borrow_and_update() else {
-            return;
-        };
-        self.send(Command::Lease { until_boot_nanos }).await;
+        // A spare gets its first lease at the hand-out.
+        let first = *lease.borrow_and_update();
+        if let Some(until_boot_nanos) = first {
+            self.send(Command::Lease { until_boot_nanos }).await;
+        }
         let keeper = Arc::clone(self);
         tokio::spawn(async move {
             while lease.changed().await.is_ok() {
