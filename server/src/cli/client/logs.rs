@@ -9,8 +9,8 @@ use crate::client::message::{Request, is_success};
 use doyen_stores::logs::streams::Stream;
 use std::time::{Duration, Instant};
 
-/// Between two requests of a follower whose stream has ended without news.
-const RESUME_PAUSE: Duration = Duration::from_millis(200);
+/// The min time between the starts of two requests of a follower.
+const RESUME_INTERVAL: Duration = Duration::from_millis(200);
 /// A stream that has lasted this long was no failure of its server, even if it broke later.
 const HEALTHY_AFTER: Duration = Duration::from_secs(2);
 
@@ -142,7 +142,7 @@ pub(super) async fn read(
         };
         match part {
             Part::Done => return Ok(ending),
-            Part::Open => tokio::time::sleep(RESUME_PAUSE).await,
+            Part::Open => tokio::time::sleep(RESUME_INTERVAL.saturating_sub(start.elapsed())).await,
             Part::Broken(failure) => retries.after(failure).await?,
         }
     }
