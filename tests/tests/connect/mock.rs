@@ -21,8 +21,13 @@ use tokio::task::JoinSet;
 
 /// Servers whose Spark is `mock_submit.py`, installed in this folder.
 pub(super) fn options(folder: &Path, servers: usize) -> Options {
+    with_submit(folder, servers, include_str!("mock_submit.py"))
+}
+
+/// The same with another text of `spark-submit`.
+pub(crate) fn with_submit(folder: &Path, servers: usize, submit: &str) -> Options {
     for (path, text) in [
-        ("bin/spark-submit", include_str!("mock_submit.py")),
+        ("bin/spark-submit", submit),
         ("bin/java", "#!/bin/sh\ntouch built.jar\n"),
         ("jars/spark-core_2.12-3.5.6.jar", ""),
     ] {

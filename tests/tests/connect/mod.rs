@@ -2,7 +2,7 @@
 
 mod gateway;
 mod grpc;
-mod mock;
+pub(crate) mod mock;
 mod spark;
 
 use doyen_tests::certificates::Authority;

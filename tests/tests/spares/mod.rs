@@ -1,5 +1,6 @@
 //! Warm spares, with the engine `process`.
 
+mod applications;
 mod spark;
 
 use crate::access::support::{Server, TokenFile};
@@ -299,6 +300,13 @@ fn mistakes_in_a_pool_are_reported_with_their_remedy() {
         ("p {}", false, "set size to a whole number"),
         ("p { size = 1, settings.password = x }", true, "(redacted)"),
         ("p.size = 101", false, "from 0 to 100"),
+        ("p.applications = x", false, "set applications to a whole"),
+        ("p { size = 1, applications = 1 }", false, "make two pools"),
+        (
+            "p { applications = 1, settings.num-cpu-cores = 2 }",
+            true,
+            "from its owner",
+        ),
         ("P.size = 1", false, "lower-case letters"),
         (
             "p { size = 1, num-cpu-cores = 2 }",

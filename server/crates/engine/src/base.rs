@@ -15,6 +15,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
 
 /// The surroundings of one context's engine.
+#[derive(Clone)]
 pub(super) struct EngineBase {
     pub(super) setup: Arc<DriverSetup>,
     pub(super) folder: DriverFolder,

@@ -20,7 +20,10 @@ use super::paths::DriverFolder;
 use super::request_settings::RequestSettings;
 use super::result::keep_result;
 use super::spark::placed::PLACED;
-use super::spark::{ConnectService, SparkEngine, Submitter, grace_of, has_proxy_user};
+use super::spark::{
+    ApplicationSpare, ConnectService, SparkEngine, Submitter, grace_of, has_proxy_user,
+    is_for_application,
+};
 use super::spark_view::SparkView;
 use super::target::TargetPolicy;
 use super::{application, environment, held, host_fault, job_defaults, kerberos, process_engine};
@@ -93,6 +96,8 @@ enum Runner {
     Spark(Box<SparkEngine>),
     /// The one job is a call of `spark-submit`.
     Submit(Box<Submitter>),
+    /// The same, in a JVM that was started before.
+    Warm(Box<ApplicationSpare>),
 }
 
 impl DriverLauncher {
@@ -350,7 +355,7 @@ impl Shared {
     }
 
     fn judge(&self, base: &EngineBase, error: JobError) -> JobError {
-        host_fault::unless_chosen(error, &base.settings, self.context_defaults.get())
+        host_fault::unless_chosen(error, base.job_settings(), self.context_defaults.get())
     }
 
     /// Jobs of an engine that is stopped are killed; those of one that died fail with it.
@@ -448,8 +453,7 @@ impl Shared {
             let failed = |e| JobEnd::io("the job cannot be prepared", &e);
             let mut files = made.map_err(failed)?;
             if job.kind().is_application() && !matches!(engine.runner, Runner::Process) {
-                let capture = Capture::open(&files.log, self.view.output_of(&job.id));
-                files.capture = Some(Arc::new(capture.map_err(failed)?));
+                engine.capture(job, &mut files).await.map_err(failed)?;
             }
             if let Some(defaults) = self.job_defaults.get() {
                 let merged = job_defaults::apply(Arc::clone(defaults), files.config.clone());
@@ -471,10 +475,10 @@ impl Shared {
         };
         let end = match &engine.runner {
             Runner::Submit(submitter) => {
-                submitter
-                    .run(base, job, &files, control.clone(), running)
-                    .await
+                let run = submitter.run(base, job, &files, control.clone(), running, None);
+                run.await
             }
+            Runner::Warm(spare) => spare.run(job, &files, control.clone(), running).await,
             // An executable's argument may begin like an application's class.
             Runner::Process
                 if job.kind().is_application() && application::Spec::is_in(&files.config) =>
@@ -536,10 +540,43 @@ impl Engine {
         // A server has just made these settings.
         let settings = RequestSettings::of_record(&context.settings, &self.base.target_policy)
             .unwrap_or_default();
-        if let Some(spark) = self.runner.spark() {
-            spark.adopt(context, &settings);
+        match &self.runner {
+            Runner::Spark(spark) => spark.adopt(context, &settings),
+            Runner::Warm(spare) => spare.adopt(EngineBase {
+                context: context.clone(),
+                settings: settings.clone(),
+                ..self.base.clone()
+            }),
+            Runner::Process | Runner::Submit(_) => {}
         }
         let _ = self.base.adopted.set(settings);
+    }
+
+    /// Opens the output of an application. On a site with pools, it begins with why it got no spare.
+    async fn capture(&self, job: &JobRecord, files: &mut JobFiles) -> io::Result<()> {
+        let EngineBase {
+            context,
+            settings,
+            view,
+            ..
+        } = &self.base;
+        let earlier = match &self.runner {
+            Runner::Warm(spare) => spare.take_pipes().await,
+            _ => None,
+        };
+        let capture = Capture::open(&files.log, view.output_of(&job.id), earlier)?;
+        files.capture = Some(Arc::new(capture));
+        if let Some(reason) = &settings.state().spare_miss
+            && is_for_application(settings)
+        {
+            files.announce(
+                match context.attempt() > 1 || context.hand_out().is_some() {
+                    true => "no warm spare was used: a restart never takes one",
+                    false => reason,
+                },
+            );
+        }
+        Ok(())
     }
 
     fn drop_unused_copies(&self) {
@@ -559,13 +596,17 @@ impl Engine {
             self.base.keeper.wait_gone().await;
             JobError::new("doyen.EngineEnded", "the keeper of the driver died")
         };
-        match self.runner.spark() {
-            None => keeper_gone.await,
-            Some(spark) => tokio::select! {
-                biased;
-                error = spark.ended() => error,
-                error = keeper_gone => error,
-            },
+        let runner_gone = async {
+            match &self.runner {
+                Runner::Spark(spark) => spark.ended().await,
+                Runner::Warm(spare) => spare.keep_warm(&self.base).await,
+                Runner::Process | Runner::Submit(_) => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            error = runner_gone => error,
+            error = keeper_gone => error,
         }
     }
 }
@@ -574,7 +615,7 @@ impl Runner {
     fn spark(&self) -> Option<&SparkEngine> {
         match self {
             Self::Spark(spark) => Some(spark),
-            Self::Process | Self::Submit(_) => None,
+            Self::Process | Self::Submit(_) | Self::Warm(_) => None,
         }
     }
 }
@@ -597,6 +638,9 @@ async fn start_runner(base: &EngineBase) -> Result<Runner, JobError> {
             .map(|()| Runner::Process),
         Some(application::ENGINE) if std::env::var_os(PLACED).is_none() => {
             Ok(Runner::Submit(Box::new(Submitter::start(base).await?)))
+        }
+        Some(application::WARM_ENGINE) => {
+            Ok(Runner::Warm(Box::new(ApplicationSpare::start(base).await?)))
         }
         None | Some("spark" | application::ENGINE) => {
             Ok(Runner::Spark(Box::new(SparkEngine::start(base).await?)))

@@ -187,6 +187,13 @@ impl JobFiles {
         }
     }
 
+    /// Adds a line to the standard error of an application, before that starts.
+    pub(super) fn announce(&self, text: &str) {
+        if let Some(capture) = &self.capture {
+            capture.note(format!("doyen: {text}\n").as_bytes());
+        }
+    }
+
     /// Removes what is not needed after the job; its log stays.
     pub(super) fn remove(&self) {
         let _ = fs::remove_file(note_beside(&self.log));

@@ -16,6 +16,9 @@ use std::collections::BTreeMap;
 
 /// The `doyen.engine` of a context in which one application starts Spark itself. Only the server sets it.
 pub const ENGINE: &str = "application";
+/// The `doyen.engine` of a spare for an application. A driver of an older release refuses it; under
+/// [`ENGINE`] it would run the application with the settings of the pool.
+pub const WARM_ENGINE: &str = "warm-application";
 /// Begins the name of an uploaded file, in a request and in a class path.
 pub const UPLOAD_PREFIX: &str = "upload:";
 /// The setting that `--name` stands for.

@@ -2,7 +2,7 @@
 //! templates of `doyen.spares`.
 
 use super::{Flat, HIDDEN, NAME_CHARS_MAX, SettingError, restart, spare, warning};
-use crate::features::spares::POOLS;
+use crate::features::spares::{APPLICATIONS, POOLS};
 use crate::hocon::value::{Located, Tree};
 use crate::hocon::{Document, Hidden};
 use crate::keys;
@@ -88,7 +88,17 @@ fn check_templates(document: &Document, report: &mut Report) {
     let Some(Tree::Map(pools)) = pools.map(|pools| &pools.tree) else {
         return;
     };
-    for template in pools.values().filter_map(|pool| pool.get(&["settings"])) {
+    for pool in pools.values() {
+        let Some(template) = pool.get(&["settings"]) else {
+            continue;
+        };
+        let is_for_applications = pool.get(&[APPLICATIONS]).is_some();
+        let is_owners = |name: &str| {
+            // These two decide whether and how the JVM starts.
+            let is_target = name.ends_with("spark.master") || name.ends_with("submit.deployMode");
+            spare::is_applied_at_hand_out(name)
+                || is_for_applications && !is_target && spare::is_applied_by_application(name)
+        };
         for_each_setting(template, "", &mut |name, value| {
             let found = finding(name, value).and_then(|warning| {
                 if spark_key(name).is_some_and(|found| found.key == "spark.proxy.user") {
@@ -96,7 +106,7 @@ fn check_templates(document: &Document, report: &mut Report) {
                 }
                 let unused =
                     || format!("{name} has no effect in a pool: a spare gets it from its owner");
-                Ok(warning.or_else(|| spare::is_applied_at_hand_out(name).then(unused)))
+                Ok(warning.or_else(|| is_owners(name).then(unused)))
             });
             let place = document.sources.place(value.origin);
             match found {

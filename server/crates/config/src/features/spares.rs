@@ -10,7 +10,9 @@ use std::time::Duration;
 
 pub(crate) const POOLS: &str = "doyen.spares";
 const PROXY_USERS: &str = "access-control.shiro.use-as-proxy-user";
-const FIELDS: [&str; 3] = ["size", "max-age", "settings"];
+/// In place of `size`, it makes a pool one for applications.
+pub(crate) const APPLICATIONS: &str = "applications";
+const FIELDS: [&str; 4] = ["size", APPLICATIONS, "max-age", "settings"];
 const NAME_CHARS_MAX: usize = 32;
 const SIZE_MAX: u32 = 100;
 /// Younger spares would spend their time starting.
@@ -21,13 +23,24 @@ pub(super) const KEYS: &[KeyDoc] = &[key(
     POOLS,
     Kind::Object,
     "{}",
-    "Pools of warm spares by name, each with `size`, `settings` and `max-age` (1h).",
+    "Pools of warm spares by name, each with `size` (for contexts) or `applications` (for \
+     applications and batches), `settings` and `max-age` (1h).",
 )];
+
+/// What takes the spares of a pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PoolKind {
+    /// Each spare is a running Spark.
+    Contexts,
+    /// Each spare is a warm JVM, in which one application starts Spark.
+    Applications,
+}
 
 /// One pool. No `Debug` of its template, which may hold secrets.
 #[derive(Clone)]
 pub struct PoolSettings {
     pub name: String,
+    pub kind: PoolKind,
     pub size: u32,
     pub max_age: Duration,
     /// Context settings, over `spark.context-settings`.
@@ -77,7 +90,8 @@ fn pool(name: &str, fields: &Value) -> anyhow::Result<Option<PoolSettings>> {
         .find(|field| !FIELDS.contains(&field.as_str()))
     {
         bail!(
-            "`{}` is unknown: a pool has size, max-age, and context settings in the block settings",
+            "`{}` is unknown: a pool has size or applications, max-age, and context settings \
+             in the block settings",
             cut(field, 100)
         );
     }
@@ -86,13 +100,20 @@ fn pool(name: &str, fields: &Value) -> anyhow::Result<Option<PoolSettings>> {
         Value::String(text) => Some(text.clone()),
         other => Some(other.to_string()),
     };
-    let size = text("size").and_then(|size| size.parse().ok());
+    let (kind, count) = match (text("size"), text(APPLICATIONS)) {
+        (Some(_), Some(_)) => bail!("it has both size and {APPLICATIONS}: make two pools"),
+        (None, Some(_)) => (PoolKind::Applications, APPLICATIONS),
+        (_, None) => (PoolKind::Contexts, "size"),
+    };
+    let size = text(count).and_then(|size| size.parse().ok());
     let size = size.filter(|size| *size <= SIZE_MAX);
     let max_age = text("max-age").map_or(Some(MAX_AGE_DEFAULT), |age| duration(&age));
     let max_age = max_age.filter(|age| *age >= MAX_AGE_MIN);
     Ok(Some(PoolSettings {
         name: name.to_owned(),
-        size: size.with_context(|| format!("set size to a whole number from 0 to {SIZE_MAX}"))?,
+        kind,
+        size: size
+            .with_context(|| format!("set {count} to a whole number from 0 to {SIZE_MAX}"))?,
         max_age: max_age.context("set max-age to a duration of at least 1m")?,
         template: match fields.get("settings") {
             None | Some(Value::Null) => Map::new().into(),

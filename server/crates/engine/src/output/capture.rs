@@ -64,7 +64,12 @@ enum Event {
 }
 
 impl Capture {
-    pub(crate) fn open(log: &Path, queue: Arc<OutputQueue>) -> io::Result<Self> {
+    /// It takes over the two streams of `earlier`, so that a process which has them open writes here.
+    pub(crate) fn open(
+        log: &Path,
+        queue: Arc<OutputQueue>,
+        earlier: Option<Self>,
+    ) -> io::Result<Self> {
         let folder = pipes_beside(log);
         if folder.exists() {
             // An earlier driver has died.
@@ -83,6 +88,10 @@ impl Capture {
         write_site_archive(&capture.site_archive())?;
         for stream in [Some(Stream::Stdout), Some(Stream::Stderr), None] {
             let path = make_fifo(&capture.folder, stream.map_or("events", Stream::name))?;
+            if let Some((stream, earlier)) = stream.zip(earlier.as_ref()) {
+                earlier.flush();
+                std::fs::rename(earlier.folder.join(stream.name()), &path)?;
+            }
             let pipe = Arc::new(Pipe {
                 stream,
                 receiver: OpenOptions::new().read_write(true).open_receiver(path)?,
@@ -96,7 +105,16 @@ impl Capture {
                 pipe.sink.fail(&error);
             });
         }
+        // Only now, since a write to a pipe without a reader fails.
+        drop(earlier);
         Ok(capture)
+    }
+
+    /// Logs what an earlier capture has read.
+    pub(crate) fn replay(&self, earlier: &OutputQueue) {
+        for (stream, bytes) in earlier.take(usize::MAX).0 {
+            self.sink.write(stream, &bytes);
+        }
     }
 
     /// For the `PYTHONPATH` of `spark-submit`.

@@ -37,7 +37,7 @@ const EVENTS_MAX: usize = 16;
 /// What the JVM prints when `-XX:+ExitOnOutOfMemoryError` ends it.
 const OUT_OF_MEMORY: &str = "Terminating due to ";
 
-type Lines = FramedRead<OwnedReadHalf, LinesCodec>;
+pub(super) type Lines = FramedRead<OwnedReadHalf, LinesCodec>;
 
 /// A running JVM with its Spark context.
 pub(super) struct Host {
@@ -174,7 +174,7 @@ impl Rendezvous {
     }
 
     /// A stranger that connects and says nothing holds nobody up.
-    async fn accept(self) -> io::Result<(Lines, OwnedWriteHalf)> {
+    pub(super) async fn accept(self) -> io::Result<(Lines, OwnedWriteHalf)> {
         let greeting = async |stream: TcpStream| {
             stream.set_nodelay(true).ok()?;
             let (read, write) = stream.into_split();
@@ -436,7 +436,7 @@ pub(super) fn refused_options(output: &str) -> Option<&str> {
 }
 
 /// `spark-submit` or Java gave up before the host could say why; their output does.
-fn ended_early(exit: Exit) -> JobError {
+pub(super) fn ended_early(exit: Exit) -> JobError {
     let is_cause = |line: &&str| {
         let words = ["Exception", "Error", "Invalid", "Unrecognized"];
         !line.starts_with('\t') && words.iter().any(|word| line.contains(word))

@@ -32,12 +32,12 @@ mod succession;
 pub mod tables;
 mod warm_up;
 
-pub(super) use application::{Submitter, grace_of};
+pub(super) use application::{ApplicationSpare, Submitter, grace_of};
 pub(super) use connect::ConnectService;
 pub use installation::{Installation, default_python};
 pub use jvm_part::{JvmFolders, JvmPart, fetch_libraries};
 
-use super::application::ENGINE;
+use super::application::{ENGINE, WARM_ENGINE};
 use super::base::EngineBase;
 use super::copies::{CopyForm, UsedCopy};
 use super::driver_setup::ResultStore;
@@ -314,7 +314,7 @@ impl ClassPath {
 
 /// Whether a context is made for one application, which starts Spark itself.
 pub(crate) fn is_for_application(settings: &RequestSettings) -> bool {
-    settings.engine().as_deref() == Some(ENGINE)
+    matches!(settings.engine().as_deref(), Some(ENGINE | WARM_ENGINE))
 }
 
 pub(crate) fn has_proxy_user(settings: &RequestSettings) -> bool {

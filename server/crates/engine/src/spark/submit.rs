@@ -40,7 +40,7 @@ pub(super) const JAVA_OPTIONS: &str =
     "-XX:-UsePerfData -XX:+ExitOnOutOfMemoryError -XX:SoftRefLRUPolicyMSPerMB=20";
 
 /// For the JVM that only prints the command line of the real one.
-const LAUNCHER_OPTIONS: &str = "-XX:TieredStopAtLevel=1 -XX:-UsePerfData";
+pub(super) const LAUNCHER_OPTIONS: &str = "-XX:TieredStopAtLevel=1 -XX:-UsePerfData";
 
 /// Everything that the start of one JVM depends on.
 pub(super) struct Submission<'a> {

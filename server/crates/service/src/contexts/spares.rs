@@ -5,7 +5,7 @@ use super::settings::{self, Layer};
 use crate::{Error, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
-use doyen_config::features::spares::PoolSettings;
+use doyen_config::features::spares::{PoolKind, PoolSettings};
 use doyen_core::output::ClusterEvent;
 use doyen_core::records::context::{
     ContextRecord, ContextState, DriverPhase, LifeRecord, NameRecord,
@@ -138,8 +138,12 @@ async fn keep(service: Arc<Service>) {
 async fn resolve(service: &Service) -> Option<Vec<Pool>> {
     let mut templates = BTreeMap::new();
     for pool in &*service.extras.spares.pools.get() {
-        let template = match settings::resolve(service, Layer::of_configured(&pool.template)).await
-        {
+        let layer = Layer::of_configured(&pool.template);
+        let layer = match pool.kind {
+            PoolKind::Contexts => layer,
+            PoolKind::Applications => layer.for_application(),
+        };
+        let template = match settings::resolve(service, layer).await {
             Ok(resolved) => Template::new(service, pool, &resolved.text),
             Err(error) if error.is_transient() => return None,
             Err(error) => Err(error),

@@ -4,20 +4,23 @@
 //! `doyen.host.Agent` does what the host of an ordinary context does beside running jobs.
 
 use super::own::{Launch, OwnContext};
+use super::warm_jvm::{Run, WarmJvm, announce_cold};
 use super::{archives, outcome};
 use crate::base::EngineBase;
 use crate::environment::UI_ADDRESS;
 use crate::java_options::{java_property, kerberos_option, quoted};
 use crate::job::{JobChild, JobControl, JobEnd, JobFiles, unless_over};
 use crate::keeper::protocol::{ChildOutput, ChildSpec, Exit};
+use crate::keeper_client::ChildHandle;
 use crate::managers::spark_submit::{is_padded, properties_text};
+use crate::spark::class_archive::Sharing;
 use crate::spark::command::{AgentSetup, line};
 use crate::spark::conf::SparkConf;
 use crate::spark::python::Python;
 use crate::spark::secrets::{check_in_client_mode, is_late};
 use crate::spark::site_files::SiteDefaults;
 use crate::spark::submit::{
-    DEFAULT_MASTER, DRIVER_CLASS_PATH, JAVA_OPTIONS, Submission, engine_child,
+    DEFAULT_MASTER, DRIVER_CLASS_PATH, JAVA_OPTIONS, LAUNCHER_OPTIONS, Submission, engine_child,
 };
 use crate::spark::{failed, installed, succession};
 use anyhow::bail;
@@ -49,9 +52,17 @@ pub(crate) struct Submitter {
     /// Doyen's defaults, then `spark-defaults.conf`, then the context's settings.
     properties: Properties,
     environment: Properties,
-    /// The JVM's options for class data sharing.
-    archive_options: String,
+    sharing: Option<Sharing>,
+    is_on_yarn: bool,
     proxies_ui: bool,
+}
+
+/// The process of an application.
+enum Jvm {
+    /// It runs the application already.
+    Warm(ChildHandle),
+    /// The keeper will report its start.
+    New(ChildHandle),
 }
 
 impl Submitter {
@@ -79,6 +90,7 @@ impl Submitter {
         );
         let mut environment = python.environment_of_jvm(&base.environment);
         environment.insert("SPARK_HOME".into(), text_of(&spark.home));
+        environment.insert("SPARK_LAUNCHER_OPTS".into(), LAUNCHER_OPTIONS.into());
         let (interpreter, is_chosen) = python.interpreter();
         if is_chosen {
             let chosen = properties.entry("spark.pyspark.python".into());
@@ -91,9 +103,6 @@ impl Submitter {
         // YARN would pass the class path on to other hosts.
         let sharing = submission.sharing();
         let sharing = sharing.filter(|it| it.class_path.is_none() || !is_on_yarn);
-        if let Some(class_path) = sharing.as_ref().and_then(|it| it.class_path.clone()) {
-            properties.insert(DRIVER_CLASS_PATH.into(), class_path);
-        }
         if is_on_yarn {
             // YARN's proxy must reach the UI.
             environment.remove(UI_ADDRESS);
@@ -106,10 +115,27 @@ impl Submitter {
             proxies_ui: base.view.proxies_ui() && !is_on_yarn,
             properties,
             environment,
-            archive_options: sharing.map(|it| it.java_options()).unwrap_or_default(),
+            sharing,
+            is_on_yarn,
         })
     }
 
+    /// Why a JVM that `spare` has started cannot run this application. The JVM checks the rest.
+    pub(super) fn misfit(&self, spare: &Self) -> Option<&'static str> {
+        if self.is_on_yarn != spare.is_on_yarn {
+            return Some("only one of the application and the pool has the master yarn");
+        }
+        // The jar's name has the versions of Spark and Scala.
+        (self.environment != spare.environment || self.host_jar != spare.host_jar)
+            .then_some("the host's Spark or Doyen's part of it has changed since the spare started")
+    }
+
+    /// The class path that the class data archive needs, if Spark's own does not fit it.
+    pub(super) fn archive_class_path(&self) -> Option<&str> {
+        self.sharing.as_ref()?.class_path.as_deref()
+    }
+
+    /// Runs the application in `warm` if that accepts it, and else in a new JVM.
     pub(crate) async fn run(
         &self,
         base: &EngineBase,
@@ -117,6 +143,7 @@ impl Submitter {
         files: &JobFiles,
         control: JobControl,
         running: impl AsyncFnOnce(),
+        warm: Option<WarmJvm>,
     ) -> JobEnd {
         let submit = async |launch: Launch<'_>| {
             let archives =
@@ -137,12 +164,13 @@ impl Submitter {
                 env: &launch.spec.env,
                 settings: &Properties::new(),
             };
-            let spec = match self.child(base, files, &launch, &setup) {
-                Ok(spec) => spec,
+            let (handle, is_warm) = match self.launch(base, files, &launch, &setup, warm).await {
+                Ok(Jvm::Warm(handle)) => (handle, true),
+                Ok(Jvm::New(handle)) => (handle, false),
                 Err(error) => return JobEnd::io("the application cannot be prepared", &error),
             };
             let mut child = JobChild {
-                handle: base.keeper.child(spec).await,
+                handle,
                 control: JobControl {
                     grace: control.grace.map(|grace| grace + SPARK_STOPS_WITHIN),
                     ..control.clone()
@@ -155,97 +183,170 @@ impl Submitter {
                 }
                 outcome::of_exit(&exit, files)
             };
+            if is_warm {
+                running().await;
+                return child.run_to_exit(async || {}, end_of).await;
+            }
             child.run_to_exit(running, end_of).await
         };
         self.own.run(base, job, files, &control, submit).await
     }
 
-    fn child(
+    /// A `spark-submit` that warms up, and then gets its application from the driver at `address`.
+    pub(super) fn warm_child(&self, base: &EngineBase, address: &Path) -> io::Result<ChildSpec> {
+        let file = base.folder.temporary().join("pool.properties");
+        let properties = self.properties_with(self.archive_class_path());
+        let (mut arguments, _) = write_properties(&file, properties)?;
+        arguments.extend(["--class", "doyen.Warm", "spark-internal"].map(str::to_owned));
+        self.child(base, arguments, java_property("doyen.warm", address))
+    }
+
+    async fn launch(
         &self,
         base: &EngineBase,
         files: &JobFiles,
         launch: &Launch<'_>,
         setup: &AgentSetup<'_>,
-    ) -> io::Result<ChildSpec> {
-        let (folder, located) = (base.folder.temporary(), launch.located);
-        let mut properties = self.properties.clone();
-        append(&mut properties, "spark.jars", &located.jars);
-        append(&mut properties, "spark.submit.pyFiles", &located.py_files);
-        append(&mut properties, "spark.files", &located.files);
-        append(&mut properties, "spark.archives", &located.archives);
-        // The file would lose their spaces. Secrets go to the agent, and the rest to `--conf`.
-        let (padded, properties): (Properties, Properties) =
-            (properties.into_iter()).partition(|(_, value)| is_padded(value));
-        let (hidden, shown): (Properties, Properties) = (padded
-            .into_iter()
-            .filter(|(key, _)| key.starts_with("spark.")))
-        .partition(|(key, value)| is_late(key, value));
-        let file = folder.join("application.properties");
-        write_for_engine(&file, properties_text(&properties).as_bytes())?;
-        let mut arguments = vec!["--properties-file".to_owned(), text_of(&file)];
-        for (key, value) in shown {
-            arguments.extend(["--conf".to_owned(), format!("{key}={value}")]);
+        warm: Option<WarmJvm>,
+    ) -> io::Result<Jvm> {
+        if let Some(warm) = warm {
+            // An archive may have been made since that JVM started.
+            let properties = self.properties_with(warm.archive_class_path.as_deref());
+            let run = write_run(base, files, launch, setup, properties)?;
+            match warm.offer(&run, files).await {
+                Ok(handle) => return Ok(Jvm::Warm(handle)),
+                Err(reason) => announce_cold(files, &reason),
+            }
         }
-        let proxy_user = self
-            .properties
-            .get("spark.proxy.user")
-            .filter(|u| !u.is_empty());
-        for (option, value) in [
-            ("--proxy-user", proxy_user),
-            ("--class", launch.spec.class.as_ref()),
-        ] {
-            arguments.extend(value.map(|value| format!("{option}={value}")));
-        }
-        arguments.push(located.file.clone());
-        arguments.extend(launch.spec.args.iter().cloned());
-        let mut environment = self.environment.clone();
+        let properties = self.properties_with(self.archive_class_path());
+        let run = write_run(base, files, launch, setup, properties)?;
+        let mut spec = self.child(
+            base,
+            run.arguments,
+            java_property("doyen.agent", &run.agent),
+        )?;
+        spec.log.clone_from(&files.log);
         // The keeper gets these as data, and changes the user before the program is loaded.
-        environment.extend(launch.spec.env.clone());
-        let options = [
-            java_property("java.io.tmpdir", &folder),
-            JAVA_OPTIONS.to_owned(),
-            self.archive_options.clone(),
-            kerberos_option(&environment).unwrap_or_default(),
-            self.agent(
-                &folder,
-                &AgentSetup {
-                    settings: &hidden,
-                    ..*setup
-                },
-            )?,
-        ];
-        environment.insert("SPARK_SUBMIT_OPTS".into(), options.join(" "));
-        if let Some(capture) = files.capture.as_ref().filter(|_| launch.spec.is_python()) {
-            let site = text_of(&std::path::absolute(capture.site_archive())?);
-            let path = environment.entry("PYTHONPATH".into());
+        spec.environment.extend(launch.spec.env.clone());
+        if let Some(site) = run.python_site {
+            let path = spec.environment.entry("PYTHONPATH".into());
             path.and_modify(|path| *path = format!("{site}:{path}"))
                 .or_insert(site);
         }
+        Ok(Jvm::New(base.keeper.child(spec).await))
+    }
+
+    fn properties_with(&self, archive_class_path: Option<&str>) -> Properties {
+        let mut properties = self.properties.clone();
+        let own = properties.get(DRIVER_CLASS_PATH);
+        if let Some(class_path) = archive_class_path
+            && own.is_none_or(|own| own.trim().is_empty())
+        {
+            properties.insert(DRIVER_CLASS_PATH.into(), class_path.into());
+        }
+        properties
+    }
+
+    /// `task` is the option that gives the agent its work.
+    fn child(
+        &self,
+        base: &EngineBase,
+        arguments: Vec<String>,
+        task: String,
+    ) -> io::Result<ChildSpec> {
+        let folder = base.folder.temporary();
+        let mut environment = self.environment.clone();
+        let archive = self.sharing.as_ref().map(Sharing::java_options);
+        let options = [
+            java_property("java.io.tmpdir", &folder),
+            JAVA_OPTIONS.to_owned(),
+            archive.unwrap_or_default(),
+            kerberos_option(&environment).unwrap_or_default(),
+            self.agent(&folder)?,
+            task,
+        ];
+        environment.insert("SPARK_SUBMIT_OPTS".into(), options.join(" "));
         let program = self.own.spark.home.join("bin/spark-submit");
         Ok(ChildSpec {
             environment,
             output: ChildOutput::Pipes,
-            log: files.log.clone(),
             ..engine_child(base, program, arguments)
         })
     }
 
-    /// Writes the agent's files, and returns the options that load it. An agent needs a manifest,
+    /// Writes the agent's jar, and returns the option that loads it. An agent needs a manifest,
     /// which the jar of the JVM part lacks.
-    fn agent(&self, folder: &Path, setup: &AgentSetup<'_>) -> io::Result<String> {
+    fn agent(&self, folder: &Path) -> io::Result<String> {
         let mut jar = ZipWriter::new(Cursor::new(Vec::new()));
         let stored = SimpleFileOptions::DEFAULT.compression_method(CompressionMethod::Stored);
         jar.start_file("META-INF/MANIFEST.MF", stored)?;
         let lines = "Manifest-Version: 1.0\nPremain-Class: doyen.host.Agent";
         writeln!(jar, "{lines}\nClass-Path: {HOST_LINK}\n")?;
-        let (agent, task) = (folder.join("agent.jar"), folder.join("agent.json"));
+        let agent = folder.join("agent.jar");
         write_for_engine(&agent, &jar.finish()?.into_inner())?;
-        std::os::unix::fs::symlink(std::path::absolute(&self.host_jar)?, folder.join(HOST_LINK))?;
-        write_for_engine(&task, line(setup).as_bytes())?;
-        let option = quoted(&format!("-javaagent:{}", agent.display()));
-        let property = java_property("doyen.agent", &task);
-        Ok(format!("{option} {property}"))
+        let link = folder.join(HOST_LINK);
+        remove_earlier(&link)?;
+        std::os::unix::fs::symlink(std::path::absolute(&self.host_jar)?, link)?;
+        Ok(quoted(&format!("-javaagent:{}", agent.display())))
     }
+}
+
+/// Writes the files of a run, which are the same for a warm and a new JVM.
+fn write_run(
+    base: &EngineBase,
+    files: &JobFiles,
+    launch: &Launch<'_>,
+    setup: &AgentSetup<'_>,
+    mut properties: Properties,
+) -> io::Result<Run> {
+    let Launch { spec, located, .. } = launch;
+    let folder = base.folder.temporary();
+    append(&mut properties, "spark.jars", &located.jars);
+    append(&mut properties, "spark.submit.pyFiles", &located.py_files);
+    append(&mut properties, "spark.files", &located.files);
+    append(&mut properties, "spark.archives", &located.archives);
+    let proxy_user = properties.get("spark.proxy.user").cloned();
+    let (mut arguments, hidden) =
+        write_properties(&folder.join("application.properties"), properties)?;
+    for (option, value) in [
+        ("--proxy-user", proxy_user.filter(|user| !user.is_empty())),
+        ("--class", spec.class.clone()),
+    ] {
+        arguments.extend(value.map(|value| format!("{option}={value}")));
+    }
+    arguments.push(located.file.clone());
+    arguments.extend(spec.args.iter().cloned());
+    let agent = folder.join("agent.json");
+    let setup = AgentSetup {
+        settings: &hidden,
+        ..*setup
+    };
+    write_for_engine(&agent, line(&setup).as_bytes())?;
+    let capture = files.capture.as_ref().filter(|_| spec.is_python());
+    let site = capture.map(|capture| std::path::absolute(capture.site_archive()));
+    Ok(Run {
+        arguments,
+        agent,
+        python_site: site.transpose()?.as_deref().map(text_of),
+    })
+}
+
+/// Returns the options for `spark-submit`, and the settings that only the agent may get.
+fn write_properties(file: &Path, properties: Properties) -> io::Result<(Vec<String>, Properties)> {
+    // The file would lose their spaces. Secrets go to the agent, and the rest to `--conf`.
+    let (padded, properties): (Properties, Properties) = properties
+        .into_iter()
+        .partition(|(_, value)| is_padded(value));
+    let (hidden, shown): (Properties, Properties) = padded
+        .into_iter()
+        .filter(|(key, _)| key.starts_with("spark."))
+        .partition(|(key, value)| is_late(key, value));
+    write_for_engine(file, properties_text(&properties).as_bytes())?;
+    let mut arguments = vec!["--properties-file".to_owned(), text_of(file)];
+    for (key, value) in shown {
+        arguments.extend(["--conf".to_owned(), format!("{key}={value}")]);
+    }
+    Ok((arguments, hidden))
 }
 
 /// With `--properties-file`, Spark does not read `spark-defaults.conf`.
@@ -315,7 +416,16 @@ fn append(properties: &mut Properties, key: &str, more: &[String]) {
     }
 }
 
+/// Removes what was written for a warm JVM that has ended.
+fn remove_earlier(path: &Path) -> io::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
 fn write_for_engine(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    remove_earlier(path)?;
     let mut options = std::fs::File::options();
     let mut file = options
         .write(true)

@@ -3,6 +3,7 @@
 //! | where | what runs it | its exit code |
 //! | --- | --- | --- |
 //! | own context, client mode | [`Submitter`]: `spark-submit`, as the keeper's child | the process's |
+//! | the same, from a pool | [`ApplicationSpare`]: a `spark-submit` that waits for its arguments | the process's |
 //! | own context, cluster mode | `doyen.host.PlacedMain`, in the JVM that the cluster manager placed | in the result file |
 //! | shared context | `doyen.host.SharedMain`, or a Python process as for any job | in the result file |
 
@@ -11,9 +12,12 @@ mod client;
 mod outcome;
 mod own;
 mod shared;
+mod spare;
+mod warm_jvm;
 
 pub(crate) use client::Submitter;
 pub(super) use own::OwnContext;
+pub(crate) use spare::ApplicationSpare;
 
 use super::application_files::spec_of;
 use super::command::{Command, PlacedTask};

@@ -6,12 +6,16 @@
 use super::{Layer, PROXY_USER, bounded, class_path};
 use crate::class_path::texts;
 use crate::{Error, Service};
-use doyen_config::context_settings::spare::is_applied_at_hand_out;
-use doyen_config::features::spares::PoolSettings;
+use doyen_config::context_settings::spare::{
+    NEVER_WARM, is_applied_at_hand_out, is_applied_by_application,
+};
+use doyen_config::features::spares::{PoolKind, PoolSettings};
 use doyen_config::spark_settings::spark_key;
+use doyen_core::jobs::application::is_cluster_mode;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::server_state::{CLASS_PATH, ServerState};
 use doyen_core::records::spare::Pool;
+use doyen_jobs::application::WARM_ENGINE;
 use doyen_support::hex::hex;
 use doyen_support::lock::lock;
 use doyen_support::text::cut;
@@ -30,6 +34,7 @@ pub(crate) type Templates = Mutex<BTreeMap<String, Result<Template, Error>>>;
 /// No `Debug`: it may hold secrets.
 pub(crate) struct Template {
     pub(crate) pool: Pool,
+    kind: PoolKind,
     fixed: Fixed,
 }
 
@@ -55,11 +60,15 @@ impl Template {
         settings.state.warnings.clear();
         settings.state.clear_spare_notes();
         (settings.values).retain(|path, _| !is_applied_at_hand_out(path));
-        let fixed = Fixed::of(&settings);
-        if fixed.has_proxy_user() {
+        let fixed = Fixed::of(&settings, pool.kind);
+        if let Some(obstacle) = fixed.obstacle(&settings, pool.kind) {
             return Err(Error::Invalid(format!(
-                "{PROXY_USER} is set, and {AS_PROXY_USER}"
+                "with these settings a spare is of no use: {obstacle}"
             )));
+        }
+        let kind = pool.kind;
+        if kind == PoolKind::Applications {
+            settings.set("doyen.engine", WARM_ENGINE.into());
         }
         let pool = Pool {
             name: pool.name.clone(),
@@ -68,16 +77,18 @@ impl Template {
             fit: fixed.fit(service),
             settings: bounded(&settings.to_json())?,
         };
-        Ok(Self { pool, fixed })
+        Ok(Self { pool, kind, fixed })
     }
 }
 
 impl Fixed {
-    fn of(settings: &Layer) -> Self {
+    /// The `doyen.engine` of an application is among them, so no context has an application's fit.
+    fn of(settings: &Layer, kind: PoolKind) -> Self {
         let mut found = Vec::new();
         for (path, (_, value)) in &settings.values {
             let text = match value {
                 _ if is_applied_at_hand_out(path) => continue,
+                _ if kind == PoolKind::Applications && is_applied_by_application(path) => continue,
                 Value::String(text) if path == "doyen.engine" && text == "spark" => continue,
                 Value::Null | Value::Object(_) => continue,
                 // A file has a list where a query has commas.
@@ -110,9 +121,23 @@ impl Fixed {
         Self(named.collect())
     }
 
-    fn has_proxy_user(&self) -> bool {
-        let user = self.0.get(&format!("passthrough.{PROXY_USER}"));
-        user.is_some_and(|user| !user.meaning.0.is_empty())
+    /// Why no pool can serve these settings.
+    fn obstacle(&self, settings: &Layer, kind: PoolKind) -> Option<String> {
+        let has = |key: &str| {
+            let setting = self.0.get(&format!("passthrough.{key}"));
+            setting.is_some_and(|setting| !setting.meaning.0.is_empty())
+        };
+        match kind {
+            _ if has(PROXY_USER) => Some(AS_PROXY_USER.to_owned()),
+            PoolKind::Contexts => None,
+            PoolKind::Applications if is_cluster_mode(&settings.to_json().to_string()) => {
+                Some("an application in cluster mode never takes one".to_owned())
+            }
+            PoolKind::Applications => {
+                let key = NEVER_WARM.into_iter().find(|key| has(key))?;
+                Some(format!("an application with {key} never takes one"))
+            }
+        }
     }
 
     fn fit(&self, service: &Service) -> String {
@@ -139,21 +164,26 @@ impl Fixed {
     }
 }
 
-/// On a site with pools, adds to a new context's settings their fit, and the reason to show if it gets
-/// no spare. Returns that reason if it is certain already.
+/// On a site with pools of its kind, adds to a new context's settings their fit, and the reason to show
+/// if it gets no spare. Returns that reason if it is certain already.
 pub(super) fn mark(service: &Service, asked: &Layer, settings: &mut Layer) -> Option<String> {
-    if service.extras.spares.pools.get().is_empty() || asked.is_for_application {
+    let kind = match asked.is_for_application {
+        true => PoolKind::Applications,
+        false => PoolKind::Contexts,
+    };
+    let pools = service.extras.spares.pools.get();
+    if !pools.iter().any(|pool| pool.kind == kind) {
         return None;
     }
-    let mut fixed = Fixed::of(settings);
+    let mut fixed = Fixed::of(settings, kind);
     if asked.has_incidental_name {
         fixed.0.remove("passthrough.spark.app.name");
     }
-    let (reason, is_certain) = if fixed.has_proxy_user() {
-        (AS_PROXY_USER.to_owned(), true)
+    let (reason, is_certain) = if let Some(obstacle) = fixed.obstacle(settings, kind) {
+        (obstacle, true)
     } else {
         settings.state.spare_fit = Some(fixed.fit(service));
-        explain(service, &fixed)
+        explain(service, &fixed, kind)
     };
     let reason = format!("no warm spare was used: {reason}");
     settings.state.spare_miss = Some(reason.clone());
@@ -161,9 +191,10 @@ pub(super) fn mark(service: &Service, asked: &Layer, settings: &mut Layer) -> Op
 }
 
 /// Why these settings would get no spare of the nearest pool, and whether they differ from it.
-fn explain(service: &Service, fixed: &Fixed) -> (String, bool) {
+fn explain(service: &Service, fixed: &Fixed, kind: PoolKind) -> (String, bool) {
     let templates = lock(&service.templates);
-    let compared = templates.values().flatten().map(|template| {
+    let of_kind = templates.values().flatten().filter(|it| it.kind == kind);
+    let compared = of_kind.map(|template| {
         let differences = fixed.differences(&template.fixed);
         (differences.len(), &template.pool.name, differences)
     });
@@ -206,7 +237,7 @@ mod tests {
     fn a_class_path_fits_spares_as_a_list_or_with_commas() {
         let fixed = |cp: Value, hash: &str| {
             let settings = json!({"cp": cp, "doyen": {"class-path": [{"hash": hash}]}});
-            Fixed::of(&Layer::of_stored(settings))
+            Fixed::of(&Layer::of_stored(settings), PoolKind::Contexts)
         };
         let template = fixed(json!(["a", "b"]), "1");
         for (cp, hash, expected) in [

@@ -1,0 +1,268 @@
+//! Pools for applications, with a mock of `spark-submit`. Servers, drivers and keepers are real.
+
+use super::{create, full_pool, get, pool_when};
+use crate::connect::mock::with_submit;
+use doyen_tests::api::Api;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{SOON, drivers};
+use doyen_tests::http::Call;
+use doyen_tests::program::{Release, find_doyen};
+use doyen_tests::running::{self, Fault, Running};
+use doyen_tests::{livy, procfs, wait};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::fs;
+use std::process::Command;
+use tempfile::TempDir;
+
+const WARM: &str = "doyen: started in a warm JVM of pool p";
+const COLD: &str = "doyen: no warm spare was used: ";
+const SHOW: &str = "print(conf.get('spark.shop.stage'))";
+const SLEEP: &str = "import signal, sys, time\n\
+                     signal.signal(signal.SIGTERM, lambda *_: sys.exit('stopping'))\n\
+                     print('asleep', flush=True)\n\
+                     time.sleep(600)";
+
+struct Site {
+    cluster: Cluster,
+    api: Api,
+    spark: TempDir,
+}
+
+impl Site {
+    async fn start(size: u32) -> Self {
+        Self::first_of(1, size).await
+    }
+
+    /// Starts only the first of these servers.
+    async fn first_of(servers: usize, size: u32) -> Self {
+        let spark = tempfile::tempdir().unwrap();
+        let mut options = with_submit(spark.path(), servers, include_str!("mock_submit.py"));
+        let pool = format!(
+            "doyen.spares.p {{ applications = {size}, settings.spark.shop.stage = pool }}\n"
+        );
+        options.extra.push_str(&pool);
+        let mut cluster = Cluster::prepare(options).unwrap();
+        cluster.start_server(0).unwrap();
+        cluster.wait_up(&[0]).await.unwrap();
+        let api = cluster.api(0);
+        let site = Self {
+            cluster,
+            api,
+            spark,
+        };
+        site.spares().await;
+        site
+    }
+
+    async fn spares(&self) -> BTreeSet<String> {
+        full_pool(&self.api, &BTreeSet::new()).await
+    }
+
+    fn begin(&self, script: &str, options: &str) -> Running {
+        let folder = tempfile::tempdir_in(self.spark.path()).unwrap().keep();
+        let file = folder.join("script.py");
+        fs::write(&file, script).unwrap();
+        let mut command = Command::new(find_doyen());
+        command.args(["run", "--url", &self.api.client().url("")]);
+        command.args(options.split_whitespace()).arg(file);
+        Running::start(command, &folder, "run").unwrap()
+    }
+
+    /// Checks the exit code and a line of standard error, and returns standard output.
+    async fn run(&self, script: &str, options: &str, code: i32, note: &str) -> String {
+        let mut run = self.begin(script, options);
+        let status = run.wait(SOON).await.unwrap();
+        let log = run.stderr();
+        assert_eq!(status.code(), Some(code), "{log}");
+        assert_eq!(log.matches(note).count(), 1, "{log}");
+        run.stdout()
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.spark.path().join(name)).unwrap_or_default()
+    }
+
+    /// The process that became ready last.
+    async fn jvm(&self) -> u32 {
+        let pid = || self.read("pid").parse().ok().filter(|pid| is_alive(*pid));
+        until("a JVM waits", || pid().is_some()).await;
+        pid().unwrap()
+    }
+
+    async fn kill_jvm(&self) {
+        let jvm = self.jvm().await;
+        running::send(jvm, Fault::Kill).unwrap();
+        until("the JVM is gone", || !is_alive(jvm)).await;
+    }
+}
+
+fn is_alive(pid: u32) -> bool {
+    !procfs::command_line(pid).is_empty()
+}
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    let check = async || holds().then_some(()).ok_or_else(String::new);
+    wait::until(what, SOON, check).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn runs_and_batches_start_warm_with_their_own_settings() {
+    let site = Site::start(3).await;
+    let own = "--conf spark.shop.stage=prod --name n --master local --deploy-mode client \
+               --executor-memory 2g --grace-period 1s";
+    assert_eq!(site.run(SHOW, own, 0, WARM).await, "banner\nprod\n");
+    let failing = format!("{SHOW}\nraise SystemExit(7)");
+    assert_eq!(site.run(&failing, "", 7, WARM).await, "banner\nNone\n");
+
+    let upload = Call::post("/applications/files/a.py", SHOW);
+    let file = site.api.call(upload).await.unwrap().json()["file"].clone();
+    let batch = json!({"file": file, "conf": {"spark.shop.stage": "of-batch"}});
+    let batch = livy::expect(&site.api, Call::post("/batches", batch.to_string()), 201);
+    let path = format!("/batches/{}", batch.await.unwrap()["id"]);
+    let ended = wait::until("the batch has succeeded", SOON, async || {
+        let batch = get(&site.api, &path).await;
+        (batch["state"] == "success")
+            .then_some(())
+            .ok_or(batch.to_string())
+    });
+    ended.await.unwrap();
+    let log = get(&site.api, &format!("{path}/log")).await.to_string();
+    assert!(log.contains(WARM) && log.contains("of-batch"), "{log}");
+    assert_eq!(site.read("runs"), "warm\nwarm\nwarm\n");
+    let metrics = site.api.get("/metrics").await.unwrap().text();
+    assert!(
+        metrics.contains(r#"{pool="p",outcome="taken"} 3"#),
+        "{metrics}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_misfit_says_why_and_leaves_the_spare() {
+    let site = Site::start(1).await;
+    let spares = site.spares().await;
+    for (options, reason) in [
+        (
+            "--driver-memory 2g",
+            "the setting spark.driver.memory differs from pool p",
+        ),
+        ("--conf python.paths=/x", "the setting python.paths differs"),
+        ("--proxy-user ann", "a context that runs as a proxy user"),
+        (
+            "--conf spark.api.mode=connect",
+            "an application with spark.api.mode",
+        ),
+    ] {
+        let printed = site.run(SHOW, options, 0, &format!("{COLD}{reason}")).await;
+        assert_eq!(printed, "banner\nNone\n");
+    }
+    let (_, warnings) = create(&site.api, "context", &[]).await;
+    assert_eq!(warnings, "null");
+    assert_eq!(site.spares().await, spares);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_starts_cold_only_until_the_jvm_accepts() {
+    let site = Site::start(4).await;
+    for (option, reason) in [
+        ("--conf spark.mock.answer=unfit", "the mock refuses"),
+        (
+            "--conf spark.mock.answer=none",
+            "the JVM of pool p had ended",
+        ),
+        ("--master yarn", "only one of the application and the pool"),
+    ] {
+        let options = format!("{option} --conf spark.shop.stage=prod");
+        let printed = site
+            .run(SHOW, &options, 0, &format!("{COLD}{reason}"))
+            .await;
+        assert_eq!(printed, "banner\nprod\n");
+    }
+    site.run("import os; os.kill(os.getpid(), 9)", "", 137, WARM)
+        .await;
+    assert_eq!(site.read("runs"), "cold\ncold\ncold\nwarm\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_jvm_that_dies_waiting_is_replaced() {
+    let site = Site::start(1).await;
+    site.kill_jvm().await;
+    site.jvm().await;
+    assert_eq!(site.run(SHOW, "", 0, WARM).await, "banner\nNone\n");
+
+    site.spares().await;
+    fs::write(site.spark.path().join("unfit"), "").unwrap();
+    site.kill_jvm().await;
+    pool_when(&site.api, SOON, |pool| {
+        pool["error"].to_string().contains("the mock refuses")
+    })
+    .await;
+    site.run(SHOW, "", 0, "pool p had none ready").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_warm_run_is_restarted_and_killed() {
+    let site = Site::start(2).await;
+    let once = "import os\nraise SystemExit('cold' not in open(os.environ['SPARK_HOME'] + '/runs').read())";
+    let supervised = "--supervise --conf doyen.restart.backoff=1s";
+    site.run(once, supervised, 0, "a restart never takes one")
+        .await;
+
+    let mut run = site.begin(SLEEP, "");
+    until("the script runs", || run.stdout().contains("asleep")).await;
+    run.send(Fault::Terminate).unwrap();
+    run.wait(SOON).await.unwrap();
+    assert!(run.stderr().contains("stopping"), "{}", run.stderr());
+    assert_eq!(get(&site.api, "/jobs").await[0]["status"], "KILLED");
+    assert_eq!(site.read("runs"), "warm\ncold\nwarm\n");
+}
+
+#[needs(Heavy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_keeper_gets_the_owners_lease() {
+    let mut site = Site::start(1).await;
+    let driver = drivers(&site.cluster)[0];
+    let jvm = site.jvm().await;
+    let run = site.begin(SLEEP, "--supervise --conf doyen.restart.lease=10s");
+    until("the script runs", || run.stdout().contains("asleep")).await;
+    // A server would kill it too.
+    site.cluster.stop(0).await.unwrap();
+    assert!(is_alive(jvm));
+    running::send(driver, Fault::Stop).unwrap();
+    until("the keeper has killed the JVM", || !is_alive(jvm)).await;
+}
+
+#[needs(Heavy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_paused_jvm_costs_no_run() {
+    let site = Site::start(1).await;
+    let jvm = site.jvm().await;
+    running::send(jvm, Fault::Stop).unwrap();
+    site.run(SHOW, "", 0, "did not answer").await;
+    assert!(!is_alive(jvm));
+    assert_eq!(site.read("runs"), "cold\n");
+}
+
+#[needs(Heavy, Release0_4_0)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn release_0_4_0_neither_takes_nor_starts_one() {
+    let mut site = Site::first_of(2, 2).await;
+    let old = site.cluster.server_mut(1);
+    old.program = Release::V0_4_0.program().unwrap();
+    let text = fs::read_to_string(&old.config).unwrap();
+    fs::write(&old.config, text + "\ndoyen.spares = null\n").unwrap();
+    site.cluster.start_server(1).unwrap();
+    site.cluster.wait_up(&[0, 1]).await.unwrap();
+
+    site.api = site.cluster.api(1);
+    site.run(SHOW, "", 0, "submitted job").await;
+    site.api = site.cluster.api(0);
+    site.run(SHOW, "", 0, WARM).await;
+    assert_eq!(site.read("runs"), "cold\nwarm\n");
+    // The replacement goes to the server with the fewest drivers.
+    let refused = "doyen.engine is `warm-application`";
+    pool_when(&site.api, SOON, |pool| {
+        pool["error"].to_string().contains(refused)
+    })
+    .await;
+}
