@@ -59,7 +59,7 @@ pub(crate) async fn run(options: ContextOptions) -> Outcome<Verdict> {
     end(cluster, machine, &options.common, result).await
 }
 
-async fn wait_for_spare(api: &Api) -> Outcome<()> {
+pub(super) async fn wait_for_spare(api: &Api) -> Outcome<()> {
     wait_for(api, "a spare is ready", |pools| pools[0]["ready"] == 1).await
 }
 
@@ -71,12 +71,12 @@ async fn wait_for(api: &Api, what: &str, holds: impl Fn(&Value) -> bool) -> Outc
     reached.await
 }
 
-async fn without_pool(mut cluster: Cluster) -> Outcome<Cluster> {
+pub(super) async fn without_pool(mut cluster: Cluster) -> Outcome<Cluster> {
     cluster.stop(0).await?;
     let file = cluster.server(0).config.clone();
     fs::write(
         &file,
-        fs::read_to_string(&file)? + "\ndoyen.spares.bench.size = 0\n",
+        fs::read_to_string(&file)? + "\ndoyen.spares.bench = null\n",
     )?;
     cluster.start_server(0)?;
     cluster.wait_up(&[0]).await?;
