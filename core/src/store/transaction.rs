@@ -429,7 +429,8 @@ impl Snapshot {
     /// The records that are direct children of `folder`, in order of their names.
     pub fn in_folder<'a>(&'a self, folder: &'a Key) -> impl Iterator<Item = (&'a Key, &'a Stored)> {
         self.records
-            .iter()
+            .range::<Key, _>(folder..)
+            .take_while(move |(key, _)| key.as_str().starts_with(folder.as_str()))
             .filter(move |(key, _)| key.is_in(folder))
             .map(|(key, stored)| (key, &**stored))
     }

@@ -7,13 +7,12 @@ use crate::records::job::{
     BINARY_VERSIONS_MAX, BinaryRecord, BinaryType, BinaryVersion, JobRecord,
 };
 use crate::records::layout::Layout;
-use crate::store::key::Key;
 use crate::store::transaction::{Query, Snapshot, Transaction, Version};
 use crate::store::{decode, encode};
 use crate::time::Stamp;
 
 /// The page sizes for contexts, and for the jobs of each context.
-const CONTEXTS_PER_READ: usize = 32;
+const CONTEXTS_PER_READ: usize = 100;
 const JOBS_PER_READ: usize = 200;
 
 #[derive(Debug)]
@@ -130,19 +129,24 @@ impl UserSearch {
         let Some(query) = self.reads.pop() else {
             return;
         };
-        self.reads.extend(query.next_pages(found));
         let contexts = layout.contexts();
-        if query.pages.contains_key(&contexts) {
-            let folder = |(key, _): (&Key, _)| layout.jobs(&ContextId::new(key.name()));
-            let folders = found.in_folder(&contexts).map(folder);
-            let jobs = folders.fold(Query::default(), |all, one| {
-                all.with_page(one, JOBS_PER_READ)
-            });
-            self.reads.extend((!jobs.pages.is_empty()).then_some(jobs));
-            return;
+        // The jobs of a page of contexts are read together with the next page.
+        let mut rest = query.next_pages(found).unwrap_or_default();
+        let mut next = Query::default();
+        next.pages.extend(rest.pages.remove_entry(&contexts));
+        for (key, _) in found.in_folder(&contexts) {
+            next = next.with_page(layout.jobs(&ContextId::new(key.name())), JOBS_PER_READ);
         }
+        self.reads.extend(
+            [next, rest]
+                .into_iter()
+                .filter(|query| !query.pages.is_empty()),
+        );
         // A job that cannot be read is not going to run.
-        let jobs = found.records.iter();
+        let jobs = found
+            .records
+            .iter()
+            .filter(|(key, _)| !key.is_in(&contexts));
         let jobs = jobs.filter_map(|(key, stored)| decode::<JobRecord>(key, "a job", stored).ok());
         for job in jobs
             .map(|job| job.value)

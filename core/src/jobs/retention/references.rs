@@ -1,6 +1,5 @@
 //! One search of all records that may reference a set of objects, one bounded read at a time.
 
-use crate::identity::ContextId;
 use crate::planted::planted;
 use crate::records::context::ContextRecord;
 use crate::records::data::DataSuspects;
@@ -12,6 +11,9 @@ use crate::store::key::Key;
 use crate::store::transaction::{Query, Snapshot};
 use crate::store::{RecordError, decode};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// How many contexts' jobs one read asks for.
+const CONTEXTS_PER_READ: usize = 32;
 
 /// The objects that no record has referenced so far, and the remaining reads.
 #[derive(Clone, Debug)]
@@ -33,7 +35,7 @@ enum Source {
     JobsOfPayloads,
     ContextsOfSettings,
     LiveContexts,
-    LiveJobs(ContextId),
+    LiveJobs(Vec<Key>),
     Binaries,
 }
 
@@ -144,9 +146,11 @@ impl ReferenceSearch {
                 Ok(())
             }
             Source::LiveContexts => self.strike_contexts(&layout.contexts(), found),
-            Source::LiveJobs(context) => {
+            Source::LiveJobs(folders) => {
                 planted!(SweepIgnoresJobs => return Ok(()));
-                self.others.see_live(&layout.jobs(context), found)
+                folders
+                    .iter()
+                    .try_for_each(|folder| self.others.see_live(folder, found))
             }
             Source::Binaries => self.others.see_binaries(&layout.binaries(), found),
         }
@@ -165,15 +169,21 @@ impl ReferenceSearch {
     }
 
     fn strike_contexts(&mut self, folder: &Key, found: &Snapshot) -> Result<(), RecordError> {
+        let mut jobs = Vec::new();
         for (key, stored) in found.in_folder(folder) {
             let context = decode::<ContextRecord>(key, "a context", stored)?.value;
-            let jobs = Query::default().with_page(self.layout.jobs(&context.id), self.page_records);
-            self.reads
-                .push_front((Source::LiveJobs(context.id.clone()), jobs));
+            jobs.push(self.layout.jobs(&context.id));
             planted!(SweepIgnoresContexts => continue);
             for hash in class_path_objects(&context) {
                 self.others.keep_binary(&hash);
             }
+        }
+        for folders in jobs.chunks(CONTEXTS_PER_READ) {
+            let add =
+                |query: Query, folder: &Key| query.with_page(folder.clone(), self.page_records);
+            let query = folders.iter().fold(Query::default(), add);
+            self.reads
+                .push_front((Source::LiveJobs(folders.to_vec()), query));
         }
         Ok(())
     }
