@@ -105,13 +105,11 @@ fn c8_decisions_in_flight_are_bounded_and_a_failed_one_reads_only_its_records() 
     world.store_away = true;
     world.let_go(Say::Unknown);
     world.store_away = false;
-    world.pass(ms(100));
     let failed = layout().call(&call_id(0));
-    let reads = world
-        .queries
-        .iter()
-        .filter(|read| read.keys.contains(&failed));
-    assert!(reads.count() >= 2, "the failed read is repeated");
+    let reads = |world: &World| super::echoes::reads(world, &failed);
+    assert_eq!(reads(&world), 0, "the read has failed before the window");
+    world.pass(ms(100));
+    assert_eq!(reads(&world), 1, "the failed read is repeated");
     assert!((world.queries.iter()).all(|read| read.folders.is_empty() && read.pages.is_empty()));
     assert_eq!(left(&world), 31, "the others pass through the free place");
 }

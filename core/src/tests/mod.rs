@@ -14,6 +14,7 @@ mod contests;
 mod damage;
 mod deadlines;
 mod drivers;
+mod echoes;
 mod effects;
 mod fast_path;
 mod fixtures;

@@ -103,7 +103,11 @@ impl CallRequest {
             return Next::Again;
         };
         match self.stage {
-            Stage::Writing => Next::Write(self.write(node, &layout)),
+            Stage::Writing => Next::WriteWatched {
+                transaction: self.write(node, &layout),
+                live: layout.call(&self.call.id),
+                ended: layout.settled(&self.call.id),
+            },
             Stage::Waiting | Stage::Expiring => Next::Look(self.records(&layout)),
         }
     }
@@ -143,7 +147,7 @@ impl CallRequest {
                     let (holder, call) = (holder.clone(), self.watched.clone());
                     node.send(&holder, Message::CallHint { call });
                 }
-                Next::Watch(self.records(&layout))
+                Next::AwaitChange
             }
             // An attempt whose response was lost may have committed it, or its key is taken.
             CommitOutcome::Refused { .. } | CommitOutcome::Unknown => {

@@ -406,7 +406,7 @@ impl JobRequest {
                 }
                 self.stage = Stage::Waiting(context.clone());
                 hint(node, drivers, &context, &self.watched);
-                Next::Watch(self.records(&layout))
+                Next::AwaitChange
             }
             CommitOutcome::Refused { operation } => {
                 let failed = transaction.and_then(|one| one.operations.get(*operation));
@@ -453,7 +453,11 @@ impl JobRequest {
         let (transaction, queued) = submission(&self.job, self.in_doubt, node, layout, known);
         self.queues = queued;
         self.may_await_restart = known.has_restart_policy && self.creation.is_none();
-        Next::Write(transaction)
+        Next::WriteWatched {
+            transaction,
+            live: layout.job(&known.context, &self.job.id),
+            ended: layout.done(&self.job.id),
+        }
     }
 
     fn place(

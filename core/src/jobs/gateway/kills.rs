@@ -84,7 +84,13 @@ impl KillRequest {
         }
         let mut record = live.value;
         record.request_kill(self.user.as_deref());
-        Next::Write(node.transaction().put(key, encode(&record), live.version))
+        Next::WriteWatched {
+            transaction: node
+                .transaction()
+                .put(key.clone(), encode(&record), live.version),
+            live: key,
+            ended: layout.done(&self.job),
+        }
     }
 
     pub(super) fn committed(
@@ -103,7 +109,7 @@ impl KillRequest {
             if let Some(context) = &self.context {
                 hint(node, drivers, context, &self.job);
             }
-            return Next::Watch(watch(self.records(&layout)));
+            return Next::AwaitChange;
         }
         match outcome {
             // The job's record changed since it was read.

@@ -74,6 +74,15 @@ enum Next {
     Look(Query),
     /// Commit this.
     Write(Transaction),
+    /// Commit this guarded write of the record `live`, and watch that from now on, with the key to
+    /// which it moves at its end. The commit then says as much as a read would.
+    WriteWatched {
+        transaction: Transaction,
+        live: Key,
+        ended: Key,
+    },
+    /// Such a write was committed: read when another process changes the records (B1).
+    AwaitChange,
     /// Commit this removal.
     Withdraw(Transaction),
     /// Retry after a back-off.
@@ -96,6 +105,9 @@ struct HeldRequest {
     unacknowledged_since: Option<Time>,
     /// The records that it reads again when they change.
     watches: Query,
+    /// The record whose next event is probably the echo of this request's write. Events may be lost
+    /// or merged, so this is set only while a read is bound to follow soon.
+    echo: Option<Key>,
     busy: bool,
     /// Whether a write of this request was sent to the store.
     wrote: bool,
@@ -110,6 +122,16 @@ impl HeldRequest {
     /// Its cutoff, while a client waits for its store operation.
     fn pending_cutoff(&self) -> Option<Time> {
         (self.busy && !self.abandoned).then_some(self.cutoff)
+    }
+
+    /// Takes an event, and returns whether it calls for a read now.
+    fn is_woken_by(&mut self, change: &Change) -> bool {
+        match change {
+            Change::Everything => true,
+            Change::Record(key) => {
+                self.watches.keys.contains(key) && self.echo.take_if(|echo| echo == key).is_none()
+            }
+        }
     }
 }
 
@@ -180,6 +202,7 @@ impl Gateway {
             deadline: node.now().after(wait),
             cutoff: cutoff_after(node, node.now().after(wait)),
             watches: Query::default(),
+            echo: None,
             busy: false,
             wrote: false,
             abandoned: false,
@@ -247,12 +270,8 @@ impl Gateway {
         self.contexts.changed(change);
         let touched: Vec<_> = self
             .held
-            .iter()
-            .filter(|(_, held)| match change {
-                Change::Everything => true,
-                Change::Record(key) => held.watches.keys.contains(key),
-            })
-            .map(|(request, _)| *request)
+            .iter_mut()
+            .filter_map(|(request, held)| held.is_woken_by(change).then_some(*request))
             .collect();
         for request in touched {
             self.look(node, request);
@@ -424,7 +443,9 @@ impl Gateway {
         self.note_pickup(node, &mut held, &next);
         let mut reads = false;
         match next {
-            Next::Answer(_) | Next::Write(_) if held.abandoned => return,
+            Next::Answer(_) | Next::Write(_) | Next::WriteWatched { .. } if held.abandoned => {
+                return;
+            }
             Next::Answer(given) => {
                 answer(node, request, given);
                 return;
@@ -439,18 +460,20 @@ impl Gateway {
                 held.dirty = false;
                 held.watches = query;
             }
-            Next::Write(transaction) if self.holds_back(node, request, &transaction) => {
-                held.busy = true;
+            Next::Write(transaction) => self.write(node, request, &mut held, transaction),
+            Next::WriteWatched {
+                transaction,
+                live,
+                ended,
+            } => {
+                held.dirty = false;
+                held.echo = Some(live.clone());
+                held.watches = watch([live, ended]);
+                self.write(node, request, &mut held, transaction);
             }
-            Next::Write(transaction) => {
-                (held.busy, held.wrote) = (true, true);
-                let purpose = match held.asked {
-                    Request::Kill(_) => Purpose::Kill(request),
-                    Request::Call(_) | Request::Job(_) => {
-                        Purpose::Gateway(GatewayOp::Write(request))
-                    }
-                };
-                node.commit(transaction, purpose);
+            Next::AwaitChange => {
+                held.look_at = node.now().after(echo_delay(node));
+                reads = std::mem::take(&mut held.dirty) || held.look_at >= held.deadline;
             }
             Next::Withdraw(transaction) => {
                 held.busy = true;
@@ -472,6 +495,31 @@ impl Gateway {
             self.read_for(node, request);
         }
     }
+
+    fn write(
+        &mut self,
+        node: &mut NodeHandle<'_>,
+        request: RequestId,
+        held: &mut HeldRequest,
+        transaction: Transaction,
+    ) {
+        held.busy = true;
+        if self.holds_back(node, request, &transaction) {
+            return;
+        }
+        held.wrote = true;
+        let purpose = match held.asked {
+            Request::Kill(_) => Purpose::Kill(request),
+            Request::Call(_) | Request::Job(_) => Purpose::Gateway(GatewayOp::Write(request)),
+        };
+        node.commit(transaction, purpose);
+    }
+}
+
+/// How long the read after an own write waits for an event other than its echo. Most drivers and
+/// holders have read the record and written their response by then.
+fn echo_delay(node: &NodeHandle<'_>) -> Duration {
+    LOOK_AGAIN.min(node.times().store_call / 2)
 }
 
 /// Settling an overdue request takes four store timeouts at most, unless its operations queue (A6).

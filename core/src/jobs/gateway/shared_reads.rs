@@ -40,6 +40,7 @@ impl Gateway {
             return;
         };
         held.busy = true;
+        held.echo = None;
         if matches!(held.asked, Request::Kill(_)) {
             return node.read(held.watches.clone(), Purpose::Kill(request));
         }

@@ -140,7 +140,9 @@ impl Supervisor {
                 let is_followed = |layout: &Layout| {
                     View::holds(layout, key) || (is_drains(key) && key.is_in(layout.root()))
                 };
-                if let Some(layout) = node.layout().filter(is_followed) {
+                if let Some(layout) = node.layout().filter(is_followed)
+                    && !self.is_of_own_settling(&layout, key)
+                {
                     self.mark_changed(&layout, key.clone());
                 }
             }

@@ -33,6 +33,8 @@ const PAGE_RECORDS_MAX: usize = 256;
 const PAGE_HALVINGS_MAX: u32 = 4;
 /// Beyond this count the oldest events are dropped; the page reads find their operations later.
 const ANNOUNCED_MAX: usize = 10_000;
+/// So many settled operations are remembered until their event arrives.
+const SETTLED_MAX: usize = 256;
 /// The most changed records that one read requests. It is halved like a page.
 const DIRTY_RECORDS_MAX: usize = 1_024;
 /// The active contexts that are read again with a store heartbeat, if not all contexts fit a page.
@@ -63,6 +65,8 @@ pub(super) struct Reads {
     scan_yields: u32,
     /// Operations that may be new; they are read a page at a time.
     announced: BTreeSet<Key>,
+    /// The newest operations that this holder has settled, and has had no event of since.
+    settled: BTreeSet<Key>,
     /// The name in `call/` before which the next page begins.
     cursor: Option<String>,
     /// Forces one page read with each store heartbeat, however many new operations wait.
@@ -79,6 +83,12 @@ pub(super) struct Reads {
 impl Reads {
     pub(super) fn awaits_creation(&self, context: &ContextId) -> bool {
         self.unread_creations.contains_key(context)
+    }
+
+    fn note_settled(&mut self, call: Key) {
+        if self.settled.insert(call) && self.settled.len() > SETTLED_MAX {
+            self.settled.pop_first();
+        }
     }
 
     const fn page_records(&self) -> usize {
@@ -108,6 +118,14 @@ impl Reads {
 }
 
 impl Supervisor {
+    /// Whether an event or hint names an operation that this holder is settling or has settled. That
+    /// needs no read: it does not come back, and a commit that fails is followed by one.
+    pub(super) fn is_of_own_settling(&mut self, layout: &Layout, key: &Key) -> bool {
+        key.is_in(&layout.calls())
+            && (self.reads.settled.remove(key)
+                || self.busy_calls.get(&CallId::new(key.name())) == Some(&None))
+    }
+
     /// Marks a record of the view to be read again.
     pub(super) fn mark_changed(&mut self, layout: &Layout, key: Key) {
         let reads = &mut self.reads;
@@ -336,6 +354,11 @@ impl Supervisor {
         (self.reads.unread_creations).retain(|_, call| !query.keys.contains(call));
         for key in query.keys.iter() {
             let stored = found.records.get(key).map(|stored| &**stored);
+            if stored.is_some() && self.view.calls.get(&CallId::new(key.name())).is_none() {
+                // A new operation is announced twice, by a hint and by an event. If its gateway has
+                // expired it meanwhile, the guard of the decision shows that.
+                self.reads.announced.remove(key);
+            }
             errors.extend(self.take_record(layout, key, stored).err());
         }
         for (key, stored) in take(&mut self.reads.newer) {
@@ -363,6 +386,9 @@ impl Supervisor {
         for (key, stored) in written(transaction, stamp) {
             if !View::holds(layout, &key) {
                 continue;
+            }
+            if stored.is_none() && key.is_in(&layout.calls()) {
+                self.reads.note_settled(key.clone());
             }
             // Events and reads may have overtaken this response, so the record may already be
             // deleted.

@@ -1,0 +1,116 @@
+//! B1: a server does not read its own writes back, and misses no change for that.
+
+use super::fixtures::{call_id, deletion, job_key};
+use super::world::{Say, World, layout, ms, s};
+use crate::input::{Input, NewJob};
+use crate::output::Answer;
+use crate::records::call::CallOutcome;
+use crate::records::job::JobState;
+use crate::store::key::Key;
+use crate::store::transaction::Change;
+use crate::wire::Message;
+
+pub(super) fn reads(world: &World, key: &Key) -> usize {
+    let queries = world.queries.iter();
+    queries.filter(|query| query.keys.contains(key)).count()
+}
+
+fn is_accepted(world: &World) -> bool {
+    matches!(world.answer_to(2), Some(Answer::JobAccepted(_)))
+}
+
+/// The write of job 2 is in flight.
+fn writing() -> World {
+    let mut world = World::with_context();
+    world.hold(job_key(2));
+    world.submits(2, false);
+    world
+}
+
+#[test]
+fn a_job_is_read_once_for_each_write_of_its_driver() {
+    let mut world = World::with_context();
+    world.submits(2, true);
+    world.job_becomes(2, JobState::Running);
+    world.job_is_done(2, JobState::Finished);
+    assert!(matches!(world.answer_to(2), Some(Answer::JobDone(_))));
+    assert_eq!(reads(&world, &job_key(2)), 2);
+}
+
+#[test]
+fn an_echo_may_precede_the_response() {
+    let mut world = writing();
+    world.carry_out_held();
+    world.let_go(Say::Commit);
+    assert_eq!(reads(&world, &job_key(2)), 0);
+    world.job_becomes(2, JobState::Running);
+    assert!(is_accepted(&world));
+}
+
+#[test]
+fn a_change_may_precede_the_response() {
+    let mut world = writing();
+    world.carry_out_held();
+    world.job_becomes(2, JobState::Running);
+    world.let_go(Say::Commit);
+    assert!(is_accepted(&world));
+}
+
+#[test]
+fn a_change_that_passes_for_the_echo_is_read_soon() {
+    let mut world = writing();
+    world.watched = false;
+    world.let_go(Say::Commit);
+    world.watched = true;
+    world.job_becomes(2, JobState::Running);
+    world.pass(ms(400));
+    assert!(is_accepted(&world));
+}
+
+#[test]
+fn no_echo_is_expected_after_a_lost_watch() {
+    let mut world = writing();
+    world.watched = false;
+    world.let_go(Say::Commit);
+    world.watched = true;
+    world.tell(Input::StoreChanged(Change::Everything));
+    world.job_becomes(2, JobState::Running);
+    assert!(is_accepted(&world));
+}
+
+#[test]
+fn no_read_is_postponed_past_the_deadline() {
+    let mut world = World::with_context();
+    let job = NewJob {
+        wait: ms(300),
+        ..super::fixtures::new_job(2, false)
+    };
+    world.watched = false;
+    world.submits_job(2, job);
+    world.watched = true;
+    world.job_becomes(2, JobState::Running);
+    assert!(is_accepted(&world));
+}
+
+#[test]
+fn the_holder_reads_a_refused_call_once() {
+    let mut world = World::holder();
+    world.slow_reads = true;
+    world.others_call(2, deletion("absent"));
+    world.says(&s(2), Message::CallHint { call: call_id(2) });
+    world.release_reads();
+    assert_eq!(world.settled(2), Some(CallOutcome::ContextNotFound));
+    assert_eq!(reads(&world, &layout().call(&call_id(2))), 1);
+}
+
+#[test]
+fn a_call_that_goes_during_its_settling_is_forgotten() {
+    let mut world = World::holder();
+    let settled = layout().settled(&call_id(2));
+    world.hold(settled.clone());
+    world.others_call(2, deletion("absent"));
+    world.other(|removal| removal.delete_any(layout().call(&call_id(2))));
+    world.let_go(Say::Commit);
+    world.pass(ms(500));
+    assert_eq!(world.written(&settled).len(), 1);
+}
