@@ -3,10 +3,13 @@
 use super::{Error, Service, binaries};
 use doyen_auth::caller::Caller;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
+use futures_util::future::join_all;
 use serde_json::Value;
 
 /// The most entries of a class path: each is a read, and part of a record.
 const ENTRIES_MAX: usize = 256;
+/// So many entries share one read of the store.
+const ENTRIES_PER_READ: usize = 32;
 /// The most bytes of a class's name or of an entry.
 const TEXT_BYTES_MAX: usize = 1024;
 /// The most bytes of all entries: they travel with a job's configuration and its error (W6).
@@ -71,33 +74,41 @@ pub(super) async fn resolve(
     entries: &[String],
 ) -> Result<Vec<ClassPathEntry>, Error> {
     let mut resolved = Vec::with_capacity(entries.len());
-    for entry in entries {
-        let scheme = scheme(entry);
-        if let Some(uri) = scheme.as_ref().and_then(|scheme| uri(entry, scheme)) {
-            resolved.push(uri);
-            continue;
+    for some in entries.chunks(ENTRIES_PER_READ) {
+        let reads: Vec<_> = some
+            .iter()
+            .map(|entry| resolve_entry(service, caller, entry))
+            .collect();
+        // The error is that of the first entry that has one.
+        for entry in join_all(reads).await {
+            resolved.push(entry?);
         }
-        // The name of a binary may look like a URI.
-        let newest = binaries::newest(service, caller, entry).await?;
-        let newest = match (newest, scheme.as_deref()) {
-            (Ok(newest), _) => newest,
-            // These two come after binaries, which earlier releases let have such names.
-            (Err(_), Some("https" | "hdfs")) => {
-                resolved.push(by_uri(entry.clone()));
-                continue;
-            }
-            (Err(_), Some(scheme)) => return Err(unknown_protocol(scheme)),
-            (Err(absent), None) => {
-                return Err(absent.error(entry, format!("appName {entry} not found")));
-            }
-        };
-        resolved.push(ClassPathEntry {
-            name: entry.clone(),
-            binary_type: newest.binary_type,
-            hash: Some(newest.hash),
-        });
     }
     Ok(resolved)
+}
+
+async fn resolve_entry(
+    service: &Service,
+    caller: &Caller,
+    entry: &str,
+) -> Result<ClassPathEntry, Error> {
+    let scheme = scheme(entry);
+    if let Some(uri) = scheme.as_ref().and_then(|scheme| uri(entry, scheme)) {
+        return Ok(uri);
+    }
+    // The name of a binary may look like a URI.
+    let newest = binaries::newest(service, caller, entry).await?;
+    match (newest, scheme.as_deref()) {
+        (Ok(newest), _) => Ok(ClassPathEntry {
+            name: entry.to_owned(),
+            binary_type: newest.binary_type,
+            hash: Some(newest.hash),
+        }),
+        // These two come after binaries, which earlier releases let have such names.
+        (Err(_), Some("https" | "hdfs")) => Ok(by_uri(entry.to_owned())),
+        (Err(_), Some(scheme)) => Err(unknown_protocol(scheme)),
+        (Err(absent), None) => Err(absent.error(entry, format!("appName {entry} not found"))),
+    }
 }
 
 /// The scheme of a URI; `None` for the name of a binary.

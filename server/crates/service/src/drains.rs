@@ -1,6 +1,7 @@
 //! Drains servers for maintenance, and reports what is left on them (rule E20).
 
 use crate::catalog::transaction_id;
+use crate::jobs::list::all_live;
 use crate::{Error, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
@@ -10,7 +11,7 @@ use doyen_core::jobs::drain::{DrainChange, DrainError, DrainRequest, Fate, drain
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::drain::Drain;
 use doyen_core::records::host_fault::HostFault;
-use doyen_core::records::job::{JobRecord, JobState};
+use doyen_core::records::job::JobState;
 use doyen_core::records::singleton::SingletonRecord;
 use doyen_core::store::transaction::Query;
 use doyen_support::task_runner::run_task;
@@ -21,9 +22,9 @@ use std::time::Duration;
 pub const REASON_CHARS_MAX: usize = 200;
 /// A view of the cluster must also answer without the store.
 const GLANCE_TIMEOUT: Duration = Duration::from_millis(300);
-const CONTEXTS_PER_READ: usize = 100;
 
 /// All drains.
+#[derive(Default)]
 pub struct Drains {
     /// By cluster address.
     pub servers: BTreeMap<String, Drain>,
@@ -173,13 +174,13 @@ pub async fn change(
         return Err(Error::Invalid(text));
     }
     service.check_ready()?;
-    let drained = match read(service).await {
+    let before = match read(service).await {
         // The change decides what becomes of a damaged record.
-        Err(Error::Internal(_)) => BTreeMap::new(),
-        read => read?.servers,
+        Err(Error::Internal(_)) => Drains::default(),
+        read => read?,
     };
     let (contexts, _) = service.read_contexts().await?;
-    let server = resolve(typed, &known_servers(service, &drained, &contexts))?;
+    let server = resolve(typed, &known_servers(service, &before.servers, &contexts))?;
     let is_drained = request != DrainRequest::Undo;
     let id = transaction_id(service);
     let mut task = DrainChange::new(&service.layout()?, server.clone(), request, id);
@@ -190,25 +191,34 @@ pub async fn change(
         user = caller.owner(),
         "changed the drain of a server"
     );
-    let report = report_of(service, |_| Ok(server)).await;
-    report.map_err(|error| Error::outcome_unknown(format!("the change is stored, but {error}"), 1))
+    let report = async {
+        let mut drains = read(service).await?;
+        // Only a confirmation that preceded the read of the contexts vouches for them.
+        drains.is_confirmed &= before.is_confirmed && before.servers == drains.servers;
+        report_of(service, server, &drains, contexts).await
+    };
+    report
+        .await
+        .map_err(|error| Error::outcome_unknown(format!("the change is stored, but {error}"), 1))
 }
 
 pub async fn report(service: &Service, caller: &Caller, typed: &str) -> Result<Report, Error> {
     caller.require(Permission::Drain)?;
-    report_of(service, |known| resolve(typed, known)).await
+    // In this order: only contexts that are read after a confirmation are all that there will be.
+    let drains = read(service).await?;
+    let (records, _) = service.read_contexts().await?;
+    let server = resolve(typed, &known_servers(service, &drains.servers, &records))?;
+    report_of(service, server, &drains, records).await
 }
 
 async fn report_of(
     service: &Service,
-    choose: impl FnOnce(&BTreeSet<String>) -> Result<String, Error>,
+    server: String,
+    drains: &Drains,
+    records: Vec<ContextRecord>,
 ) -> Result<Report, Error> {
-    // In this order: only contexts that are read after a confirmation are all that there will be.
-    let drains = read(service).await?;
-    let (records, _) = service.read_contexts().await?;
-    let server = choose(&known_servers(service, &drains.servers, &records))?;
     let drain = drains.servers.get(&server).cloned();
-    let has_target = open_servers(service, &drains)
+    let has_target = open_servers(service, drains)
         .iter()
         .any(|other| *other != server);
     let mut contexts = Vec::new();
@@ -222,8 +232,8 @@ async fn report_of(
         }
     }
     contexts.sort_by(|one, other| one.record.name.cmp(&other.record.name));
-    for some in contexts.chunks_mut(CONTEXTS_PER_READ) {
-        count_jobs(service, some).await?;
+    if !contexts.is_empty() {
+        count_jobs(service, &mut contexts).await?;
     }
     Ok(Report {
         server,
@@ -235,17 +245,11 @@ async fn report_of(
 }
 
 async fn count_jobs(service: &Service, contexts: &mut [Affected]) -> Result<(), Error> {
-    let layout = service.layout()?;
-    let folders = contexts
-        .iter()
-        .map(|it| layout.jobs(&it.record.id))
-        .collect();
-    let jobs = service.read_pages(folders, "a job", |job: JobRecord| (job.context, job.state));
     let mut counts: BTreeMap<ContextId, JobCounts> = BTreeMap::new();
-    for (context, state) in jobs.await? {
-        let count = counts.entry(context).or_default();
-        count.running += u32::from(state == JobState::Running);
-        count.waiting += u32::from(state == JobState::Submitted);
+    for job in all_live(service).await? {
+        let count = counts.entry(job.context).or_default();
+        count.running += u32::from(job.state == JobState::Running);
+        count.waiting += u32::from(job.state == JobState::Submitted);
     }
     for context in contexts {
         context.jobs = counts.remove(&context.record.id).unwrap_or_default();

@@ -44,6 +44,7 @@ mod reads;
 mod rounds;
 pub mod selection;
 mod settings;
+mod shared_reads;
 pub mod sharing;
 pub mod spark_ui;
 pub mod store_admission;
@@ -127,6 +128,8 @@ pub struct Service {
     gateway: Arc<dyn Gateway>,
     metadata: Arc<dyn MetaDataDao>,
     rounds: Arc<Rounds>,
+    listings: reads::Listings,
+    list_hints: jobs::list::Hints,
     binaries: Arc<dyn BinaryDao>,
     settings: Settings,
     extras: Extras,
@@ -141,7 +144,7 @@ pub struct Service {
     pub limits: limits::Limits,
     transitions: events::Transitions,
     workload: workload::WorkloadCache,
-    recent_contexts: suggestions::RecentContexts,
+    suggestions: suggestions::Cache,
     seal: std::sync::OnceLock<doyen_auth::seal::Seal>,
     late_logouts: late_logouts::LateLogouts,
     started: Instant,
@@ -161,6 +164,8 @@ impl Service {
         let service = Arc::new(Self {
             gateway,
             rounds: Rounds::new(Arc::clone(&metadata)),
+            listings: reads::Listings::default(),
+            list_hints: jobs::list::Hints::default(),
             metadata,
             binaries,
             limits: limits::Limits::new(&settings, extras.memory),
@@ -176,7 +181,7 @@ impl Service {
             logs: logs::LogCache::default(),
             transitions: events::Transitions::default(),
             workload: workload::WorkloadCache::default(),
-            recent_contexts: suggestions::RecentContexts::default(),
+            suggestions: suggestions::Cache::default(),
             seal: Default::default(),
             late_logouts: late_logouts::LateLogouts::default(),
             started: Instant::now(),

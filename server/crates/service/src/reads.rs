@@ -1,5 +1,6 @@
 //! Reads of the store, and waits for it and for the cluster.
 
+use super::shared_reads::{Pending, SharedReads};
 use super::{Error, Service};
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::layout::Layout;
@@ -20,6 +21,53 @@ const RECORDS_PER_READ: usize = 500;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How often a held request checks whether the server has joined.
 const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Folders that have records, and maybe more; `None` if the store cannot tell now.
+type Folders = Option<Arc<[Key]>>;
+
+/// The listings under way, by the parent of their folders.
+pub(super) type Listings = SharedReads<Key, Folders>;
+
+/// One listing of a folder's subfolders. It can begin before it is known to be needed.
+pub(super) struct Listing<'a> {
+    service: &'a Service,
+    parent: Option<Key>,
+    pending: Option<Pending<Folders>>,
+}
+
+impl<'a> Listing<'a> {
+    /// Of the folders with the same parent as this one.
+    pub(super) fn beside(service: &'a Service, any: &Key) -> Self {
+        Self {
+            service,
+            parent: any.folder(),
+            pending: None,
+        }
+    }
+
+    pub(super) fn begin(&mut self) {
+        let (Some(list), Some(parent)) = (self.service.extras.folders.clone(), self.parent.take())
+        else {
+            return;
+        };
+        let deadline = self.service.settings.read_deadline;
+        self.pending = Some(self.service.listings.join(parent.clone(), async move {
+            let listed = tokio::time::timeout(deadline, list.subfolders(&parent))
+                .await
+                .ok()?;
+            if let Err(error) = &listed {
+                tracing::debug!(error = error.to_string(), %parent, "cannot list the folders");
+            }
+            listed.ok().map(Arc::from)
+        }));
+    }
+
+    /// The folders when the listing began.
+    pub(super) async fn folders(&mut self) -> Folders {
+        self.begin();
+        self.pending.clone()?.await.flatten()
+    }
+}
 
 impl Service {
     /// Holds a request to a server that has just started: a read until the server knows its cluster,
@@ -121,18 +169,6 @@ impl Service {
         let folders = vec![self.layout()?.contexts()];
         self.read_stamped_pages(folders, "a context", std::convert::identity)
             .await
-    }
-
-    /// The folders with the same parent as this one that have records, and maybe more; `None` if the
-    /// store cannot tell now.
-    pub(super) async fn folders_beside(&self, any: &Key) -> Option<Vec<Key>> {
-        let (list, parent) = (self.extras.folders.as_ref()?, any.folder()?);
-        let listed = tokio::time::timeout(self.settings.read_deadline, list.subfolders(&parent));
-        let listed = listed.await.ok()?;
-        if let Err(error) = &listed {
-            tracing::debug!(error = error.to_string(), %parent, "cannot list the folders");
-        }
-        listed.ok()
     }
 
     /// What `keep` makes of each record of these folders, which are read page by page.

@@ -1,13 +1,15 @@
 //! Reads that wait together share one round of the store (rule B2).
 
+use super::shared_reads::{SharedReads, WAIT_MAX};
 use doyen_core::store::transaction::{Query, ReadOutcome, Snapshot};
 use doyen_runtime::store::MetaDataDao;
 use doyen_support::lock::lock;
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
 
-/// Rounds under way at once: while one is answered the next one is on its way.
+/// Rounds under way at once, unless one is overdue: while one is answered the next one is on its way.
 const ROUNDS_MAX: usize = 2;
 
 /// Records that one round reads: an answer stays within what a store can give.
@@ -20,6 +22,7 @@ type Found = Result<Arc<Snapshot>, Arc<str>>;
 pub(super) struct Rounds {
     metadata: Arc<dyn MetaDataDao>,
     turns: Mutex<Turns>,
+    large: SharedReads<Query, Found>,
 }
 
 /// A round that has not begun.
@@ -27,6 +30,8 @@ pub(super) struct Rounds {
 struct Round {
     query: Query,
     readers: Vec<oneshot::Sender<Found>>,
+    /// When its first reader came.
+    since: Option<Instant>,
 }
 
 /// When the next round begins.
@@ -46,7 +51,8 @@ impl Turns {
     fn may_begin(&self) -> bool {
         let waiting = self.next.readers.len();
         let is_large = waiting >= self.readers || self.next.query.keys.len() >= KEYS_MAX / 2;
-        waiting > 0 && (self.rounds == 0 || self.rounds < ROUNDS_MAX && is_large)
+        let is_overdue = self.next.since.is_some_and(|at| at.elapsed() >= WAIT_MAX);
+        waiting > 0 && (self.rounds == 0 || is_overdue || self.rounds < ROUNDS_MAX && is_large)
     }
 }
 
@@ -69,20 +75,31 @@ impl Rounds {
         Arc::new(Self {
             metadata,
             turns: Mutex::default(),
+            large: SharedReads::default(),
         })
     }
 
     /// Reads these records, and perhaps others with them, in a round that begins after this call.
     pub(super) async fn read(self: &Arc<Self>, query: Query) -> Found {
-        if !(query.folders.is_empty() && query.pages.is_empty()) {
-            // It may be too large, or take long: that is nobody else's affair.
-            return self.ask(query).await;
-        }
-        let told = match self.join(&query) {
-            Some(told) => told.await,
-            None => return self.ask(query).await,
+        let are_keys = query.folders.is_empty() && query.pages.is_empty();
+        let found = if are_keys && let Some(round) = self.join(&query) {
+            self.wait_for(round).await
+        } else {
+            // It may be too large or take long, so only readers of the same records depend on it.
+            let rounds = Arc::clone(self);
+            self.large
+                .join(query.clone(), async move { rounds.ask(query).await })
+                .await
         };
-        told.unwrap_or_else(|_| Err("this server is shutting down".into()))
+        found.unwrap_or_else(|| Err("this server is shutting down".into()))
+    }
+
+    async fn wait_for(self: &Arc<Self>, mut round: oneshot::Receiver<Found>) -> Option<Found> {
+        if let Ok(found) = timeout(WAIT_MAX, &mut round).await {
+            return found.ok();
+        }
+        self.begin_if_due(&mut self.turns());
+        round.await.ok()
     }
 
     fn turns(&self) -> MutexGuard<'_, Turns> {
@@ -98,11 +115,16 @@ impl Rounds {
         let (tell, told) = oneshot::channel();
         turns.next.query.add_keys(query.keys.iter().cloned());
         turns.next.readers.push(tell);
+        turns.next.since.get_or_insert_with(Instant::now);
+        self.begin_if_due(&mut turns);
+        Some(told)
+    }
+
+    fn begin_if_due(self: &Arc<Self>, turns: &mut Turns) {
         if turns.may_begin() && !turns.called {
             turns.called = true;
             tokio::spawn(Arc::clone(self).run());
         }
-        Some(told)
     }
 
     /// Carries out rounds while one may begin.

@@ -8,26 +8,85 @@ use super::{Error, Name, Service, binaries, contexts};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::records::context::ContextRecord;
+use doyen_core::records::job::BinaryRecord;
+use doyen_core::store::key::escape;
 use doyen_support::lock::lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A longer list of contexts is reused, so that a client that polls for a missing context does not
-/// make the store send all the others each time.
-const CONTEXTS_READ_EACH_TIME_MAX: usize = 16;
+/// A longer list is reused, so that a client that polls for a missing name does not make the store
+/// send all the others each time.
+const READ_EACH_TIME_MAX: usize = 16;
+/// A list that could not be read counts as empty for so long.
+const FAILURE_REUSED_FOR: Duration = Duration::from_secs(2);
 const REUSED_FOR: Duration = Duration::from_secs(10);
 /// For so long the same "not found" of the same user is not checked against the store again.
 const MISS_REUSED_FOR: Duration = Duration::from_secs(1);
 const MISSES_MAX: usize = 64;
 
 #[derive(Default)]
-pub(super) struct RecentContexts {
-    /// The live contexts, and when they were read.
-    list: Mutex<Option<(Instant, Arc<[ContextRecord]>)>>,
-    /// When a context was found to be missing, by user and name.
-    misses: Mutex<BTreeMap<(String, String), Instant>>,
+pub(super) struct Cache {
+    binaries: RecentList<BinaryRecord>,
+    contexts: RecentList<ContextRecord>,
+    /// When a context was found to be missing, and the suggestion, by caller and name.
+    misses: Mutex<BTreeMap<String, (Instant, Option<String>)>>,
+}
+
+/// It is locked during a read that may be long, so that all who miss a name share that read.
+struct RecentList<T>(tokio::sync::Mutex<Option<LastRead<T>>>);
+
+enum LastRead<T> {
+    Short,
+    Reused { records: Arc<[T]>, until: Instant },
+}
+
+struct Candidates<T> {
+    records: Arc<[T]>,
+    /// Whether they were read for this request.
+    are_current: bool,
+}
+
+impl<T> Default for RecentList<T> {
+    fn default() -> Self {
+        Self(tokio::sync::Mutex::default())
+    }
+}
+
+impl<T> RecentList<T> {
+    async fn get(&self, read: impl Future<Output = Result<Vec<T>, Error>>) -> Candidates<T> {
+        let mut last = self.0.lock().await;
+        if let Some(LastRead::Reused { records, until }) = &*last
+            && Instant::now() < *until
+        {
+            return Candidates {
+                records: Arc::clone(records),
+                are_current: false,
+            };
+        }
+        let found;
+        if matches!(*last, Some(LastRead::Short)) {
+            drop(last);
+            found = read.await;
+            last = self.0.lock().await;
+        } else {
+            found = read.await;
+        }
+        let reused_for = match &found {
+            Ok(records) => (records.len() > READ_EACH_TIME_MAX).then_some(REUSED_FOR),
+            Err(_) => Some(FAILURE_REUSED_FOR),
+        };
+        let candidates = Candidates {
+            are_current: found.is_ok(),
+            records: found.unwrap_or_default().into(),
+        };
+        *last = Some(reused_for.map_or(LastRead::Short, |time| LastRead::Reused {
+            records: Arc::clone(&candidates.records),
+            until: Instant::now() + time,
+        }));
+        candidates
+    }
 }
 
 /// The names in a request.
@@ -50,92 +109,113 @@ pub async fn unknown(
     names: &Names,
     missing: &Name,
 ) -> Option<Unknown> {
-    let name = match missing {
+    match missing {
         Name::Binary(name) if names.binaries.contains(name) => {
-            let known = binaries::list(service, caller).await.ok()?;
-            let is_listed = known.contains_key(name);
-            return (!is_listed).then(|| Unknown::Binary(nearest(name, known.into_keys())));
+            unknown_binary(service, caller, name).await
         }
-        Name::Context(name) if names.context.as_ref() == Some(name) => name,
-        Name::Binary(_) | Name::Context(_) => return None,
-    };
-    let misses = &service.recent_contexts.misses;
-    let miss = (caller.owner().to_owned(), name.clone());
-    let is_repeat = (lock(misses).get(&miss)).is_some_and(|at| at.elapsed() < MISS_REUSED_FOR);
-    let unknown = unknown_context(service, caller, name, is_repeat).await?;
-    if !is_repeat {
-        let mut misses = lock(misses);
-        misses.retain(|_, at| at.elapsed() < MISS_REUSED_FOR);
-        if misses.len() < MISSES_MAX {
-            misses.insert(miss, Instant::now());
+        Name::Context(name) if names.context.as_ref() == Some(name) => {
+            unknown_context(service, caller, name).await
         }
+        Name::Binary(_) | Name::Context(_) => None,
     }
-    Some(unknown)
 }
 
-async fn unknown_context(
-    service: &Service,
-    caller: &Caller,
-    name: &str,
-    is_repeat: bool,
-) -> Option<Unknown> {
-    caller.require(Permission::ContextsRead).ok()?;
-    let read = tokio::try_join!(
-        candidates(service, is_repeat),
-        SharedContexts::of(service, caller)
-    );
-    let ((all, is_current), shared) = read.ok()?;
-    let known = all
+async fn unknown_binary(service: &Service, caller: &Caller, name: &str) -> Option<Unknown> {
+    caller.require(Permission::BinariesRead).ok()?;
+    let read = service.read_folder(service.layout().ok()?.binaries(), "a binary");
+    let all = service.suggestions.binaries.get(read).await;
+    let policy = service.extras.upload_policy;
+    let (same, others): (Vec<_>, Vec<_>) = all
+        .records
         .iter()
-        .filter_map(|live| Some((contexts::listed_name(live, caller, &shared)?, &live.name)));
-    let (same, others): (Vec<_>, Vec<_>) =
-        known.partition(|(listed, stored)| *listed == name || *stored == name);
-    let exists = match is_current {
+        .filter(|binary| !binary.versions.is_empty() && policy.right_to(binary, caller).is_some())
+        .map(|binary| binary.name.as_str())
+        .partition(|listed| *listed == name);
+    let meant = nearest(name, others.into_iter());
+    if all.are_current {
+        return same.is_empty().then_some(Unknown::Binary(meant));
+    }
+    // The list's grants may have been revoked since.
+    let (typed, near) = tokio::join!(
+        binaries::get(service, caller, name),
+        binaries::get(service, caller, meant.as_deref().unwrap_or(name)),
+    );
+    let is_missing = typed.is_err_and(|error| error.missing().is_some());
+    is_missing.then(|| Unknown::Binary(meant.filter(|_| near.is_ok())))
+}
+
+async fn unknown_context(service: &Service, caller: &Caller, name: &str) -> Option<Unknown> {
+    caller.require(Permission::ContextsRead).ok()?;
+    let misses = &service.suggestions.misses;
+    let miss = caller.cache_key(&format!("/{}", escape(name))).into_owned();
+    if let Some((at, meant)) = lock(misses).get(&miss)
+        && at.elapsed() < MISS_REUSED_FOR
+    {
+        return Some(Unknown::Context(meant.clone()));
+    }
+    let all = service
+        .suggestions
+        .contexts
+        .get(contexts::all_live(service))
+        .await;
+    let slips = slips_from(name);
+    let near: Vec<_> = all
+        .records
+        .iter()
+        .filter(|live| {
+            slips(&live.name).is_some() || caller.own_name(&live.name).and_then(&slips).is_some()
+        })
+        .collect();
+    let shared = match near.is_empty() {
+        true => SharedContexts::default(),
+        false => SharedContexts::of(service, caller).await.ok()?,
+    };
+    let (same, others): (Vec<_>, Vec<_>) = near
+        .into_iter()
+        .filter_map(|live| Some((contexts::listed_name(live, caller, &shared)?, &live.name)))
+        .partition(|(listed, stored)| *listed == name || *stored == name);
+    let exists = match all.are_current {
         true => !same.is_empty(),
-        false if is_repeat => false,
         false => match names::find(service, caller, name, Usage::Read).await {
             Ok((last, _)) => !last.state.is_final(),
             Err(Error::NotFound(_) | Error::NotTheOwner(_)) => false,
             Err(_) => return None,
         },
     };
-    let others = others.into_iter().map(|(listed, _)| listed.to_owned());
-    (!exists).then(|| Unknown::Context(nearest(name, others)))
-}
-
-/// The live contexts, and whether they were read just now.
-async fn candidates(
-    service: &Service,
-    is_repeat: bool,
-) -> Result<(Arc<[ContextRecord]>, bool), Error> {
-    let recent = &service.recent_contexts.list;
-    if let Some((at, all)) = &*lock(recent)
-        && at.elapsed() < REUSED_FOR
-        && (is_repeat || all.len() > CONTEXTS_READ_EACH_TIME_MAX)
-    {
-        return Ok((Arc::clone(all), false));
+    if exists {
+        return None;
     }
-    let all: Arc<[ContextRecord]> = contexts::all_live(service).await?.into();
-    *lock(recent) = Some((Instant::now(), Arc::clone(&all)));
-    Ok((all, true))
+    let meant = nearest(name, others.into_iter().map(|(listed, _)| listed));
+    let mut misses = lock(misses);
+    misses.retain(|_, (at, _)| at.elapsed() < MISS_REUSED_FOR);
+    if misses.len() < MISSES_MAX {
+        misses.insert(miss, (Instant::now(), meant.clone()));
+    }
+    Some(Unknown::Context(meant))
 }
 
 /// The name that differs least, by case, a slip or two, or the extension of its file.
-fn nearest(typed: &str, known: impl Iterator<Item = String>) -> Option<String> {
+fn nearest<'a>(typed: &str, known: impl Iterator<Item = &'a str>) -> Option<String> {
+    let slips = slips_from(typed);
+    let near = known.filter_map(|name| Some((slips(name)?, name)));
+    near.min().map(|(_, name)| name.to_owned())
+}
+
+/// Measures how far names are from this one, if they are near.
+fn slips_from(typed: &str) -> impl Fn(&str) -> Option<usize> + use<> {
     let typed = typed.to_lowercase();
-    let stem = typed.rsplit_once('.').map(|(stem, _)| stem);
-    let slips_max = match typed.chars().count() {
+    let stem = typed.rsplit_once('.').map(|(stem, _)| stem.to_owned());
+    let length = typed.chars().count();
+    let slips_max = match length {
         0..=1 => 0,
         2..=5 => 1,
         _ => 2,
     };
-    let slips = |name: &str| match name.to_lowercase() {
-        name if Some(name.as_str()) == stem => Some(0),
-        name if name.chars().count().abs_diff(typed.chars().count()) > slips_max => None,
+    move |name: &str| match name.to_lowercase() {
+        name if Some(&name) == stem.as_ref() => Some(0),
+        name if name.chars().count().abs_diff(length) > slips_max => None,
         name => Some(strsim::osa_distance(&typed, &name)).filter(|slips| *slips <= slips_max),
-    };
-    let near = known.filter_map(|name| Some((slips(&name)?, name)));
-    near.min().map(|(_, name)| name)
+    }
 }
 
 #[cfg(test)]
@@ -152,7 +232,7 @@ mod tests {
             ("b", None),
             ("sql", None),
         ] {
-            let known = ["a", "etl", "tick", "ticks", "wordcount"].map(str::to_owned);
+            let known = ["a", "etl", "tick", "ticks", "wordcount"];
             assert_eq!(nearest(typed, known.into_iter()).as_deref(), expected);
         }
     }

@@ -49,8 +49,8 @@ pub async fn get(service: &Service) -> Option<Workload> {
 }
 
 async fn count(service: &Service) -> Result<Workload, Error> {
-    let (mut contexts, now) = service.read_contexts().await?;
-    let jobs = jobs::list::all_live(service).await?;
+    let ((mut contexts, now), jobs) =
+        tokio::try_join!(service.read_contexts(), jobs::list::all_live(service))?;
     let pools = spares::of_contexts(service, &contexts).await?;
     contexts.retain(|context| !context.is_spare());
     // These take many reads and the files of logins. The other gauges do not depend on that.

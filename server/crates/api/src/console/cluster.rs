@@ -11,14 +11,16 @@ use doyen_core::identity::{Address, Identity, Role};
 use doyen_core::output::{ClusterEvent, TakenBy};
 use doyen_core::view::{ClusterView, MemberView};
 use doyen_service::Error;
-use doyen_service::cluster::{self, ShownNames};
+use doyen_service::cluster::ShownNames;
 use doyen_service::contexts::Listed;
 use maud::{Markup, html};
 
 const EVENTS_SHOWN: usize = 20;
 
 pub(super) async fn page(app: &App, caller: &Caller) -> Result<Markup, Error> {
-    let view = cluster::view(&app.service, caller).await?;
+    caller.require(Permission::ClusterRead)?;
+    // `drivers` leaves out the contexts that the caller may not see.
+    let view = app.service.own_view();
     let history = app.extras.console.journal.history(caller);
     // The page must also work without the store.
     let contexts = contexts::live(app, caller).await.unwrap_or_default();

@@ -46,13 +46,19 @@ pub(super) async fn list_page(
     name: Option<&str>,
 ) -> Result<Markup, Error> {
     let (patience, search) = (app.settings.short_timeout, Search::new(name));
-    let live = app
-        .service
-        .patiently(patience, || live(app, caller))
-        .await?;
-    let ended = ended::list(&app.service, caller, &search).await?;
-    let loads = loads(&app.service, caller).await?;
-    let silences = silence::read(&app.service).await?;
+    // Concurrent parts share their read of the contexts.
+    let read = || {
+        Box::pin(async {
+            tokio::try_join!(
+                live(app, caller),
+                super::spares::section(app, caller),
+                ended::list(&app.service, caller, &search),
+                loads(&app.service, caller),
+                silence::read(&app.service)
+            )
+        })
+    };
+    let (live, spares, ended, loads, silences) = app.service.patiently(patience, read).await?;
     let live = live.iter().filter(|context| search.matches(&context.name));
     let live = live.map(|context| {
         let record = &context.record;
@@ -94,7 +100,6 @@ pub(super) async fn list_page(
             p class="empty" { "Only the first " (NAMES_MAX) " names of ended contexts were searched." }
         }
     };
-    let spares = super::spares::section(app, caller).await?;
     Ok(html! {
         (widgets::title_with_search("Contexts", name))
         @if caller.has(Permission::ContextsStart) { (creation_form()) }
@@ -140,7 +145,6 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
     let name = caller
         .visible_name(&record.name, &record.user, &found.owner)
         .unwrap_or(&record.name);
-    let loads = loads(&app.service, caller).await?;
     // This bounds the search of the history, with room for clocks that differ.
     let since = Some(Stamp(record.started.0.saturating_sub(60_000)));
     let mut query = JobQuery {
@@ -148,17 +152,23 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
         ..JobQuery::default()
     };
     query.criteria.context = Some(record.id.to_string());
-    let recent = jobs::recent(app, caller, query).await?;
-    let sessions = sessions::cards(app, caller, &record.id).await?;
-    let history = context_history::card(app, caller, record, &found.owner).await?;
     let path = url("/contexts/", address(record, name));
-    let (objects, sharing) = match record.state.is_final() {
-        true => (html! {}, html! {}),
-        false => (
-            named_objects(app, caller, name).await?,
-            sharing::card(app, caller, (Kind::Context, name), &path).await?,
-        ),
+    let while_live = async {
+        match record.state.is_final() {
+            true => Ok((html! {}, html! {})),
+            false => tokio::try_join!(
+                named_objects(app, caller, name),
+                sharing::card(app, caller, (Kind::Context, name), &path),
+            ),
+        }
     };
+    let (loads, recent, sessions, history, (objects, sharing)) = tokio::try_join!(
+        loads(&app.service, caller),
+        jobs::recent(app, caller, query),
+        sessions::cards(app, caller, &record.id),
+        context_history::card(app, caller, record, &found.owner),
+        Box::pin(while_live),
+    )?;
     Ok(html! {
         div id="context" data-live {
             div class="title" {

@@ -73,25 +73,36 @@ fn tile(label: &str, value: &str, page: &str) -> Markup {
 
 /// The parts that the caller may not read are empty.
 async fn work(app: &App, caller: &Caller) -> Result<Work, Error> {
-    let mut work = Work {
-        live: contexts::live(app, caller).await?,
-        ended: Vec::new(),
-        load: Load::default(),
-        charts: Markup::default(),
-        quotas: Markup::default(),
-        recent: jobs::recent(app, caller, JobQuery::default()).await?,
+    let service = &app.service;
+    let ended = async {
+        match caller.has(Permission::ContextsRead) {
+            true => ended::list(service, caller, &Search::default()).await,
+            false => Ok(ended::Ended::default()),
+        }
     };
-    if caller.has(Permission::ContextsRead) {
-        work.ended = ended::list(&app.service, caller, &Search::default())
-            .await?
-            .contexts;
-    }
-    if caller.has(Permission::JobsRead) {
-        work.load = own_load(&app.service, caller).await?;
-        work.quotas = quotas::card(app, caller).await?;
-        work.charts = charts::last_hour(activity::get(&app.service, caller).await?.as_ref());
-    }
-    Ok(work)
+    let of_jobs = Box::pin(async {
+        if !caller.has(Permission::JobsRead) {
+            return Ok(Default::default());
+        }
+        let (load, quotas, activity) = tokio::try_join!(
+            own_load(service, caller),
+            quotas::card(app, caller),
+            activity::get(service, caller)
+        )?;
+        Ok::<_, Error>((load, quotas, charts::last_hour(activity.as_ref())))
+    });
+    // Concurrent parts share their reads of the live jobs and of the grants.
+    let recent = jobs::recent(app, caller, JobQuery::default());
+    let (live, recent, ended, (load, quotas, charts)) =
+        tokio::try_join!(contexts::live(app, caller), recent, ended, of_jobs)?;
+    Ok(Work {
+        live,
+        ended: ended.contexts,
+        load,
+        charts,
+        quotas,
+        recent,
+    })
 }
 
 /// What `/readyz` tells everybody.

@@ -18,6 +18,7 @@ use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
@@ -26,6 +27,11 @@ pub(crate) struct TestStore {
     pub(crate) model: Mutex<StoreModel>,
     pub(crate) away: AtomicBool,
     pub(crate) reads: AtomicU32,
+    pub(crate) queries: Mutex<Vec<Query>>,
+    /// How long the response to a read takes.
+    pub(crate) round_trip: Mutex<Duration>,
+    /// The pages of this folder cannot be read.
+    pub(crate) failing_folder: Mutex<Option<Key>>,
     /// So many commits are refused before the next one is carried out.
     pub(crate) refuse: AtomicU32,
     /// So many commits are carried out, but their answers are lost.
@@ -37,6 +43,15 @@ pub(crate) struct TestStore {
     clock: AtomicU64,
 }
 
+impl TestStore {
+    async fn travel(&self) {
+        let round_trip = *self.round_trip.lock().unwrap();
+        if !round_trip.is_zero() {
+            tokio::time::sleep(round_trip).await;
+        }
+    }
+}
+
 fn take_one(count: &AtomicU32) -> bool {
     count
         .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1))
@@ -46,6 +61,7 @@ fn take_one(count: &AtomicU32) -> bool {
 #[async_trait]
 impl FolderList for TestStore {
     async fn subfolders(&self, folder: &Key) -> anyhow::Result<Vec<Key>> {
+        self.travel().await;
         let model = self.model.lock().unwrap();
         let folders = model.records().filter_map(|(key, _)| key.folder());
         Ok(folders.filter(|found| found.is_in(folder)).collect())
@@ -74,12 +90,18 @@ impl MetaDataDao for TestStore {
 
     async fn read(&self, query: Query) -> ReadOutcome {
         self.reads.fetch_add(1, Ordering::SeqCst);
-        if self.away.load(Ordering::SeqCst) {
+        self.queries.lock().unwrap().push(query.clone());
+        let failing = self.failing_folder.lock().unwrap().clone();
+        if self.away.load(Ordering::SeqCst)
+            || failing.is_some_and(|folder| query.pages.contains_key(&folder))
+        {
             let reason = String::from("test: away");
             return ReadOutcome::Failed { reason };
         }
         let stamp = Stamp(THEN + self.clock.load(Ordering::SeqCst));
-        ReadOutcome::Snapshot(self.model.lock().unwrap().read(&query, stamp))
+        let found = self.model.lock().unwrap().read(&query, stamp);
+        self.travel().await;
+        ReadOutcome::Snapshot(found)
     }
 
     async fn watch(&self) -> Changes {

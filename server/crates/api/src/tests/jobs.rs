@@ -248,7 +248,7 @@ async fn a_kill_is_awaited_through_all_its_steps_and_no_longer() {
     assert_eq!(world.send(&line, &[], "").await.status, 200);
 }
 
-fn id_hours_ago(hours: u64) -> JobId {
+pub(super) fn id_hours_ago(hours: u64) -> JobId {
     id_seconds_ago(hours * 3600)
 }
 

@@ -243,7 +243,7 @@ pub(super) async fn to_create(
 }
 
 /// The stored name of the caller's live context, for a caller whose name has several spellings.
-/// Release 0.2 allowed one for each spelling; the one that was typed comes first.
+/// Release 0.2 allowed one for each spelling; the one that was typed comes first, then today's.
 async fn live_in_any_case(
     service: &Service,
     caller: &Caller,
@@ -252,15 +252,21 @@ async fn live_in_any_case(
     if !caller.has_several_prefixes() {
         return Ok(None);
     }
-    let typed = caller
+    let is_own =
+        |user: &str, stored: &str| caller.is(user) && caller.own_name(stored) == Some(name);
+    for stored in caller
         .typed_stored_name(name)
-        .unwrap_or_else(|| caller.stored_name(name));
-    let contexts = super::all_live(service).await?.into_iter();
-    let own = contexts
-        .filter(|context| caller.is(&context.user) && caller.own_name(&context.name) == Some(name));
-    Ok(own
-        .map(|context| context.name)
-        .min_by_key(|stored| *stored != typed))
+        .into_iter()
+        .chain([caller.stored_name(name)])
+    {
+        let access = access_to(service, &stored, Usage::Write).await?;
+        if access.is_some_and(|access| is_own(&access.creator, &stored)) {
+            return Ok(Some(stored));
+        }
+    }
+    let mut contexts = super::all_live(service).await?.into_iter();
+    let own = contexts.find(|context| is_own(&context.user, &context.name));
+    Ok(own.map(|context| context.name))
 }
 
 async fn access_to(service: &Service, name: &str, usage: Usage) -> Result<Option<Access>, Error> {

@@ -69,7 +69,7 @@ pub async fn subscribe(
     let caller = caller.clone();
     Ok(Subscription {
         service: Arc::clone(service),
-        renewal: Instant::now() + CHECK_INTERVAL,
+        renewal: next_renewal(service),
         follower: service.extras.followers.admit(&caller)?,
         events: service.transitions.subscribe(service).await?,
         selection: Selection {
@@ -80,6 +80,13 @@ pub async fn subscribe(
         kind,
         job,
     })
+}
+
+/// All subscribers read the grants at the same moments, so that they share the read.
+fn next_renewal(service: &Service) -> Instant {
+    let started = Instant::from_std(service.started);
+    let intervals = started.elapsed().as_millis() / CHECK_INTERVAL.as_millis();
+    started + CHECK_INTERVAL * u32::try_from(intervals + 1).unwrap_or(u32::MAX)
 }
 
 impl Subscription {
@@ -96,7 +103,7 @@ impl Subscription {
                     if matches!(shared.renew(&self.service, caller).await, Ok(false)) {
                         return None;
                     }
-                    self.renewal = Instant::now() + CHECK_INTERVAL;
+                    self.renewal = next_renewal(&self.service);
                     continue;
                 }
                 event = self.events.recv() => event,

@@ -3,6 +3,7 @@
 use super::JobPage;
 use super::filter::{JobClass, position_at};
 use super::index::{self, ENTRIES_MAX, HistoryIndex, Scanned, Step};
+use crate::reads::Listing;
 use crate::{Error, Service};
 use doyen_core::identity::{JobId, hour_of};
 use doyen_core::records::layout::Layout;
@@ -12,8 +13,8 @@ use doyen_core::store::transaction::{Page, Query, Snapshot};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::UNIX_EPOCH;
-use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -24,9 +25,11 @@ const LONG_LIVED_PER_READ: usize = 100;
 /// How many final jobs one read asks for: one that takes long keeps the store from everybody else.
 const FINAL_PER_READ: usize = 2_000;
 /// How many hours of history one read asks for at most; a list that is filled early reads less.
-const HOURS_PER_READ_MAX: u64 = 24;
-/// Up to so many hours are read one by one. With more, a list first asks which of them exist.
-const HOURS_UNLISTED_MAX: u64 = 100;
+const HOURS_PER_READ_MAX: usize = 24;
+/// Up to so many hours are read one by one. With more, a list asks which of them exist.
+const HOURS_UNLISTED_MAX: usize = 6;
+/// The first read waits for no such listing. It has the current hour and the next.
+const FIRST_HOURS: usize = 2;
 const HOUR_MS: u64 = 3_600_000;
 
 /// Adds final jobs until the page is full or the retention is over. `live` was read just before.
@@ -45,21 +48,34 @@ pub(super) async fn add_final(
         start_of(hours.end).min(wanted.end),
     );
     let recent = index::recent();
+    let layout = service.layout()?;
+    let is_long = hours_of(&(floor..position)).count() > HOURS_UNLISTED_MAX;
     let mut walk = Walk {
         service,
-        layout: service.layout()?,
         index: page.filter.is_selective().then_some(&*service.history),
         live,
         begun: Instant::now(),
         recent,
         is_from_top: position >= recent,
         scanned: None,
-        used_hours: OnceCell::new(),
-        hours_per_read: 2,
+        used_hours: is_long.then(|| Listing::beside(service, &layout.hour("done", 0))),
+        long_lived: (wanted.start < oldest)
+            .then(|| Listing::beside(service, &layout.long_lived(0))),
+        layout,
+        hours_per_read: FIRST_HOURS,
         records_per_read: page.limit,
         page,
     };
+    let was_full_early = &service.list_hints.was_full_early;
+    let mut steps = 0;
     while position > floor && !walk.page.is_full() {
+        if steps > 0 || !was_full_early.load(Ordering::Relaxed) {
+            walk.used_hours
+                .iter_mut()
+                .chain(&mut walk.long_lived)
+                .for_each(Listing::begin);
+        }
+        steps += 1;
         let is_wanted = |class: &JobClass| walk.page.filter.admits_class(class);
         let step = (walk.index).map(|index| index.step(floor..position, KEYS_PER_READ, is_wanted));
         position = match step.unwrap_or(Step::Scan { down_to: floor }) {
@@ -74,6 +90,9 @@ pub(super) async fn add_final(
                 }
             }
         };
+    }
+    if is_long {
+        was_full_early.store(steps == 1, Ordering::Relaxed);
     }
     if !walk.page.is_full() && wanted.start < oldest {
         walk.add_long_lived(hours).await?;
@@ -94,10 +113,13 @@ struct Walk<'a> {
     is_from_top: bool,
     /// What has been scanned, and is not in the index yet.
     scanned: Option<Scanned>,
-    /// The hours that have ended jobs, if the store can tell.
-    used_hours: OnceCell<Option<BTreeSet<u64>>>,
+    /// The hours that have ended jobs, if the list spans many. Like the jobs themselves, they must be
+    /// read after `live`.
+    used_hours: Option<Listing<'a>>,
+    /// The hours in which long-lived jobs ended, if the list may reach those.
+    long_lived: Option<Listing<'a>>,
     /// Each read of a scan asks for twice as much as the one before.
-    hours_per_read: u64,
+    hours_per_read: usize,
     records_per_read: usize,
 }
 
@@ -122,38 +144,32 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Reads all records of the last few hours of this range, unless the page is full before. Returns
+    /// Reads all records of the last few used hours of this range, unless the page is full before. Returns
     /// the position that it has reached.
     async fn scan(&mut self, range: Range<Uuid>) -> Result<Uuid, Error> {
-        let hour = |position: Uuid| hour_of(&position.to_string()).unwrap_or(0);
-        let end = hour(range.end) + u64::from(start_of(hour(range.end)) < range.end);
         // Most lists are full after their first read.
-        if self.hours_per_read > 2 && end.saturating_sub(hour(range.start)) > HOURS_UNLISTED_MAX {
+        let is_first = self.hours_per_read == FIRST_HOURS;
+        let listing = self.used_hours.as_mut().filter(|_| !is_first);
+        let hours: Vec<u64> = used_among(hours_of(&range), listing)
+            .await
+            .take(self.hours_per_read)
+            .collect();
+        if hours.is_empty() {
             let folder = self.layout.hour("done", 0);
-            let used = self
-                .used_hours
-                .get_or_init(|| used_hours(self.service, &folder));
-            let next = used
-                .await
-                .as_ref()
-                .map(|used| used.range(..end).next_back());
-            let empty_from = next.map_or(end, |next| next.map_or(0, |hour| hour + 1));
-            if empty_from < end {
-                let empty = start_of(empty_from).max(range.start)..range.end;
-                return Ok(self.see_page(&Snapshot::default(), &folder, empty));
-            }
+            return Ok(self.see_page(&Snapshot::default(), &folder, range));
         }
-        let hours = hour(range.start).max(end.saturating_sub(self.hours_per_read))..end;
         self.hours_per_read = (self.hours_per_read * 2).min(HOURS_PER_READ_MAX);
-        let folders: Vec<Key> =
-            (hours.clone().map(|hour| self.layout.hour("done", hour))).collect();
+        let folders: Vec<Key> = hours
+            .iter()
+            .map(|hour| self.layout.hour("done", *hour))
+            .collect();
         let each = self.page.limit.min(FINAL_PER_READ / folders.len());
         let newest = self
             .service
             .read(backwards(&folders, range.end, each))
             .await?;
         let mut position = range.end;
-        for (hour, folder) in hours.rev().zip(folders.iter().rev()) {
+        for (hour, folder) in hours.into_iter().zip(&folders) {
             let (floor, mut found) = (start_of(hour).max(range.start), Arc::clone(&newest));
             loop {
                 position = self.see_page(&found, folder, floor..position);
@@ -208,11 +224,7 @@ impl Walk<'_> {
     /// Adds final jobs that began before these hours and ended within them.
     async fn add_long_lived(&mut self, hours: Range<u64>) -> Result<(), Error> {
         let earlier = self.layout.hour("done", 0)..self.layout.hour("done", hours.start);
-        let used = match hours.end - hours.start > HOURS_UNLISTED_MAX {
-            true => used_hours(self.service, &self.layout.long_lived(0)).await,
-            false => None,
-        };
-        let hours = hours.filter(|hour| used.as_ref().is_none_or(|used| used.contains(hour)));
+        let hours = used_among(hours, self.long_lived.as_mut()).await;
         let folders: Vec<Key> = hours.map(|hour| self.layout.long_lived(hour)).collect();
         let mut keys = BTreeSet::new();
         for some in folders.chunks(LONG_LIVED_PER_READ) {
@@ -238,11 +250,31 @@ impl Walk<'_> {
     }
 }
 
-/// The hours that have a folder beside this one; `None` if the store cannot tell now.
-async fn used_hours(service: &Service, any_hour: &Key) -> Option<BTreeSet<u64>> {
-    let folders = service.folders_beside(any_hour).await?;
-    let hours = folders.iter().filter_map(|one| one.name().parse().ok());
-    Some(hours.collect())
+/// Those of these hours that have a folder, newest first; all of them if the store does not tell.
+async fn used_among(
+    hours: Range<u64>,
+    listing: Option<&mut Listing<'_>>,
+) -> impl Iterator<Item = u64> + use<> {
+    let mut used = None::<BTreeSet<u64>>;
+    if let Some(listing) = listing
+        && let Some(folders) = listing.folders().await
+    {
+        used = Some(
+            folders
+                .iter()
+                .filter_map(|folder| folder.name().parse().ok())
+                .collect(),
+        );
+    }
+    hours
+        .rev()
+        .filter(move |hour| used.as_ref().is_none_or(|used| used.contains(hour)))
+}
+
+/// The hours that these positions lie in.
+fn hours_of(range: &Range<Uuid>) -> Range<u64> {
+    let hour = |position: Uuid| hour_of(&position.to_string()).unwrap_or(0);
+    hour(range.start)..hour(range.end) + u64::from(start_of(hour(range.end)) < range.end)
 }
 
 fn start_of(hour: u64) -> Uuid {

@@ -1,6 +1,7 @@
 //! The jobs that have not ended. Each context has a folder of them.
 
 use super::without_payloads;
+use crate::reads::Listing;
 use crate::{Error, Service};
 use doyen_core::identity::ContextId;
 use doyen_core::records::context::ContextRecord;
@@ -9,6 +10,7 @@ use doyen_core::records::layout::Layout;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Query;
 use doyen_stores::records::records;
+use std::sync::atomic::Ordering;
 
 /// How many contexts' jobs one read asks for.
 const CONTEXTS_PER_READ: usize = 100;
@@ -28,13 +30,19 @@ pub(crate) async fn all_live(service: &Service) -> Result<Vec<JobRecord>, Error>
 
 /// At least the folders that have jobs.
 async fn folders(service: &Service, layout: &Layout) -> Result<Vec<Key>, Error> {
+    let mut used = Listing::beside(service, &layout.jobs(&ContextId::new("any")));
+    let had_few = &service.list_hints.had_few_contexts;
+    if !had_few.load(Ordering::Relaxed) {
+        used.begin();
+    }
     let folder = layout.contexts();
     let few = Query::default().with_page(folder.clone(), CONTEXTS_UNLISTED_MAX);
     let few = service.read(few).await?;
-    let contexts: Vec<ContextRecord> = if few.more.contains(&folder) {
-        let any = layout.jobs(&ContextId::new("any"));
-        if let Some(used) = service.folders_beside(&any).await {
-            return Ok(used);
+    let has_more = few.more.contains(&folder);
+    had_few.store(!has_more, Ordering::Relaxed);
+    let contexts: Vec<ContextRecord> = if has_more {
+        if let Some(used) = used.folders().await {
+            return Ok(used.to_vec());
         }
         service.read_contexts().await?.0
     } else {

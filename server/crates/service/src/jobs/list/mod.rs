@@ -27,6 +27,7 @@ use doyen_stores::records::record;
 use filter::{JobClass, JobFilter};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use uuid::Uuid;
 
 /// The most jobs of one answer, whatever `limit` says.
@@ -36,6 +37,15 @@ const JOB_BYTES: usize = 1_500;
 const ENTRY_BYTES: usize = 200;
 /// The door has reserved so much for any list.
 const UNCHARGED_BYTES_MAX: usize = 1 << 20;
+
+/// What the last list found. Unless that had no use for a listing of folders, the next one begins it
+/// a round trip early. No result depends on this.
+#[derive(Default)]
+pub(crate) struct Hints {
+    had_few_contexts: AtomicBool,
+    /// The newest hours filled its page.
+    was_full_early: AtomicBool,
+}
 
 /// Which jobs to list.
 #[derive(Default)]
@@ -78,8 +88,8 @@ pub async fn list(service: &Service, caller: &Caller, query: &JobQuery) -> Resul
 /// The load of the jobs that the caller's list has.
 pub async fn own_load(service: &Service, caller: &Caller) -> Result<Load, Error> {
     caller.require(Permission::JobsRead)?;
-    let (mut load, jobs) = (Load::default(), all_live(service).await?);
-    let shared = SharedContexts::of(service, caller).await?;
+    let (jobs, shared) = tokio::try_join!(all_live(service), SharedContexts::of(service, caller))?;
+    let mut load = Load::default();
     jobs.iter()
         .filter(|job| caller.may_access(&job.user) || shared.contains(&job.context))
         .for_each(|job| load.add(job));
@@ -132,14 +142,16 @@ impl JobPage {
             uncharged: 0,
             is_out_of_memory: false,
         };
-        page.filter.selection.shared = SharedContexts::of(service, caller).await?;
         let reads_history = page.filter.admits_final_jobs();
         if reads_history && page.filter.is_selective() {
             service.history.touch(service, &service.layout()?);
         }
         let mut live = BTreeSet::new();
         // Live ones first: a job that becomes final between the two reads is seen twice, never missed.
-        for job in all_live(service).await? {
+        let (jobs, shared) =
+            tokio::try_join!(all_live(service), SharedContexts::of(service, caller))?;
+        page.filter.selection.shared = shared;
+        for job in jobs {
             live.extend(Uuid::try_parse(job.id.as_str()));
             if page.filter.admits_position(job.id.as_str()) && page.filter.admits(&job) {
                 page.jobs.insert(job.id.to_string(), job);
