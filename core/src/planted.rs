@@ -486,6 +486,8 @@ mod catalogue {
         AdmitsInArrivalOrder "admits-in-arrival-order" ["fair_goodput"],
         /// Requests that wait for an unavailable store are refused as if it were overloaded (A5).
         OutageIsOverload "outage-is-overload" ["fair_goodput"],
+        /// All of the store's response time counts as load (A9).
+        LatenessIsLoad "lateness-is-load" ["harmless_distance"],
 
         // Teams
         /// A late commit hits the next binary of the same name (O2).

@@ -289,6 +289,11 @@ impl<T> Handle<'_, T> {
         store.is_reachable().then(|| store.reachable_since())
     }
 
+    /// What the store seems to take for an operation without load (rule A9).
+    pub(crate) fn store_distance(&self) -> std::time::Duration {
+        self.operations.distance()
+    }
+
     pub(crate) fn is_connected(&self, peer: &Identity) -> bool {
         self.protocol.links.connected().contains(peer)
     }

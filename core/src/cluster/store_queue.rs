@@ -7,6 +7,7 @@ use crate::input::Ticket;
 use crate::load::{Access, Priority, Window};
 use crate::store::transaction::{Query, Transaction};
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 /// An operation waits for at most this many store timeouts.
 const WAIT_TIMEOUTS_MAX: u32 = 4;
@@ -92,6 +93,10 @@ impl<T> StoreQueue<T> {
         {
             self.send(state, operation);
         }
+    }
+
+    pub(super) fn distance(&self) -> Duration {
+        self.window.distance()
     }
 
     fn send(&mut self, state: &mut State, mut operation: Pending<T>) {

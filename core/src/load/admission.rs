@@ -1,4 +1,4 @@
-//! Decides which requests a server works on, before anything is read or written (rules A2 to A5).
+//! Decides which requests a server works on, before anything is read or written (rules A2 to A5, A10).
 //!
 //! | a request is | until |
 //! | --- | --- |
@@ -8,8 +8,9 @@
 //! A request that outlasts its seat waits for a job or a context, which costs the store little.
 
 use super::flow::{Class, EntryId, Flow};
-use super::limit::{Access, Limit};
+use super::limit::{Access, Limit, MAX, Scope, Target};
 use super::response_time::ResponseTime;
+use super::throughput::Throughput;
 use crate::config::Times;
 use crate::planted::planted;
 use crate::time::Time;
@@ -19,6 +20,10 @@ use std::time::Duration;
 
 /// A short synchronous job needs about as many store operations in sequence.
 const SEAT_ROUND_TRIPS: u32 = 8;
+/// Waiting requests fill the seats before a distant store within so many round trips.
+const PACE_ROUND_TRIPS: u32 = 4;
+/// The limit grows from its initial value to its maximum within so many.
+const GRACE_ROUND_TRIPS: u32 = 12;
 /// A request needs some time to reach the store, however fast that is.
 const SEAT_TIME_MIN: Duration = Duration::from_millis(10);
 /// Seats beyond the limit, for flows that hold less than an equal share. Flows that stop work may
@@ -26,6 +31,10 @@ const SEAT_TIME_MIN: Duration = Duration::from_millis(10);
 const RESERVE_SEATS: usize = 4;
 /// Waiting requests of all users together.
 pub(super) const WAITING_MAX: usize = 1_024;
+/// So many refusals show that a queue is from a flood that goes on, not from a burst.
+const FLOOD_REFUSALS: usize = 4;
+/// A request waits so many times longer for a stall to end than for its turn in an overload.
+const STALL_FACTOR: u32 = 4;
 /// How often the timeouts of waiting requests are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// A server counts as overloaded for this long after a refusal.
@@ -75,9 +84,12 @@ pub struct Admission {
     outage_timeout: Duration,
     limit: Limit,
     store: ResponseTime,
+    throughput: BTreeMap<Class, Throughput>,
     /// The flows with a seat or a waiting request.
     flows: BTreeMap<FlowKey, Flow>,
     waiting: BTreeMap<EntryId, FlowKey>,
+    /// The newest requests that were admitted and have no answer yet, with or without a seat.
+    admitted: BTreeMap<EntryId, (FlowKey, Time)>,
     /// Oldest first.
     seats: VecDeque<Seat>,
     /// How many of the seats are reserve seats.
@@ -86,6 +98,8 @@ pub struct Admission {
     /// Counts arrivals and admissions.
     sequence: u64,
     checked: Time,
+    /// When the next waiting request may be admitted to a distant store.
+    paced_until: Time,
     refused: Option<Time>,
 }
 
@@ -106,13 +120,16 @@ impl Admission {
             outage_timeout: times.gateway_hold,
             limit: Limit::default(),
             store: ResponseTime::default(),
+            throughput: BTreeMap::new(),
             flows: BTreeMap::new(),
             waiting: BTreeMap::new(),
+            admitted: BTreeMap::new(),
             seats: VecDeque::new(),
             decisions: VecDeque::new(),
             reserve_taken: 0,
             sequence: 0,
             checked: Time::ZERO,
+            paced_until: Time::ZERO,
             refused: None,
         }
     }
@@ -125,7 +142,9 @@ impl Admission {
         let id = EntryId(self.sequence);
         let key = (class, Arc::from(user));
         let held = self.flows.get(&key).map_or(0, |flow| flow.seats);
-        let has_seat = self.has_seat_for(class, held);
+        // A paused store works off every retry of a seated request before it serves anybody.
+        let must_wait = held >= RESERVE_SEATS && (self.is_outage(now) || now < self.paced_until);
+        let has_seat = !must_wait && self.has_seat_for(class, held);
         planted!(AdmitsEverything => let has_seat = true);
         if has_seat {
             self.seat(now, id, key);
@@ -139,6 +158,7 @@ impl Admission {
 
     /// A request was answered, or its client has gone.
     pub fn leave(&mut self, now: Time, id: EntryId) {
+        self.count_answer(now, id);
         if let Some(key) = self.waiting.remove(&id) {
             self.change_flow(&key, |flow| flow.remove(id));
         } else if let Some(index) = self.seats.iter().position(|seat| seat.id == id) {
@@ -159,15 +179,17 @@ impl Admission {
             self.flows.values_mut().for_each(Flow::defer);
         }
         self.store.succeeded(now, now.since(sent));
-        self.measure(now, access, sent);
+        self.limit.measure(access, now.since(sent), self.target());
+        self.adjust(now);
     }
 
     /// An operation has failed, or has timed out.
     pub fn store_failed(&mut self, now: Time, access: Access, sent: Time) {
         self.store.ended();
         // A quick failure is no sign of spare capacity.
-        if now.since(sent) > self.target() {
-            self.measure(now, access, sent);
+        if now.since(sent) > self.target().near() {
+            self.limit.timed_out(access);
+            self.adjust(now);
         }
     }
 
@@ -186,11 +208,12 @@ impl Admission {
             self.checked = now;
             self.check_timeouts(now);
         }
-        while let Some(key) = self.next_flow().filter(|_| !self.is_outage(now)) {
+        while let Some(key) = self.next_flow(now).filter(|_| !self.is_outage(now)) {
             let id = self.flows.get_mut(&key).and_then(Flow::pop_next);
             let id = id.expect("the next flow has a waiting request");
             self.waiting.remove(&id);
             self.seat(now, id, key);
+            self.pace(now);
         }
     }
 
@@ -216,13 +239,59 @@ impl Admission {
             waiting: self.waiting.len(),
             delay: delays.max().unwrap_or_default(),
             response_time: self.store.smoothed(),
-            is_overloaded: (self.refused).is_some_and(|at| now.since(at) < OVERLOADED_FOR),
+            is_overloaded: self.is_overloaded(now),
         }
     }
 
     /// The response time of the store above which fewer requests are admitted.
-    fn target(&self) -> Duration {
-        self.store_timeout / 5
+    const fn target(&self) -> Target {
+        Target {
+            timeout: self.store_timeout,
+            scope: Scope::Seats,
+        }
+    }
+
+    fn is_overloaded(&self, now: Time) -> bool {
+        self.refused
+            .is_some_and(|at| now.since(at) < OVERLOADED_FOR)
+    }
+
+    /// How much later the idle store responds than one that is near.
+    fn distance(&self) -> Duration {
+        self.limit
+            .distance()
+            .saturating_sub(self.target().near() / 2)
+    }
+
+    /// Spreads a queue's admissions over some round trips. Together they would make a distant store
+    /// time out, and return together for each of their operations.
+    fn pace(&mut self, now: Time) {
+        let seats = u32::try_from(self.limit.get()).unwrap_or(u32::MAX);
+        let from = self.paced_until.clamp(now.before(CHECK_INTERVAL), now);
+        self.paced_until = from.after(self.distance() * PACE_ROUND_TRIPS / seats);
+    }
+
+    /// The time that the limit needs to open for a distant store. It does not count as a wait.
+    fn grace(&self, now: Time) -> Duration {
+        if self.is_overloaded(now) || self.limit.is_congested(now) {
+            return Duration::ZERO;
+        }
+        self.limit.distance().min(self.distance() * 2) * GRACE_ROUND_TRIPS
+    }
+
+    fn count_answer(&mut self, now: Time, id: EntryId) {
+        let Some((key, admitted)) = self.admitted.remove(&id) else {
+            return;
+        };
+        // A rate that leaves a standing queue is the store's capacity, not the usual demand.
+        let keeps_up = self
+            .flows
+            .get(&key)
+            .is_none_or(|flow| flow.delay(now) < self.store_timeout / 2);
+        if keeps_up && !self.is_overloaded(now) {
+            let throughput = self.throughput.entry(key.0).or_default();
+            throughput.answered(now, admitted, self.outage_timeout);
+        }
     }
 
     /// A request is refused at once if it would wait for longer, and after twice this time anyway.
@@ -236,10 +305,9 @@ impl Admission {
         self.store.silence(now) >= self.store_timeout
     }
 
-    fn measure(&mut self, now: Time, access: Access, sent: Time) {
-        self.limit.measure(access, now.since(sent));
-        self.limit
-            .adjust(now, self.target(), self.seats.len() - self.reserve_taken);
+    fn adjust(&mut self, now: Time) {
+        let in_use = self.seats.len() - self.reserve_taken;
+        self.limit.adjust(now, self.target(), in_use);
         self.step(now);
     }
 
@@ -266,9 +334,10 @@ impl Admission {
     }
 
     /// The flow with the fewest seats goes next, so that costly requests gain a user nothing.
-    fn next_flow(&self) -> Option<FlowKey> {
+    fn next_flow(&self, now: Time) -> Option<FlowKey> {
         let ready = self.flows.iter().filter(|((class, _), flow)| {
-            flow.waiting() > 0 && self.has_seat_for(*class, flow.seats)
+            let is_due = now >= self.paced_until || flow.seats < RESERVE_SEATS;
+            flow.waiting() > 0 && is_due && self.has_seat_for(*class, flow.seats)
         });
         let next = ready.min_by_key(|(_, flow)| (flow.seats, flow.turn));
         next.map(|(key, _)| key.clone())
@@ -279,13 +348,24 @@ impl Admission {
             return (key.0 == Class::Read).then_some(Refusal::StoreUnavailable);
         }
         let wait_max = self.wait_max();
+        let grace = self.grace(now);
+        let is_stalled = self
+            .flows
+            .get(key)?
+            .is_stalled(now, self.throughput.get(&key.0));
         // Only the time in which the store responded counts: its silence may become an outage.
         let now = self.store.silent_since().unwrap_or(now);
         let flow = self.flows.get_mut(key)?;
+        let grace = if flow.is_impatient || flow.waiting() > MAX {
+            Duration::ZERO
+        } else {
+            grace
+        };
         let allowed = if flow.refused.is_some_and(|at| now.since(at) < wait_max / 2) {
             // A long queue would serve no more requests, and impatient clients would leave it.
             wait_max / 5
-        } else if flow.delay(now) >= wait_max / 2 {
+        } else if flow.delay(now) >= wait_max / 2 + grace && !is_stalled {
+            flow.refusals = 0;
             wait_max
         } else {
             // A shorter delay may be a burst, and says little about the rate.
@@ -295,6 +375,7 @@ impl Admission {
             return None;
         }
         flow.refused = Some(now);
+        flow.refusals += 1;
         Some(Refusal::Delay)
     }
 
@@ -318,16 +399,29 @@ impl Admission {
 
     fn check_timeouts(&mut self, now: Time) {
         let is_outage = self.is_outage(now);
-        let timeout = (self.wait_max() * 2).min(self.outage_timeout);
+        let wait_max = self.wait_max();
+        let timeout = (wait_max * 2 + self.grace(now)).min(self.outage_timeout);
+        let responded = self.store.silent_since().unwrap_or(now);
         let mut expired = Vec::new();
         for ((class, _), flow) in &mut self.flows {
             if is_outage {
                 flow.defer();
             }
+            let timeout = match flow.is_stalled(now, self.throughput.get(class)) {
+                true => (timeout * STALL_FACTOR).min(self.outage_timeout),
+                false => timeout,
+            };
+            let is_flood = flow.refusals >= FLOOD_REFUSALS
+                && flow.refused.is_some_and(|at| now.since(at) < wait_max / 2);
             let deferred_timeout = match class {
                 Class::Read if is_outage => Duration::ZERO,
+                // A flood leaves them no seat.
+                _ if is_flood && !is_outage && flow.refusals >= flow.waiting() => timeout,
                 _ => self.outage_timeout,
             };
+            while is_flood && let Some(id) = flow.pop_surplus(responded, wait_max / 4) {
+                expired.push((id, Refusal::Delay));
+            }
             while let Some(id) = flow.pop_expired(now, timeout) {
                 expired.push((id, Refusal::Delay));
             }
@@ -346,6 +440,10 @@ impl Admission {
         let flow = self.flows.entry(key.clone()).or_default();
         flow.seats += 1;
         flow.turn = self.sequence;
+        self.admitted.insert(id, (key.clone(), now));
+        if self.admitted.len() > WAITING_MAX {
+            self.admitted.pop_first();
+        }
         let is_reserve = self.is_full();
         self.reserve_taken += usize::from(is_reserve);
         self.seats.push_back(Seat {

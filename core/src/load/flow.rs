@@ -1,5 +1,6 @@
 //! The requests of one user and class that wait for admission.
 
+use super::throughput::Throughput;
 use crate::time::Time;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -40,6 +41,10 @@ pub(super) struct Flow {
     pub(super) turn: u64,
     /// When a request of it was last refused on arrival.
     pub(super) refused: Option<Time>,
+    /// Its refusals on arrival since it last had none for a while.
+    pub(super) refusals: usize,
+    /// A client has hung up while its request waited.
+    pub(super) is_impatient: bool,
     queue: VecDeque<Waiter>,
     /// The requests that have waited through an outage. They get the capacity that `queue` leaves,
     /// so that new requests are served as soon as the store is back.
@@ -58,7 +63,11 @@ impl Flow {
 
     /// Takes the request to admit next.
     pub(super) fn pop_next(&mut self) -> Option<EntryId> {
-        let next = (self.queue.pop_front()).or_else(|| self.deferred.pop_front())?;
+        let next = self.queue.pop_front().or_else(|| match self.is_impatient {
+            // The clients of the oldest ones would be gone before their answers.
+            true => self.deferred.pop_back(),
+            false => self.deferred.pop_front(),
+        })?;
         self.admitted += 1;
         Some(next.id)
     }
@@ -73,12 +82,21 @@ impl Flow {
         pop_older(&mut self.queue, now, timeout)
     }
 
+    /// The same, but it leaves a short queue, so that no seat stays empty.
+    pub(super) fn pop_surplus(&mut self, now: Time, timeout: Duration) -> Option<EntryId> {
+        if self.queue.len() <= SHORT_QUEUE {
+            return None;
+        }
+        self.pop_expired(now, timeout)
+    }
+
     /// Takes a request that has waited for `timeout` through an outage.
     pub(super) fn pop_expired_deferred(&mut self, now: Time, timeout: Duration) -> Option<EntryId> {
         pop_older(&mut self.deferred, now, timeout)
     }
 
     pub(super) fn remove(&mut self, id: EntryId) {
+        self.is_impatient = true;
         for queue in [&mut self.queue, &mut self.deferred] {
             if let Ok(index) = queue.binary_search_by_key(&id, |waiter| waiter.id) {
                 queue.remove(index);
@@ -98,6 +116,12 @@ impl Flow {
     pub(super) fn delay(&self, now: Time) -> Duration {
         let oldest = self.queue.front();
         oldest.map_or(Duration::ZERO, |oldest| now.since(oldest.arrived))
+    }
+
+    /// Whether its clients wait, and send no more than the server has recently answered (A10).
+    pub(super) fn is_stalled(&self, now: Time, recent: Option<&Throughput>) -> bool {
+        let covers = |recent: &Throughput| recent.covers(now, self.queue.len(), self.delay(now));
+        !self.is_impatient && self.refused.is_none() && recent.is_some_and(covers)
     }
 
     /// How long a new request would wait, at the rate at which the oldest one has advanced.

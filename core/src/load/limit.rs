@@ -1,5 +1,6 @@
-//! A concurrency limit that follows the store's response time (rule A1).
+//! A concurrency limit that follows the store's response time (rules A1, A9).
 
+use super::baseline::{Baseline, Estimate};
 use crate::time::Time;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use std::time::Duration;
 pub(super) const INITIAL: usize = 32;
 pub(super) const MIN: usize = 4;
 pub(super) const MAX: usize = 256;
+const CONGESTED_ROUNDS: u32 = 20;
 
 /// A kind of store operation. Each is measured by itself, because fast reads would hide slow commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,33 +20,110 @@ pub enum Access {
     Commit,
 }
 
+/// What a limit counts. Seats yield to windows: they fall sooner and further, and grow more slowly.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Scope {
+    Seats,
+    Window,
+}
+
+/// The response time that a limit aims at.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Target {
+    pub(super) scope: Scope,
+    pub(super) timeout: Duration,
+}
+
+/// What a round's response time says about the store, from best to worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Signal {
+    #[default]
+    Idle,
+    Light,
+    DistantLight,
+    Busy,
+    Late,
+    DistantLate,
+}
+
+impl Target {
+    /// The target for a store that is near.
+    pub(super) fn near(self) -> Duration {
+        self.timeout / self.divisor()
+    }
+
+    const fn divisor(self) -> u32 {
+        match self.scope {
+            Scope::Seats => 5,
+            Scope::Window => 2,
+        }
+    }
+
+    fn judge(self, took: Duration, baseline: Duration) -> Signal {
+        if baseline <= self.near() / 2 {
+            return match took {
+                _ if took > self.near() => Signal::Late,
+                _ if took > self.near() / 2 => Signal::Busy,
+                _ if took > self.near() / 8 => Signal::Light,
+                _ => Signal::Idle,
+            };
+        }
+        let left = self.timeout.saturating_sub(baseline);
+        let margin = left.clamp(baseline / 3, baseline * 2) / self.divisor();
+        let margin = margin.max(self.near().saturating_sub(baseline));
+        match took.saturating_sub(baseline) {
+            queued if queued > margin => Signal::DistantLate,
+            queued if queued > margin / 2 => Signal::Busy,
+            _ => Signal::DistantLight,
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Limit {
     value: usize,
+    reads: Baseline,
+    commits: Baseline,
     round: Round,
+    cut: Option<Cut>,
+    /// Until when the store counts as congested, because a cut has shortened its responses.
+    congested_until: Time,
 }
 
-/// The measurements since the last adjustment.
+/// The time since the last adjustment.
 #[derive(Clone, Debug, Default)]
 struct Round {
     began: Option<Time>,
-    reads: Mean,
-    commits: Mean,
+    /// What was in use when it began, which is about when its operations were sent.
+    in_use: usize,
     /// Something had to wait for the limit.
     was_reached: bool,
 }
 
+/// The decreases since the store became late.
+#[derive(Clone, Copy, Debug)]
+struct Cut {
+    limit_before: usize,
+    took_max: Duration,
+}
+
+/// What a round has shown, for the worse kind of operation.
 #[derive(Clone, Copy, Debug, Default)]
-struct Mean {
-    sum: Duration,
-    count: u32,
+struct Verdict {
+    signal: Signal,
+    took: Estimate,
+    has_baseline_risen: bool,
 }
 
 impl Default for Limit {
     fn default() -> Self {
         Self {
             value: INITIAL,
+            reads: Baseline::default(),
+            commits: Baseline::default(),
             round: Round::default(),
+            cut: None,
+            congested_until: Time::ZERO,
         }
     }
 }
@@ -54,45 +133,127 @@ impl Limit {
         self.value
     }
 
+    /// What the slower kind of operation seems to take without load.
+    pub(super) fn distance(&self) -> Duration {
+        self.reads.presumed().max(self.commits.presumed())
+    }
+
+    pub(super) fn is_congested(&self, now: Time) -> bool {
+        now < self.congested_until
+    }
+
     /// Notes that something waits for the limit. One that is never reached does not grow.
     pub(super) const fn reached(&mut self) {
         self.round.was_reached = true;
     }
 
-    pub(super) const fn measure(&mut self, access: Access, took: Duration) {
-        let mean = match access {
-            Access::Read => &mut self.round.reads,
-            Access::Commit => &mut self.round.commits,
-        };
-        mean.sum = mean.sum.saturating_add(took);
-        mean.count = mean.count.saturating_add(1);
+    pub(super) fn measure(&mut self, access: Access, took: Duration, target: Target) {
+        match took < target.timeout {
+            true => self.baseline(access).measure(took),
+            false => self.timed_out(access),
+        }
     }
 
-    /// Moves the limit towards the `target` response time, at most once within that time.
-    pub(super) fn adjust(&mut self, now: Time, target: Duration, in_use: usize) {
-        if now.since(*self.round.began.get_or_insert(now)) < target {
+    pub(super) const fn timed_out(&mut self, access: Access) {
+        self.baseline(access).timed_out();
+    }
+
+    /// Moves the limit towards the target, at most once in a round.
+    pub(super) fn adjust(&mut self, now: Time, target: Target, in_use: usize) {
+        let age = now.since(*self.round.began.get_or_insert(now));
+        let is_awaited = !self.reads.is_timing_out() && self.commits.is_awaited(age);
+        if age < self.round_time(target) || is_awaited {
             return;
         }
-        let round = std::mem::take(&mut self.round);
-        self.round.began = Some(now);
-        let mean = |mean: Mean| mean.sum.checked_div(mean.count).unwrap_or_default();
-        let took = mean(round.reads).max(mean(round.commits));
+        let verdict = self.judge_round(now, target);
+        self.review_cut(now, verdict, target);
         let value = self.value;
-        let next = if took > target {
-            // With little in use, the delay has another cause. With more than the limit in use, the
-            // last decrease has not taken effect yet.
-            let is_cause = in_use >= value.min(INITIAL) / 2 && in_use <= value;
-            if is_cause { in_use * 3 / 4 } else { value }
-        } else if !round.was_reached {
+        let divisor = target.divisor() as usize;
+        // With little in use, the delay has another cause. With more than the limit in use, the
+        // last decrease has not taken effect yet.
+        let is_cause = in_use >= value.min(INITIAL) / 2 && in_use <= value;
+        let next = match verdict.signal {
+            Signal::Late | Signal::DistantLate if !is_cause => value,
+            Signal::Late => in_use * 3 / 4,
+            // This empties the queue, which corrects a baseline that includes a part of it.
+            Signal::DistantLate => in_use * 5 / 8,
             // The next load may be more costly than the one that set the limit.
-            INITIAL.max(in_use).clamp(value - value / 8, value + 1)
-        } else if took > target / 2 {
-            value + 1
-        } else if took > target / 8 {
-            value + value / 4
-        } else {
-            value * 2
+            _ if !self.round.was_reached => INITIAL.max(in_use).clamp(value - value / 8, value + 1),
+            Signal::Busy => value + 1,
+            Signal::DistantLight if self.is_congested(now) => {
+                value + value.div_ceil(divisor.pow(2))
+            }
+            Signal::DistantLight => value + value.div_ceil(divisor),
+            Signal::Light => value + value / 4,
+            Signal::Idle => value * 2,
         };
-        self.value = next.clamp(MIN, MAX);
+        if verdict.signal >= Signal::Late && is_cause {
+            self.cut.get_or_insert(Cut {
+                limit_before: value,
+                took_max: verdict.took.min,
+            });
+        }
+        self.value = next.clamp(self.min(target), MAX);
+        self.round = Round {
+            began: Some(now),
+            in_use,
+            ..Round::default()
+        };
+    }
+
+    const fn baseline(&mut self, access: Access) -> &mut Baseline {
+        match access {
+            Access::Read => &mut self.reads,
+            Access::Commit => &mut self.commits,
+        }
+    }
+
+    fn round_time(&self, target: Target) -> Duration {
+        target.near().max(self.distance())
+    }
+
+    /// A small window before a distant store would starve the work that the seats have admitted.
+    fn min(&self, target: Target) -> usize {
+        let is_distant = self.reads.get().max(self.commits.get()) > target.near() / 2;
+        match target.scope {
+            Scope::Window if is_distant => INITIAL,
+            Scope::Window | Scope::Seats => MIN,
+        }
+    }
+
+    fn judge_round(&mut self, now: Time, target: Target) -> Verdict {
+        // The limits of other processes can keep a queue level for a while.
+        let proof = target.timeout * if self.is_congested(now) { 4 } else { 2 };
+        let mut verdict = Verdict::default();
+        if self.reads.is_timing_out() || self.commits.is_timing_out() {
+            verdict.signal = Signal::Late;
+            verdict.took.min = Duration::MAX;
+        }
+        for baseline in [&mut self.reads, &mut self.commits] {
+            let before = baseline.get();
+            if let Some(took) = baseline.end_round(now, self.round.in_use, proof) {
+                verdict.signal = verdict.signal.max(target.judge(took.min, baseline.get()));
+                verdict.took.min = verdict.took.min.max(took.min);
+                verdict.took.max = verdict.took.max.max(took.max);
+                verdict.has_baseline_risen |= baseline.get() > before;
+            }
+        }
+        verdict
+    }
+
+    /// Once the store is no longer late, a cut has either shown congestion or is undone.
+    fn review_cut(&mut self, now: Time, verdict: Verdict, target: Target) {
+        let Some(mut cut) = self.cut.take() else {
+            return;
+        };
+        if verdict.signal >= Signal::Late {
+            cut.took_max = cut.took_max.max(verdict.took.min);
+            self.cut = Some(cut);
+        } else if verdict.took.max < cut.took_max / 8 * 7 {
+            self.congested_until = now.after(self.round_time(target) * CONGESTED_ROUNDS);
+        } else if verdict.has_baseline_risen {
+            self.value = cut.limit_before;
+            self.congested_until = now;
+        }
     }
 }

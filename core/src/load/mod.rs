@@ -6,11 +6,13 @@
 //! in every other process, without a message between them.
 
 mod admission;
+mod baseline;
 mod flow;
 mod limit;
 mod response_time;
 #[cfg(test)]
 mod tests;
+mod throughput;
 mod urgency;
 mod window;
 

@@ -1,6 +1,6 @@
 //! Bounds the store operations that one process has in flight (rule A6).
 
-use super::limit::{Access, Limit};
+use super::limit::{Access, Limit, Scope, Target};
 use crate::input::Ticket;
 use crate::time::Time;
 use std::collections::BTreeMap;
@@ -44,6 +44,11 @@ impl Window {
         self.in_flight.len()
     }
 
+    /// What the store seems to take for an operation without load (rule A9).
+    pub(crate) fn distance(&self) -> Duration {
+        self.limit.distance()
+    }
+
     pub(crate) fn sent(&mut self, now: Time, ticket: Ticket, access: Access) {
         self.in_flight.insert(ticket, (access, now));
     }
@@ -57,12 +62,18 @@ impl Window {
         store_timeout: Duration,
     ) {
         let in_use = self.in_flight.len();
-        let target = store_timeout / 2;
-        if let Some((access, sent)) = self.in_flight.remove(&ticket)
-            && (has_responded || now.since(sent) > target)
-        {
-            self.limit.measure(access, now.since(sent));
-            self.limit.adjust(now, target, in_use);
+        let target = Target {
+            timeout: store_timeout,
+            scope: Scope::Window,
+        };
+        let Some((access, sent)) = self.in_flight.remove(&ticket) else {
+            return;
+        };
+        match now.since(sent) {
+            took if has_responded => self.limit.measure(access, took, target),
+            took if took > target.near() => self.limit.timed_out(access),
+            _ => return,
         }
+        self.limit.adjust(now, target, in_use);
     }
 }

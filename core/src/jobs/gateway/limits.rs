@@ -6,6 +6,7 @@ use crate::jobs::purpose::NodeHandle;
 use crate::output::Answer;
 use crate::planted::planted;
 use crate::records::job::JobRefusal;
+use std::time::Duration;
 
 /// The limit on the total context settings in held requests: the holder keeps the operations of all
 /// gateways in memory.
@@ -14,6 +15,8 @@ const HELD_SETTINGS_MIB_MAX: usize = 1;
 const RESERVE_DIVISOR: usize = 4;
 /// A user may use the reserve while holding at most the limit divided by this.
 const SHARE_DIVISOR: usize = 20;
+/// A driver's acknowledgement of a job needs about as many store operations in sequence.
+const PICKUP_ROUND_TRIPS: u32 = 4;
 
 impl Gateway {
     /// Describes the limit that one more request would exceed, if any.
@@ -42,7 +45,7 @@ impl Gateway {
             let waiting = self.held.values().filter(competes);
             let arrivals = waiting.filter_map(|held| held.unacknowledged_since);
             let slots = node.limits().jobs_per_context as usize;
-            context.check_backlog(node.now(), node.times().store_call, slots, arrivals);
+            context.check_backlog(node.now(), round(node), slots, arrivals);
             let limit = context.refuse(node.now(), count)?;
             return Some(format!(
                 "{limit} of your jobs wait for this context's driver"
@@ -93,7 +96,7 @@ impl Gateway {
         if has_no_slot {
             return context.mark_busy(node.now(), slots);
         }
-        context.acknowledged(node.now(), node.times().store_call, slots, |time| {
+        context.acknowledged(node.now(), round(node), slots, |time| {
             let others = (self.held.values())
                 .filter(|other| other.wrote && other.asked.shared_context() == Some(name));
             let arrivals = others.filter_map(|other| other.unacknowledged_since);
@@ -109,6 +112,12 @@ impl Gateway {
             || (total - limit <= limit / RESERVE_DIVISOR
                 && own.map(&size).sum::<usize>() <= limit / SHARE_DIVISOR)
     }
+}
+
+/// The time over which a driver's backlog is judged. Jobs on their way through a distant store are none.
+fn round(node: &NodeHandle<'_>) -> Duration {
+    let pickup = node.store_distance() * PICKUP_ROUND_TRIPS;
+    pickup.max(node.times().store_call)
 }
 
 impl Request {

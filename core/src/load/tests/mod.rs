@@ -1,7 +1,10 @@
 //! Tests of the admission and of the limit. The simulator's suite `overload` tests them in a cluster.
 
+mod model;
+mod sites;
+
 use super::admission::WAITING_MAX;
-use super::limit::{INITIAL, Limit, MAX, MIN};
+use super::limit::{INITIAL, Limit, MAX, MIN, Scope, Target};
 use super::*;
 use crate::config::Times;
 use crate::time::Time;
@@ -38,12 +41,14 @@ impl Server {
     }
 
     fn run(&mut self, round_trips: u32) {
-        for _ in 0..round_trips {
-            let sent = self.now;
-            self.now = sent.after(ROUND_TRIP);
-            self.admission.store_responded(self.now, Access::Read, sent);
-            self.admission.store_called(self.now);
-        }
+        (0..round_trips).for_each(|_| self.respond_after(ROUND_TRIP));
+    }
+
+    fn respond_after(&mut self, took: Duration) {
+        let sent = self.now;
+        self.now = sent.after(took);
+        self.admission.store_responded(self.now, Access::Read, sent);
+        self.admission.store_called(self.now);
     }
 
     fn pause_store(&mut self, seconds: u64) {
@@ -152,6 +157,21 @@ fn writes_wait_through_an_outage_and_then_yield_to_new_ones() {
 }
 
 #[test]
+fn an_outage_seats_four_and_then_the_newest_of_impatient_clients() {
+    let (mut server, seated) = Server::full();
+    server.pause_store(2);
+    for id in seated {
+        server.admission.leave(server.now, id);
+    }
+    let sent = server.send(100, "flood", Class::Write);
+    assert_eq!(server.count(&sent, Some(Ok(()))), 4);
+    server.admission.leave(server.now, sent[4]);
+    server.run(1);
+    assert_eq!(server.count(&sent[99..], Some(Ok(()))), 1);
+    assert_eq!(server.count(&sent[5..50], None), 45);
+}
+
+#[test]
 fn the_wait_for_an_unavailable_store_ends_with_the_operation_timeout() {
     let (mut server, _) = Server::full();
     let waiting = server.send(3, "flood", Class::Write);
@@ -170,21 +190,26 @@ fn the_limit_follows_the_slower_kind_of_operation_while_it_is_in_use() {
     let millis = Duration::from_millis;
     let mut limit = Limit::default();
     let mut now = Time::ZERO;
+    let target = Target {
+        scope: Scope::Seats,
+        timeout: millis(500),
+    };
     for (commit_ms, demand, expected) in [
         (1, 1_000, MAX),
         (1, 2, INITIAL),
-        (500, 2, INITIAL),
+        (300, 2, INITIAL),
+        (300, 1_000, MAX),
         (500, 1_000, MIN),
         (1, 2, INITIAL),
     ] {
         for _ in 0..50 {
             now = now.after(millis(100));
-            (0..20).for_each(|_| limit.measure(Access::Read, millis(1)));
-            limit.measure(Access::Commit, millis(commit_ms));
+            (0..20).for_each(|_| limit.measure(Access::Read, millis(1), target));
+            limit.measure(Access::Commit, millis(commit_ms), target);
             if demand > limit.get() {
                 limit.reached();
             }
-            limit.adjust(now, millis(100), demand.min(limit.get()));
+            limit.adjust(now, target, demand.min(limit.get()));
         }
         assert_eq!(limit.get(), expected, "{commit_ms} ms, {demand} at once");
     }
@@ -195,12 +220,7 @@ fn a_modest_user_has_four_seats_at_the_smallest_limit() {
     let (mut server, _) = Server::full();
     for _ in 0..200 {
         server.send(INITIAL, "flood", Class::Write);
-        let sent = server.now;
-        server.now = sent.after(ROUND_TRIP * 2);
-        server
-            .admission
-            .store_responded(server.now, Access::Read, sent);
-        server.admission.store_called(server.now);
+        server.respond_after(Times::default().store_call);
     }
     assert_eq!(server.admission.status(server.now).limit, MIN);
     let modest = server.send(4, "modest", Class::Write);

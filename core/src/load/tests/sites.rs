@@ -1,0 +1,107 @@
+//! What clients get from a site whose store is distant, stalls or is flooded (rules A4, A9, A10).
+
+use super::model::{BEGIN, Counts, END, Phase, Site};
+
+const PATIENT: u64 = 30_000;
+
+const fn near(from: u64, rate: u64, capacity: u64) -> Phase {
+    Phase {
+        from,
+        rate,
+        capacity,
+        distance: 1,
+        jitter: 0,
+        flush: 0,
+    }
+}
+
+#[track_caller]
+fn check(phases: &[Phase], patience: u64, holds: impl Fn(Counts) -> bool) {
+    for servers in [1, 3] {
+        let counts = Site::run(servers, phases, patience, 1);
+        assert!(
+            counts.sent > 0 && holds(counts),
+            "{servers} servers, {phases:?}: {counts:?}"
+        );
+    }
+}
+
+#[test]
+fn a_late_store_with_room_serves_all() {
+    for (rate, distance, jitter, flush) in [
+        (90, 170, 20, 0),
+        (20, 690, 0, 0),
+        (22, 0, 690, 0),
+        (30, 200, 300, 0),
+        (40, 1, 0, 400),
+    ] {
+        let at = |from, percent: u64| Phase {
+            distance: distance * percent / 100,
+            jitter: jitter * percent / 100,
+            flush: flush * percent / 100,
+            ..near(from, rate, 4 * rate)
+        };
+        for phases in [
+            vec![at(0, 100)],
+            vec![at(0, 0), at(BEGIN, 100)],
+            vec![at(0, 0), at(10_000, 100), at(25_000, 0), at(28_000, 100)],
+            (0..=20).map(|step| at(step * 1_500, step * 5)).collect(),
+        ] {
+            check(&phases, PATIENT, |counts| counts.served == counts.sent);
+        }
+    }
+}
+
+#[test]
+fn a_stall_refuses_nothing() {
+    let phases = [
+        near(0, 200, 600),
+        near(6_000, 200, 30),
+        near(9_000, 200, 600),
+    ];
+    check(&phases, PATIENT, |counts| counts.served == counts.sent);
+}
+
+#[test]
+fn a_flood_is_served_or_refused_in_time() {
+    for (capacity, distance, patience) in [
+        (60, 1, 2_000),
+        (30, 1, 2_000),
+        (40, 100, 2_000),
+        (40, 170, 5_000),
+        (40, 400, 5_000),
+    ] {
+        let carried = capacity * (END - BEGIN) / 1_000;
+        check(
+            &[Phase {
+                distance,
+                ..near(0, 200, capacity)
+            }],
+            patience,
+            |counts| counts.served >= carried * 3 / 4 && counts.timed_out <= counts.sent * 3 / 100,
+        );
+    }
+}
+
+#[test]
+fn a_store_that_stays_small_is_no_stall() {
+    let phases = [near(0, 100, 400), near(15_000, 100, 30)];
+    check(&phases, 5_000, |counts| {
+        counts.timed_out <= counts.sent * 3 / 100
+    });
+    check(&phases, PATIENT, |counts| {
+        counts.refused > 0 && counts.timed_out == 0
+    });
+}
+
+#[test]
+fn seats_reopen_if_a_flooded_store_becomes_distant() {
+    let phases = [
+        near(0, 300, 60),
+        Phase {
+            distance: 400,
+            ..near(15_000, 20, 60)
+        },
+    ];
+    check(&phases, PATIENT, |counts| counts.last_refusal < 30_000);
+}
