@@ -17,7 +17,7 @@ use axum::http::{HeaderMap, Method, Request, StatusCode};
 use axum::response::Response;
 use doyen_auth::caller::Caller;
 use doyen_service::contexts::progress;
-use doyen_service::limits::deadline;
+use doyen_service::limits::{deadline, hang_up};
 use doyen_service::{Error, NAME_BYTES_MAX};
 use futures_util::FutureExt;
 use http_body_util::BodyExt;
@@ -25,7 +25,7 @@ use hyper::body::Body as _;
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -135,7 +135,8 @@ async fn handle(app: &Arc<App>, request: Request<Body>) -> Response {
         headers: parts.headers,
         caller: Caller::default(),
     };
-    let outcome = Box::pin(route(app, &mut request, body, &connection)).await;
+    let routed = Box::pin(route(app, &mut request, body, &connection));
+    let outcome = hang_up::watch(connection.abandoned.clone(), routed).await;
     let response = outcome.unwrap_or_else(Failure::into_response);
     if let Some(cause) = response.extensions().get() {
         app.extras.meters.count_overload(*cause);
@@ -257,7 +258,7 @@ async fn perform(
     let arrival = Instant::now();
     let demand = Demand::of(operation, request);
     let begun = Admission::begin(app, request, demand, demand.class(operation, request));
-    let admission = match unless_abandoned(connection, begun).await {
+    let admission = match hang_up::unless_abandoned(Duration::ZERO, begun).await {
         Err(error @ Error::StoreUnavailable(_)) if request.method == Method::GET => {
             return Ok(stale::last(app, request).ok_or(error)?);
         }
@@ -289,21 +290,6 @@ async fn perform(
     // A suggestion reads the store too, so it needs the seat.
     let response = Box::pin(rest::suggestions::add(app, request, response)).await;
     admission.finish(app, request, response)
-}
-
-/// Ends a wait when the client hangs up. What need not wait is carried out even then.
-async fn unless_abandoned<T>(
-    connection: &Connection,
-    wait: impl Future<Output = Result<T, Error>>,
-) -> Result<T, Error> {
-    let Some(abandoned) = &connection.abandoned else {
-        return wait.await;
-    };
-    tokio::select! {
-        biased;
-        outcome = wait => outcome,
-        () = abandoned.cancelled() => Err(Error::unavailable("the client has hung up")),
-    }
 }
 
 fn no_operation(request: &ApiRequest) -> Response {

@@ -7,6 +7,7 @@ use doyen_core::records::call::CallOutcome;
 use doyen_core::records::context::ContextState;
 use doyen_core::records::job::{BinaryType, JobError, JobRecord, JobRefusal, JobState, Payload};
 use serde_json::{Value, json};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const ZIP: &[u8] = b"PK\x03\x04 and more";
@@ -86,6 +87,26 @@ async fn responses_to_each_answer_of_core() {
     ] {
         let world = world().await;
         world.will_answer(answer).send(SUBMIT, &[], "").await.is(row, status, &body);
+    }
+}
+
+#[tokio::test]
+async fn a_hang_up_in_an_outage_drops_a_synchronous_job() {
+    let millis = Duration::from_millis;
+    for (sync, outage_ms, submitted) in [(true, 200, 0), (true, 10, 1), (false, 200, 1)] {
+        let world = world().await;
+        world.will_answer(Answer::JobAccepted(Box::new(taken(JobState::Running))));
+        world.store.away.store(true, Ordering::SeqCst);
+        tokio::time::pause();
+        let line = format!("{SUBMIT}&sync={sync}");
+        let sent = tokio::time::timeout(millis(5), world.send(&line, &[], "")).await;
+        assert!(sent.is_err());
+        tokio::time::sleep(millis(outage_ms)).await;
+        world.store.away.store(false, Ordering::SeqCst);
+        tokio::time::sleep(millis(1_000)).await;
+        tokio::time::resume();
+        let jobs = world.gateway.jobs.lock().unwrap().len();
+        assert_eq!(jobs, submitted, "sync={sync}, {outage_ms} ms");
     }
 }
 

@@ -4,7 +4,7 @@ use super::{callback, query};
 use crate::contexts::names::{self, Usage};
 use crate::contexts::progress;
 use crate::contexts::settings::{self, Layer, fit};
-use crate::limits::{Share, deadline};
+use crate::limits::{Share, deadline, hang_up};
 use crate::{
     Error, NAME_BYTES_MAX, Service, class_path, contexts, idempotency, payload, private_uploads,
     quotas,
@@ -111,6 +111,30 @@ pub async fn submit(
     caller.require(Permission::JobsStart)?;
     class_path::check(job.main_class, job.class_path)?;
     service.check_ready()?;
+    let named = match job.context {
+        Target::Context(name) => Some(name),
+        Target::AdHoc(_) => None,
+    };
+    let is_only_for_client = job.sync && job.callback.is_none();
+    let checked = Box::pin(check(service, caller, job));
+    let checked = match is_only_for_client {
+        true => hang_up::unless_abandoned(service.settings.read_deadline, checked).await?,
+        false => checked.await?,
+    };
+    let mut submitted = send(service, checked).await?;
+    submitted.outcome = match (submitted.outcome, named) {
+        (Err(error), Some(name)) => Err(names::explain_missing(service, caller, name, error).await),
+        (outcome, _) => outcome,
+    };
+    Ok(submitted)
+}
+
+/// Reads what a submission depends on, and writes nothing. It waits for an unavailable store.
+async fn check<'a>(
+    service: &Service,
+    caller: &'a Caller,
+    job: Submission<'a>,
+) -> Result<Checked<'a>, Error> {
     let key = job.key.as_ref();
     let locks = query::check_locks(
         service,
@@ -119,10 +143,6 @@ pub async fn submit(
         &job.config,
     );
     idempotency::unless_known(service, key, locks).await?;
-    let named = match job.context {
-        Target::Context(name) => Some(name),
-        Target::AdHoc(_) => None,
-    };
     // Both read the store, and so they share one read.
     let (class_path, context) = tokio::join!(
         class_path::resolve(service, caller, job.class_path),
@@ -132,7 +152,7 @@ pub async fn submit(
     let (context_name, pin, adhoc) = context?;
     let data_files = private_uploads::check_config(service, caller, &job.config).await;
     idempotency::unless_known(service, key, data_files).await?;
-    let checked = Checked {
+    Ok(Checked {
         main_class: job.main_class,
         class_path,
         config: job.config,
@@ -146,13 +166,7 @@ pub async fn submit(
         timeout: job.timeout,
         key: job.key,
         callback: job.callback,
-    };
-    let mut submitted = send(service, checked).await?;
-    submitted.outcome = match (submitted.outcome, named) {
-        (Err(error), Some(name)) => Err(names::explain_missing(service, caller, name, error).await),
-        (outcome, _) => outcome,
-    };
-    Ok(submitted)
+    })
 }
 
 /// Stores a job's configuration and callback, and hands the job to core.

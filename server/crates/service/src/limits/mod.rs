@@ -1,6 +1,7 @@
 //! What the requests at one server share: their number, memory, disk, and a thread for parsing.
 
 pub mod deadline;
+pub mod hang_up;
 mod parsing;
 mod pool;
 mod spool;
