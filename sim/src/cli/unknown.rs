@@ -2,6 +2,7 @@
 //! effect, so a misspelt one deserves a warning.
 
 use crate::env::random::PURPOSES;
+use crate::schedule::distance::DISTANCE;
 use crate::schedule::load::{CAPACITY, LOAD};
 use crate::schedule::measures::{BASELINE, MEASURES};
 use crate::schedule::model::{FaultKind, Rest, Schedule};
@@ -15,7 +16,7 @@ pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
         found.extend(rest.keys().map(|key| format!("{place}{key}")));
     };
     let mut rest = schedule.rest.clone();
-    rest.retain(|key, _| ![BASELINE, MEASURES, QUOTAS, CAPACITY, LOAD].contains(&key));
+    rest.retain(|key, _| ![BASELINE, MEASURES, QUOTAS, CAPACITY, DISTANCE, LOAD].contains(&key));
     look(String::new(), &rest);
     look("phases.".to_owned(), &schedule.phases.rest);
     for (index, server) in schedule.servers.iter().enumerate() {

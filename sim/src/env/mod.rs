@@ -73,6 +73,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use store::capacity::StoreQueue;
 use store::damage::Damage;
+use store::distance::StoreDistance;
 use store::{SimStore, StoreCall};
 
 /// An error in the schedule or the simulator, not in the simulated system: exit code 3.
@@ -104,6 +105,7 @@ pub(crate) struct Env<X: Executor, S> {
     unsent: Vec<StoreCall>,
     /// Only if the schedule gives the store a capacity.
     store_queue: Option<StoreQueue>,
+    store_distance: StoreDistance,
     damage: Damage,
     load: LoadClients,
     links: relay::Links,
@@ -176,6 +178,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             schedule: Rc::new(schedule.clone()),
             random_ids: streams.stream(Purpose::Identity, u64::MAX, 0),
             store_queue: schedule.capacity().map(StoreQueue::new),
+            store_distance: StoreDistance::new(schedule),
             load: LoadClients::new(
                 schedule.loads(),
                 streams.stream(Purpose::Client, u64::MAX, 0),

@@ -250,6 +250,7 @@ oracles! {
     livy::ordered_livy_runs::OrderedLivyRuns,
     livy::clean_livy_ends::CleanLivyEnds,
     load::harmless_load::HarmlessLoad,
+    load::harmless_distance::HarmlessDistance,
     load::sustained_goodput::SustainedGoodput,
     load::goodput_recovery::GoodputRecovery,
     load::fair_goodput::FairGoodput,

@@ -68,6 +68,7 @@ pub fn check(schedule: &Schedule) -> Checked {
     let names = Names::of(schedule);
     phases(schedule)?;
     super::load::check(schedule)?;
+    super::distance::check(schedule)?;
     workload(schedule, &names)?;
     faults(schedule, &names)
 }

@@ -91,7 +91,7 @@ impl Schedule {
         self.section(LOAD).ok().flatten().unwrap_or_default()
     }
 
-    fn section<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Wrong> {
+    pub(super) fn section<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Wrong> {
         let value = self.rest.get(key).cloned().map(toml::Value::try_into);
         value.transpose().map_err(|error| Wrong {
             path: Path::key(key),

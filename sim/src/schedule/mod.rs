@@ -8,6 +8,7 @@ pub mod check;
 pub(crate) mod coverage_point;
 pub mod crash_point;
 pub(crate) mod delays;
+pub(crate) mod distance;
 pub mod fairness;
 mod fault;
 pub mod format;

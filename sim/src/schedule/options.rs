@@ -287,9 +287,8 @@ impl Ask {
             | Request::Grant { .. }
             | Request::HandOver { .. }
             | Request::ResetContexts { .. }
-            | Request::UploadData { .. }
-            | Request::CreateBatch { .. } => &[USER],
-            Request::CreateSession { .. } => &[USER, FIT],
+            | Request::UploadData { .. } => &[USER],
+            Request::CreateBatch { .. } | Request::CreateSession { .. } => &[USER, FIT],
             _ => &[],
         }
     }

@@ -144,7 +144,7 @@ fn every_suite_that_ships_can_be_run_and_the_book_shows_the_example_as_it_is() {
         assert!(!Work::new(&suite, 0..1).unwrap().is_empty());
         seen += 1;
     }
-    assert_eq!(seen, 23, "suites in {}", folder.display());
+    assert_eq!(seen, 24, "suites in {}", folder.display());
     let own = fs::read_to_string(folder.join("own.toml")).unwrap();
     let shown = blocks(&page("ci.md"), "toml");
     assert!(

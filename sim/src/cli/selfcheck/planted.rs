@@ -27,8 +27,8 @@ const SHRINK_RUNS_MAX: u32 = 600;
 
 /// The suites that are searched, in order: the default one, large clusters, isolated drivers, rare
 /// situations, gossip floods, the other downing strategies, quotas, warm spares, relayed drivers,
-/// overload, teams, contexts in several pages, broken hosts, a damaged store and drains.
-const SUITES: [&str; 15] = [
+/// overload, teams, contexts in several pages, broken hosts, a damaged store, drains and a distant store.
+const SUITES: [&str; 16] = [
     "",
     include_str!("../../../suites/crowds.toml"),
     include_str!("../../../suites/drivers.toml"),
@@ -44,6 +44,7 @@ const SUITES: [&str; 15] = [
     include_str!("../../../suites/broken-hosts.toml"),
     include_str!("../../../suites/damage.toml"),
     include_str!("../../../suites/drains.toml"),
+    include_str!("../../../suites/distance.toml"),
 ];
 
 /// How a bug was found.

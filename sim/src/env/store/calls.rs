@@ -83,6 +83,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let slow = self.store.slow(id);
         let node = &mut self.nodes[id];
         let mut way = self.store.way(&mut node.random.store);
+        way += self
+            .store_distance
+            .one_way(self.now, &mut node.random.store);
         if matches!(what, Call::Commit(..)) {
             // What is slow about a commit comes before it holds: events and answers come after.
             way = way.saturating_add(self.store.commits(&mut node.random.store));
@@ -207,10 +210,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let lost = call.answer_lost || call.is_late;
         let slow = self.store.slow(id);
         let bound = call.sent.after(self.bound(call));
-        let sent = self.now.after(slow / 2);
         let mut last = self.nodes[id].answers_arrive;
         let random = &mut self.nodes[id].random.store;
-        let at = self.store.arrives(sent, &mut last, random);
+        let delay = slow / 2 + self.store_distance.one_way(self.now, random);
+        let at = self.store.arrives(self.now.after(delay), &mut last, random);
         let told = !lost && at <= bound && self.store_paths(id).1 == Path::Open;
         if told {
             // Nobody waits behind an answer that never comes.

@@ -3,6 +3,7 @@
 pub(super) mod calls;
 pub(super) mod capacity;
 pub(crate) mod damage;
+pub(super) mod distance;
 mod watches;
 
 use super::events::Life;

@@ -39,7 +39,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 }
                 continue;
             }
-            let takes = self.store.notification_delay(&mut node.random.store);
+            let takes = self.store.notification_delay(&mut node.random.store)
+                + self
+                    .store_distance
+                    .one_way(self.now, &mut node.random.store);
             if self.store.merges_event(id, &mut node.random.store) {
                 let later = node.random.store.micros(1_000, 300_000);
                 let fresh = changed

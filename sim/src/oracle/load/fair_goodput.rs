@@ -8,7 +8,7 @@
 //! Rules A3 to A5.
 
 use crate::oracle::support::facts::Facts;
-use crate::oracle::support::load::{LoadHistory, has_had_fault};
+use crate::oracle::support::load::{LoadHistory, has_had_fault, has_slots};
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::load::{Load, LoadRequest};
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 const NAME: &str = "fair_goodput";
 /// Clients that hang up sooner are promised nothing.
-const TIMEOUT_MIN: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// The oracle `fair_goodput`.
 #[derive(Debug, Default)]
@@ -48,7 +48,10 @@ impl Oracle for FairGoodput {
             return Ok(());
         };
         let load = &facts.load.loads[load];
-        if outcome == LoadOutcome::Served || !is_modest(load, &facts.load) {
+        if outcome == LoadOutcome::Served
+            || !is_modest(load, &facts.load)
+            || !has_slots(load, facts)
+        {
             return Ok(());
         }
         let waited = at.since(sent);
@@ -85,8 +88,8 @@ fn is_modest(load: &Load, history: &LoadHistory) -> bool {
         let both_submit = [load.ask, other.ask] == [LoadRequest::Submit; 2];
         both_submit && other.user != load.user && other.context == load.context
     };
-    2 * rate * loads.len() as u64 <= history.promised_rate
-        && load.timeout.duration() >= TIMEOUT_MIN
+    2 * rate * loads.len() as u64 <= history.carried_rate()
+        && history.patience(load) >= TIMEOUT_MIN
         && !loads.iter().any(shares_slots)
 }
 

@@ -43,7 +43,8 @@ impl Oracle for GoodputRecovery {
             true => RECOVERY_MAX,
             false => RECOVERY_MAX + liveness::membership_bound(facts),
         };
-        let Some(what) = facts.load.shortfall(healed.after(limit), at) else {
+        let slots = facts.limits.jobs_per_context;
+        let Some(what) = facts.load.shortfall(slots, healed.after(limit), at) else {
             return Ok(());
         };
         let what = format!("{:.1?} after the last fault, {what}", at.since(healed));

@@ -2,6 +2,7 @@
 
 pub(super) mod fair_goodput;
 pub(super) mod goodput_recovery;
+pub(super) mod harmless_distance;
 pub(super) mod harmless_load;
 pub(super) mod sustained_goodput;
 

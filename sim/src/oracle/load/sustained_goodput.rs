@@ -26,7 +26,10 @@ impl Oracle for SustainedGoodput {
     }
 
     fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match facts.load.shortfall(Time::ZERO, at) {
+        match facts
+            .load
+            .shortfall(facts.limits.jobs_per_context, Time::ZERO, at)
+        {
             Some(what) if !has_had_fault(facts) => Err(violation(NAME, at, "collapse", what)),
             _ => Ok(()),
         }

@@ -2,6 +2,7 @@
 
 use super::fair_goodput::FairGoodput;
 use super::goodput_recovery::GoodputRecovery;
+use super::harmless_distance::HarmlessDistance;
 use super::harmless_load::HarmlessLoad;
 use super::sustained_goodput::SustainedGoodput;
 use crate::oracle::Oracle;
@@ -9,6 +10,7 @@ use crate::oracle::support::history::{History, server};
 use crate::schedule::load::{Load, LoadRequest};
 use crate::schedule::model::{At, FaultKind};
 use crate::trace::seen::{LoadOutcome, TaskSeen};
+use std::time::Duration;
 
 /// One user submits at this rate to a site that must serve 20 a second. Fault 0 is a store outage.
 fn loaded(oracle: impl Oracle + 'static, rate: u32) -> History {
@@ -117,4 +119,52 @@ fn the_singleton_moves_only_after_a_fault() {
         .fault(0, true, &[1, 2, 3])
         .claims(&server(3, 1), &server(3, 1));
     assert_eq!(history.verdict(), Ok(()));
+}
+
+/// The store carries 100 requests a second, and the context has 128 slots.
+fn distant(oracle: impl Oracle + 'static, rate: u32, round_trip_ms: u64) -> History {
+    let mut history = loaded(oracle, rate);
+    history.facts.load.promised_rate = 100;
+    history.facts.load.round_trip = Duration::from_millis(round_trip_ms);
+    history.facts.limits.jobs_per_context = 128;
+    history
+}
+
+#[test]
+fn a_distant_store_with_room_causes_no_refusal() {
+    for (rate, round_trip_ms) in [(50, 170), (32, 500)] {
+        let mut history = distant(HarmlessDistance, rate, round_trip_ms);
+        answer(&mut history, LoadOutcome::Served);
+        assert_eq!(history.verdict(), Ok(()));
+        answer(&mut history, LoadOutcome::Refused);
+        assert_eq!(history.fails(), "harmless_distance/refused");
+        answer(history.fault(0, true, &[1, 2, 3]), LoadOutcome::Refused);
+        assert_eq!(history.verdict(), Ok(()));
+        let mut full = distant(HarmlessDistance, rate + 1, round_trip_ms);
+        answer(&mut full, LoadOutcome::Refused);
+        assert_eq!(full.verdict(), Ok(()));
+    }
+}
+
+#[test]
+fn a_job_at_a_distance_needs_time_and_a_slot() {
+    for (round_trip_ms, slots, may_fail) in [(400, 32, false), (400, 31, true), (420, 128, true)] {
+        let mut history = distant(HarmlessDistance, 10, round_trip_ms);
+        history.facts.limits.jobs_per_context = slots;
+        answer(&mut history, LoadOutcome::Failed);
+        assert_eq!(
+            history.verdict().is_ok(),
+            may_fail,
+            "{round_trip_ms} ms, {slots} slots"
+        );
+    }
+}
+
+#[test]
+fn goodput_is_promised_at_a_distance() {
+    let mut history = distant(SustainedGoodput, 500, 400);
+    serve(&mut history, 40, 20);
+    assert_eq!(history.verdict(), Ok(()));
+    serve(&mut history, 39, 1);
+    assert_eq!(history.fails(), "sustained_goodput/collapse");
 }

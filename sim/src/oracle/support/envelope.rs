@@ -1,9 +1,10 @@
 //! The disruptions of a run, against which oracles check their assumptions.
 //!
 //! A disruption is a fault of the schedule, or the start, stop or death of a process. The latter
-//! count by themselves, because a crash point is armed long before it fires.
+//! count by themselves, because a crash point is armed long before it fires. The store's distance is
+//! one too, so that the oracles of speed treat it like the fault `store-slow`.
 
-use crate::schedule::model::{Accident, Fault, FaultKind, Target, Topology};
+use crate::schedule::model::{Accident, Fault, FaultKind, Schedule, Target, Topology};
 use crate::trace::seen::NodeId;
 use doyen_core::time::Time;
 use std::time::Duration;
@@ -36,7 +37,8 @@ const RECONNECT: Duration = Duration::from_secs(8);
 /// One disruption.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Disruption {
-    /// Its fault's index in the schedule; `None` for the start, end or pause of a process.
+    /// Its fault's index in the schedule; `None` for the start, end or pause of a process, and for the
+    /// store's distance.
     pub index: Option<usize>,
     /// What it affects.
     pub classes: Classes,
@@ -97,6 +99,15 @@ impl Envelope {
                 .collect(),
             troubles: Vec::new(),
         }
+    }
+
+    /// The envelope at the start of a run.
+    pub(crate) fn of(schedule: &Schedule) -> Self {
+        let mut envelope = Self::new(&schedule.faults);
+        if !schedule.longest_round_trip().is_zero() {
+            envelope.add(None, STORE, Vec::new(), Time::ZERO, None);
+        }
+        envelope
     }
 
     /// All disruptions so far, by start time.

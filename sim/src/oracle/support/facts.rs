@@ -180,7 +180,7 @@ impl Facts {
             faults: schedule.faults.iter().map(|one| one.kind.clone()).collect(),
             backs_up: schedule.faults.iter().any(|one| backs_up(&one.kind)),
             seeds: seeds.collect(),
-            envelope: Envelope::new(&schedule.faults),
+            envelope: Envelope::of(schedule),
             records: Records::default(),
             changes: Vec::new(),
             kinds: Vec::new(),

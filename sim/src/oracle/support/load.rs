@@ -1,7 +1,8 @@
 //! What the loads of a run offered, and what was served.
 
 use crate::oracle::support::facts::Facts;
-use crate::schedule::load::{Capacity, Load};
+use crate::schedule::distance;
+use crate::schedule::load::{Capacity, Load, LoadRequest};
 use crate::schedule::model::Schedule;
 use crate::trace::seen::{LoadOutcome, TaskSeen};
 use doyen_core::time::Time;
@@ -16,13 +17,21 @@ const WINDOW: Duration = Duration::from_secs(WINDOW_SECONDS);
 const ONSET: Duration = Duration::from_secs(8);
 /// Clients that hang up sooner are promised nothing.
 const TIMEOUT_MIN: Duration = Duration::from_secs(2);
+/// The store operations that a request may need, as in [`Capacity::promised_rate`].
+const OPERATIONS: u32 = 12;
+/// Requests may wait for so long while servers learn a new distance (A9).
+const LEARNING: Duration = Duration::from_secs(12);
 
 #[derive(Clone, Debug)]
 pub(crate) struct LoadHistory {
     pub(crate) loads: Vec<Load>,
     /// The requests in a second that the store's capacity must be enough for.
     pub(crate) promised_rate: u64,
+    /// The most that distance adds to a store operation.
+    pub(crate) round_trip: Duration,
     pub(crate) has_quotas: bool,
+    /// When the distance changes.
+    distance_changes: Vec<Duration>,
     /// When the requests of the workload are sent.
     pub(crate) others: Vec<Duration>,
     /// The requests that were answered before their clients hung up, by the second of the answer.
@@ -34,7 +43,13 @@ impl LoadHistory {
         Self {
             loads: schedule.loads(),
             promised_rate: schedule.capacity().map_or(0, Capacity::promised_rate),
+            round_trip: schedule.longest_round_trip(),
             has_quotas: schedule.quotas().is_ok_and(|quotas| !quotas.is_empty()),
+            distance_changes: schedule
+                .distances()
+                .iter()
+                .map(|distance| distance.at.duration())
+                .collect(),
             others: schedule
                 .workload
                 .iter()
@@ -52,9 +67,33 @@ impl LoadHistory {
         }
     }
 
-    /// Whether the run has neither a load nor a store of limited capacity.
+    /// Whether the run has no load, and its store has neither a capacity nor a distance.
     pub(crate) const fn is_absent(&self) -> bool {
-        self.loads.is_empty() && self.promised_rate == 0
+        self.loads.is_empty() && self.promised_rate == 0 && self.round_trip.is_zero()
+    }
+
+    /// The most that distance adds to a request.
+    fn travel_time(&self) -> Duration {
+        self.round_trip * OPERATIONS
+    }
+
+    /// For how long the clients of a load wait, beyond what distance and its changes may cost.
+    pub(crate) fn patience(&self, load: &Load) -> Duration {
+        let is_constant = self.distance_changes.iter().all(Duration::is_zero);
+        let learning = if is_constant {
+            Duration::ZERO
+        } else {
+            LEARNING
+        };
+        load.timeout
+            .duration()
+            .saturating_sub(self.travel_time() + learning)
+    }
+
+    /// The requests in a second that both the store's capacity and its distance allow.
+    pub(crate) fn carried_rate(&self) -> u64 {
+        self.promised_rate
+            .min(distance::promised_rate(self.round_trip))
     }
 
     /// The new requests in a second of all loads together, whenever they run.
@@ -63,14 +102,20 @@ impl LoadHistory {
     }
 
     /// Describes the goodput of the window that ends `at`, if that is too low. Windows that begin
-    /// before `from` are not judged.
-    pub(crate) fn shortfall(&self, from: Time, at: Time) -> Option<String> {
+    /// before `from` are not judged. Each context has so many job `slots`.
+    pub(crate) fn shortfall(&self, slots: u32, from: Time, at: Time) -> Option<String> {
         let now = at.since(Time::ZERO);
         let began = now.checked_sub(WINDOW)?;
-        let first =
-            |load: &Load| (load.at.duration() + Duration::from_secs(1)).max(from.since(Time::ZERO));
+        // A longer distance postpones all answers, and looks like overload until it is learned.
+        let postpones =
+            |change: &Duration| *change < now && began < *change + self.travel_time() + LEARNING;
+        if self.distance_changes.iter().any(postpones) {
+            return None;
+        }
+        let answered_after = Duration::from_secs(1) + self.travel_time();
+        let first = |load: &Load| (load.at.duration() + answered_after).max(from.since(Time::ZERO));
         let runs = |load: &&Load| {
-            let timeout = load.timeout.duration();
+            let timeout = self.patience(load);
             let onset = if timeout < ONSET {
                 ONSET
             } else {
@@ -91,7 +136,15 @@ impl LoadHistory {
         let competes = |sent: &&Duration| began < **sent + WINDOW && **sent < now;
         let others = self.others.iter().filter(competes).count() as u64;
         let mut promised =
-            arrived.min((self.promised_rate * WINDOW_SECONDS).saturating_sub(others));
+            arrived.min((self.carried_rate() * WINDOW_SECONDS).saturating_sub(others));
+        if self
+            .loads
+            .iter()
+            .any(|load| load.ask == LoadRequest::Submit)
+        {
+            let jobs = distance::rate_through(slots, self.round_trip);
+            promised = promised.min(jobs.saturating_mul(WINDOW_SECONDS));
+        }
         // Servers admit a burst before their limits adapt (A1). With quotas each of its requests first
         // reads their records (Q4), so much of the store's work is for answers after this window.
         if self.has_quotas
@@ -112,4 +165,13 @@ impl LoadHistory {
 pub(crate) fn has_had_fault(facts: &Facts) -> bool {
     let mut disruptions = facts.envelope.troubles().iter();
     disruptions.any(|disruption| disruption.index.is_some())
+}
+
+/// Whether the job slots of a load's context are enough at the store's distance.
+pub(crate) fn has_slots(load: &Load, facts: &Facts) -> bool {
+    let submits = |other: &&Load| other.ask == LoadRequest::Submit && other.context == load.context;
+    let jobs = facts.load.loads.iter().filter(submits);
+    let rate: u64 = jobs.map(|load| u64::from(load.rate)).sum();
+    load.ask != LoadRequest::Submit
+        || rate <= distance::rate_through(facts.limits.jobs_per_context, facts.load.round_trip)
 }

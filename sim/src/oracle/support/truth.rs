@@ -58,7 +58,7 @@ pub(crate) struct GroundTruth {
     pub(crate) with_own_settings: BTreeSet<String>,
     /// Of each time, the longest that any server has.
     pub(crate) slowest: Times,
-    /// The store has a capacity, so operations may queue without any fault.
+    /// The store has a capacity or a distance, so operations may be slow without any fault.
     pub(crate) store_queues: bool,
 }
 
@@ -73,7 +73,8 @@ impl GroundTruth {
             periods: BTreeMap::new(),
             with_own_settings: differing.map(|server| server.name.clone()).collect(),
             slowest: fairness::slowest(schedule),
-            store_queues: schedule.rest.contains_key(CAPACITY),
+            store_queues: schedule.rest.contains_key(CAPACITY)
+                || !schedule.longest_round_trip().is_zero(),
         }
     }
 

@@ -22,6 +22,7 @@ const ORDER: &[&str] = &[
     "seed-list",
     "store",
     "store-capacity",
+    "store-distance",
     "settings",
     "phases",
     "heal",
@@ -57,6 +58,7 @@ const ORDER: &[&str] = &[
     "cut",
     "step",
     "latency",
+    "round-trip",
     "jitter",
     "loss",
     "burst",
@@ -74,7 +76,7 @@ const ORDER: &[&str] = &[
 ];
 
 /// Elements of these stand one a line.
-const LISTS: &[&str] = &["servers", "workload", "load", "faults"];
+const LISTS: &[&str] = &["store-distance", "servers", "workload", "load", "faults"];
 /// Fields of these are written as `phases.heal = …`.
 const DOTTED: &[&str] = &["phases", "settings", "seeds", "measures"];
 

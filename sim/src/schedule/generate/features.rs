@@ -63,8 +63,9 @@ pub(super) fn draw(schedule: &mut Schedule, run: Selection<'_>, loses_soon: bool
     if run.has_part(selection::TASK_CRASH_POINTS, 40) {
         task_crash_points::add(schedule, &mut stream("tasks"));
     }
+    let is_distant = run.has(selection::DISTANCE, 0);
     // The oracles of a load assume that its contexts stay.
-    let has_load = run.has(selection::OVERLOAD, overload::share(run));
+    let has_load = is_distant || run.has(selection::OVERLOAD, overload::share(run));
     if !has_load && run.has(selection::RESETS, 6) {
         resets::add(schedule, &mut stream("configured contexts"));
     }
@@ -74,7 +75,9 @@ pub(super) fn draw(schedule: &mut Schedule, run: Selection<'_>, loses_soon: bool
     if !has_load && run.has(selection::LOST_DRIVERS, 4) {
         lost_drivers::add(schedule, &mut stream("searches"));
     }
-    if has_load {
+    if is_distant {
+        super::distance::add(schedule, run.profile, &mut stream("round trips"));
+    } else if has_load {
         overload::add(schedule, run.profile, &mut stream("loads"));
     } else if has_storage {
         cleanup::draw(schedule, run, &mut stream("jump"));

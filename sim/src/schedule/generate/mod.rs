@@ -4,6 +4,7 @@ mod broken_hosts;
 mod cleanup;
 mod combinations;
 mod damage;
+mod distance;
 mod drains;
 mod faults;
 mod features;

@@ -85,8 +85,7 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
     } else {
         SHORT
     };
-    let is_drawn_limit = |name: &str| LIMITS.contains(&name) && profile.leaves_open(name);
-    schedule.settings.retain(|name, _| !is_drawn_limit(name));
+    reset_limits(schedule, profile);
     let from = extent.undisturbed;
     make_room(schedule, from);
     let until = if stream.percent(40) {
@@ -115,17 +114,25 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
         flood.timeout = stream.time(At::from_secs(1), At::from_secs(8));
     }
     let loads = [flood, load(schedule, "modest", promised / 6, until, stream)];
-    let sections = [
-        (CAPACITY, toml::Value::try_from(capacity)),
-        (LOAD, toml::Value::try_from(loads)),
-    ];
-    for (key, value) in sections {
-        (schedule.rest).extend(value.ok().map(|value| (key.to_owned(), value)));
-    }
+    set_section(schedule, CAPACITY, capacity);
+    set_section(schedule, LOAD, loads);
+}
+
+pub(super) fn set_section(schedule: &mut Schedule, key: &str, value: impl serde::Serialize) {
+    let value = toml::Value::try_from(value).ok();
+    schedule
+        .rest
+        .extend(value.map(|value| (key.to_owned(), value)));
+}
+
+/// Gives the [`LIMITS`] that were drawn their defaults.
+pub(super) fn reset_limits(schedule: &mut Schedule, profile: &Profile) {
+    let is_drawn_limit = |name: &str| LIMITS.contains(&name) && profile.leaves_open(name);
+    schedule.settings.retain(|name, _| !is_drawn_limit(name));
 }
 
 /// The cluster forms at once, and all else waits until the load has run alone for a while.
-fn make_room(schedule: &mut Schedule, by: At) {
+pub(super) fn make_room(schedule: &mut Schedule, by: At) {
     for server in &mut schedule.servers {
         server.start = server.start.min(At::from_millis(300));
         server.seed_list.clear();
@@ -142,7 +149,13 @@ fn make_room(schedule: &mut Schedule, by: At) {
 }
 
 /// A load of this user, who has a context of that name.
-fn load(schedule: &mut Schedule, user: &str, rate: u64, until: At, stream: &mut Stream) -> Load {
+pub(super) fn load(
+    schedule: &mut Schedule,
+    user: &str,
+    rate: u64,
+    until: At,
+    stream: &mut Stream,
+) -> Load {
     let context = user.to_owned();
     let creation = Request::CreateContext { context };
     let mut creation = Ask::new(CONTEXTS_CREATED, Target::FirstSeed, creation);

@@ -2,6 +2,7 @@
 //! that some servers launch. Some contexts misuse their credentials.
 
 use super::stream::Stream;
+use crate::schedule::distance::DISTANCE;
 use crate::schedule::load::LOAD;
 use crate::schedule::model::{Ask, Request, Schedule, Target};
 use crate::schedule::options::{ABUSE, DRIVER_ACCESS};
@@ -19,6 +20,7 @@ pub(super) fn add(schedule: &mut Schedule, is_mixed: bool, stream: &mut Stream) 
             (server.rest).insert(DRIVER_ACCESS.to_owned(), "servers".into());
         }
     }
+    let needs_room = schedule.rest.contains_key(DISTANCE);
     let Some(loads) = (schedule.rest.get_mut(LOAD)).and_then(toml::Value::as_array_mut) else {
         for ask in &mut schedule.workload {
             if matches!(ask.what, Request::CreateContext { .. }) && stream.percent(25) {
@@ -27,7 +29,7 @@ pub(super) fn add(schedule: &mut Schedule, is_mixed: bool, stream: &mut Stream) 
         }
         return;
     };
-    if stream.percent(60) {
+    if needs_room || stream.percent(60) {
         return;
     }
     // Contexts flood in place of the user. They use up capacity that `sustained_goodput` counts on.

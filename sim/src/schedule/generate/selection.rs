@@ -29,8 +29,9 @@ pub(super) const BROKEN_HOSTS: &str = "broken-hosts";
 pub(super) const LASTING: &str = "lasting";
 pub(super) const DAMAGE: &str = "damage";
 pub(super) const DRAINS: &str = "drains";
+pub(super) const DISTANCE: &str = "distance";
 /// The names of the features in a suite's weights.
-pub(super) const FEATURES: [&str; 25] = [
+pub(super) const FEATURES: [&str; 26] = [
     EVERYTHING,
     MANAGER,
     CONTAINERS,
@@ -56,6 +57,7 @@ pub(super) const FEATURES: [&str; 25] = [
     LASTING,
     DAMAGE,
     DRAINS,
+    DISTANCE,
 ];
 
 /// The features of one run.

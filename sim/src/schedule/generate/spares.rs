@@ -28,6 +28,7 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
     for ask in &mut schedule.workload {
         // Drawn by name, so that a request that is repeated under its key stays the same.
         let (Request::CreateContext { context: name }
+        | Request::CreateBatch { batch: name, .. }
         | Request::CreateSession { session: name, .. }
         | Request::Submit {
             job: name,

@@ -35,7 +35,7 @@ pub(super) const CORPUS: [(&str, &str); 3] = [
     ),
 ];
 
-pub(super) const SUITES: [(&str, &str); 19] = [
+pub(super) const SUITES: [(&str, &str); 20] = [
     ("long: everything", "run --suite sim/suites/everything.toml"),
     ("long: crowds", "run --suite sim/suites/crowds.toml"),
     ("long: drivers", "run --suite sim/suites/drivers.toml"),
@@ -49,6 +49,7 @@ pub(super) const SUITES: [(&str, &str); 19] = [
     ("long: hosts", "run --suite sim/suites/broken-hosts.toml"),
     ("long: spares", "run --suite sim/suites/spares.toml"),
     ("long: overload", "run --suite sim/suites/overload.toml"),
+    ("long: distance", "run --suite sim/suites/distance.toml"),
     ("long: relay", "run --suite sim/suites/relay.toml"),
     ("long: strategies", "run --suite sim/suites/strategies.toml"),
     ("long: lasting", "run --suite sim/suites/lasting.toml"),
