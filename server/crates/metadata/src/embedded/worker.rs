@@ -10,7 +10,7 @@ use doyen_core::store::transaction::{
 use std::sync::{Arc, Mutex, PoisonError, TryLockError, Weak};
 use tokio::sync::mpsc;
 
-/// Jobs of one group: bounds what the first of them waits for.
+/// Commits of one group, and reads before it: bounds what the first of them waits for.
 const GROUP_JOBS_MAX: usize = 256;
 /// Bytes of one group, likewise.
 const GROUP_BYTES_MAX: usize = 4 * TRANSACTION_BYTES_MAX;
@@ -76,13 +76,9 @@ pub(super) fn run(
         let Some(first) = jobs.blocking_recv() else {
             return Ok(());
         };
-        let (reads, commits) = gather(first, &mut jobs);
         // Until the events are told: whoever reads a change was told of it before.
         let mut database = lock(database);
-        // Reads go first: whatever was answered before them is in the database already.
-        for (id, query, reply) in reads {
-            answer_read(id, database.read(&query), &reply);
-        }
+        let commits = gather(first, &mut jobs, &mut database);
         if !commits.is_empty() {
             groups += 1;
             commit(&mut database, &commits, events)?;
@@ -94,25 +90,30 @@ fn lock(database: &Mutex<Database>) -> std::sync::MutexGuard<'_, Database> {
     database.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-type Reads = Vec<(u64, Query, mpsc::Sender<Vec<u8>>)>;
 type Commits = Vec<(u64, Transaction, mpsc::Sender<Vec<u8>>)>;
 
-/// What waits now, up to the bounds of a group.
-fn gather(first: Job, jobs: &mut mpsc::Receiver<Job>) -> (Reads, Commits) {
-    let (mut reads, mut commits, mut bytes) = (Vec::new(), Vec::new(), 0);
+/// The commits that wait, up to the bounds of a group. Reads are answered on the way, since all that
+/// was acknowledged is in the database already. What arrives meanwhile does not wait for the flush.
+fn gather(first: Job, jobs: &mut mpsc::Receiver<Job>, database: &mut Database) -> Commits {
+    let mut commits = Vec::new();
+    let mut reads = 0;
+    let mut bytes = 0;
     let mut next = Some(first);
     while let Some(job) = next {
         match job.work {
-            Work::Read(query) => reads.push((job.id, query, job.reply)),
+            Work::Read(query) => {
+                reads += 1;
+                answer_read(job.id, database.read(&query), &job.reply);
+            }
             Work::Commit(transaction) => {
                 bytes += transaction.encoded_bytes();
                 commits.push((job.id, transaction, job.reply));
             }
         }
-        let room = reads.len() + commits.len() < GROUP_JOBS_MAX && bytes < GROUP_BYTES_MAX;
+        let room = commits.len().max(reads) < GROUP_JOBS_MAX && bytes < GROUP_BYTES_MAX;
         next = if room { jobs.try_recv().ok() } else { None };
     }
-    (reads, commits)
+    commits
 }
 
 fn commit(database: &mut Database, commits: &Commits, events: &Events) -> Result<(), StoreError> {
@@ -150,4 +151,48 @@ fn encode_read(id: u64, outcome: ReadOutcome) -> Option<Vec<u8>> {
         encode(&Answer::Read { id, outcome }, ANSWER_BYTES_MAX)
     });
     frame.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use doyen_core::store::key::Key;
+    use doyen_core::store::transaction::TransactionId;
+
+    /// Queues commits, each after so many reads, and counts the flushes: each sends one event.
+    fn flushes(commits: usize, reads: usize) -> usize {
+        let folder = tempfile::tempdir().unwrap();
+        let database = Database::open(&folder.path().join("meta.sqlite")).unwrap();
+        let total = commits * (reads + 1);
+        let (queue, jobs) = mpsc::channel(total);
+        let (reply, responses) = mpsc::channel(total);
+        for number in 0..commits {
+            let key = Key::new(number.to_string());
+            let create =
+                Transaction::new(TransactionId(number.to_string())).create(key.clone(), "1".into());
+            let before = (0..reads).map(|_| Work::Read(Query::keys([key.clone()])));
+            for work in before.chain([Work::Commit(create)]) {
+                let reply = reply.clone();
+                queue.try_send(Job { id: 0, work, reply }).unwrap();
+            }
+        }
+        drop(queue);
+        let events = Events::new();
+        let groups = events.watch_all();
+        run(&Mutex::new(database), jobs, &events).unwrap();
+        assert_eq!(responses.len(), total);
+        groups.len()
+    }
+
+    #[test]
+    fn waiting_commits_share_a_flush() {
+        assert_eq!(flushes(256, 0), 1);
+        assert_eq!(flushes(257, 0), 2);
+    }
+
+    #[test]
+    fn reads_neither_starve_nor_split_commits() {
+        assert_eq!(flushes(250, 1), 1);
+        assert_eq!(flushes(400, 5), 8);
+    }
 }
