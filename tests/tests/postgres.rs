@@ -1,5 +1,7 @@
 //! Records in PostgreSQL, on a real server. Without PostgreSQL these tests say so and pass.
 
+#[path = "postgres/batches.rs"]
+mod batches;
 #[path = "postgres/connections.rs"]
 mod connections;
 #[path = "postgres/dialling.rs"]
@@ -10,6 +12,8 @@ mod failover;
 mod locks;
 #[path = "postgres/settings.rs"]
 mod settings;
+#[path = "postgres/side.rs"]
+mod side;
 #[path = "postgres/standby.rs"]
 mod standby;
 #[path = "postgres/tls.rs"]

@@ -4,7 +4,7 @@ use super::heeded::HeededStore;
 use doyen_config::{BinaryKind, Settings, StoreKind};
 use doyen_core::jobs::driver::Heeded;
 use doyen_metadata::embedded::{EmbeddedStore, StoreError};
-use doyen_metadata::folders::{EmbeddedFolders, FolderList, PostgresFolders};
+use doyen_metadata::folders::{EmbeddedFolders, FolderList};
 use doyen_metadata::postgres::{DriverOptions, PostgresStore};
 use doyen_metadata::zookeeper::{Watched, ZooKeeperOptions, ZooKeeperStore};
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
@@ -121,8 +121,8 @@ fn metadata(
                 Watched::Part { .. } => PostgresStore::open(DriverOptions(options.clone())),
             };
             let rolled_back = store.rolled_back().boxed();
-            let folders = Arc::new(PostgresFolders::new(options.clone()));
-            Ok((Arc::new(store), folders, rolled_back))
+            let store = Arc::new(store);
+            Ok((store.clone(), store, rolled_back))
         }
     }
 }

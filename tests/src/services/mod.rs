@@ -3,6 +3,7 @@
 
 pub mod conda;
 pub mod debian;
+pub mod delay;
 mod hadoop;
 pub mod haproxy;
 pub mod hdfs;

@@ -54,7 +54,7 @@ async fn forward(client: TcpStream, port: u16) -> io::Result<()> {
     std::future::pending().await
 }
 
-async fn connect(url: &str) -> Client {
+pub(super) async fn connect(url: &str) -> Client {
     let (client, transport) = tokio_postgres::connect(url, NoTls).await.unwrap();
     tokio::spawn(transport);
     client
@@ -102,7 +102,7 @@ async fn restricted_role(server: &Postgres) -> String {
     binaries.list().await.unwrap();
     let revoke = "REVOKE CREATE ON SCHEMA public FROM public, site;
         REVOKE TEMPORARY ON DATABASE postgres FROM public;
-        DROP PROCEDURE doyen_apply, doyen_write";
+        DROP PROCEDURE doyen_apply, doyen_apply_batch, doyen_write";
     server.sql(revoke).unwrap();
     url
 }

@@ -1,6 +1,5 @@
 //! A store behind one connection, dialled for ever: a backend says how to dial, commit and read.
-//! Calls wait for the connection and are bounded; one that gets no answer ends it, since others
-//! would queue behind.
+//! Operations wait for the connection and time out. A late response ends no connection; silence does.
 
 use super::refusal::Refusal;
 use crate::outage_log::OutageLog;
@@ -11,9 +10,11 @@ use doyen_core::store::transaction::{
     Change, CommitOutcome, Query, ReadOutcome, Snapshot, Transaction,
 };
 use doyen_runtime::store::{Changes, MetaDataDao};
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, SemaphorePermit, broadcast, watch as state};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, broadcast, watch as state};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -21,11 +22,12 @@ use tokio::time::{sleep, timeout};
 const EVENTS_MAX: usize = 1024;
 /// How long one dial may take.
 const DIAL_MAX: Duration = Duration::from_secs(10);
-/// Calls under way at once. More wait for their turn, and not for an answer: one that comes late ends the
-/// connection for all.
+/// Operations in flight, unless the session has a [`Concurrency`]. More wait for their turn.
 const CALLS_MAX: usize = 32;
 /// Further calls for heartbeats and leases, which do not wait for the others (rule A6).
 const URGENT_CALLS_MAX: usize = 4;
+/// For so many further timeouts a response may be missing while others arrive.
+const LATE_TIMEOUTS_MAX: u32 = 4;
 /// Between two dials.
 const PAUSE: Duration = Duration::from_millis(300);
 
@@ -107,6 +109,20 @@ pub trait Session: Send + Sync + 'static {
     fn losses(&self) -> u64 {
         0
     }
+
+    /// For a session whose reads and commits do not wait for each other.
+    #[doc(hidden)]
+    fn concurrency(&self) -> Option<Concurrency> {
+        None
+    }
+}
+
+/// How many operations a session takes at once.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Concurrency {
+    pub(crate) reads: usize,
+    pub(crate) commits: usize,
 }
 
 /// Why an operation has no answer.
@@ -132,6 +148,62 @@ type State<S> = Result<Arc<Linked<S>>, LineError>;
 struct Linked<S> {
     session: S,
     hangs: Notify,
+    /// How many operations the store has carried out or refused.
+    responses: AtomicU64,
+    read_turns: Arc<Semaphore>,
+    commit_turns: Arc<Semaphore>,
+    urgent_turns: Arc<Semaphore>,
+}
+
+impl<S: Session> Linked<S> {
+    fn new(session: S) -> Self {
+        let turns = |count| Arc::new(Semaphore::new(count));
+        let (read_turns, commit_turns) = match session.concurrency() {
+            Some(Concurrency { reads, commits }) => (turns(reads), turns(commits)),
+            None => {
+                let shared = turns(CALLS_MAX);
+                (Arc::clone(&shared), shared)
+            }
+        };
+        Self {
+            session,
+            hangs: Notify::new(),
+            responses: AtomicU64::new(0),
+            read_turns,
+            commit_turns,
+            urgent_turns: turns(URGENT_CALLS_MAX),
+        }
+    }
+
+    async fn commit(self: Arc<Self>, transaction: Transaction) -> CommitOutcome {
+        let outcome = self.session.commit(&transaction).await;
+        if let CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. } = outcome {
+            self.responses.fetch_add(1, Ordering::Relaxed);
+        }
+        outcome
+    }
+
+    /// Awaits an operation that has timed out, and gives the session up if it stays silent.
+    async fn await_late(&self, mut operation: impl Future + Unpin, bound: Duration) {
+        for _ in 0..LATE_TIMEOUTS_MAX {
+            let responses = self.responses.load(Ordering::Relaxed);
+            let has_ended = timeout(bound, &mut operation).await.is_ok();
+            if self.responses.load(Ordering::Relaxed) == responses {
+                break;
+            }
+            if has_ended {
+                return;
+            }
+        }
+        self.hangs.notify_one();
+    }
+}
+
+/// What an operation needs a turn for.
+#[derive(Clone, Copy)]
+enum Request<'a> {
+    Commit(&'a Transaction),
+    Read(&'a Query),
 }
 
 /// A store for all who call it.
@@ -140,8 +212,6 @@ pub struct Line<S> {
     rollback: state::Receiver<Option<String>>,
     changes: broadcast::Sender<Change>,
     refusal: Refusal,
-    turns: Semaphore,
-    urgent_turns: Semaphore,
     bound: Duration,
     name: &'static str,
 }
@@ -161,8 +231,6 @@ impl<S: Session> Line<S> {
             rollback,
             changes,
             refusal: Refusal::new(D::NAME),
-            turns: Semaphore::new(CALLS_MAX),
-            urgent_turns: Semaphore::new(URGENT_CALLS_MAX),
             bound,
             name: D::NAME,
         }
@@ -192,30 +260,60 @@ impl<S: Session> Line<S> {
     /// The session, once a call may be made on it: until the permit is dropped.
     async fn turn(
         &self,
-        is_urgent: bool,
-    ) -> Result<(Arc<Linked<S>>, SemaphorePermit<'_>), LineError> {
+        request: Request<'_>,
+    ) -> Result<(Arc<Linked<S>>, OwnedSemaphorePermit), LineError> {
         let on = self.linked().await?;
-        if is_urgent && let Ok(turn) = self.urgent_turns.try_acquire() {
+        let (turns, is_urgent) = match request {
+            Request::Commit(transaction) => (&on.commit_turns, is_urgent_commit(transaction)),
+            Request::Read(query) => (&on.read_turns, is_urgent_read(query)),
+        };
+        if is_urgent && let Ok(turn) = Arc::clone(&on.urgent_turns).try_acquire_owned() {
             return Ok((on, turn));
         }
-        match timeout(self.bound / 2, self.turns.acquire()).await {
+        match timeout(self.bound / 2, Arc::clone(turns).acquire_owned()).await {
             Ok(Ok(turn)) => Ok((on, turn)),
             _ => Err(LineError::Overloaded { store: self.name }),
         }
     }
 
-    /// The answer to a call on this session; without one within the bound, the session is given up.
-    async fn answer<T>(
+    /// Runs a read of the session, in the turn that this query would get.
+    pub(crate) async fn read_with<T, R>(&self, query: Query, read: R) -> Result<T, String>
+    where
+        T: Send + 'static,
+        R: for<'a> FnOnce(&'a S, &'a Query) -> BoxFuture<'a, Result<T, String>> + Send + 'static,
+    {
+        let turn = self.turn(Request::Read(&query)).await;
+        let (on, turn) = turn.map_err(|error| error.to_string())?;
+        let linked = Arc::clone(&on);
+        let operation = async move {
+            let found = read(&linked.session, &query).await?;
+            linked.responses.fetch_add(1, Ordering::Relaxed);
+            Ok(found)
+        };
+        let response = self.answer(on, turn, operation).await;
+        response.map_err(|error| error.to_string())?
+    }
+
+    /// The response to an operation, if it comes in time. A late operation keeps its turn, because
+    /// the store still has to work on it.
+    async fn answer<T: Send + 'static>(
         &self,
-        on: &Linked<S>,
-        call: impl Future<Output = T>,
+        on: Arc<Linked<S>>,
+        turn: OwnedSemaphorePermit,
+        operation: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, LineError> {
-        timeout(self.bound, call).await.map_err(|_| {
-            on.hangs.notify_one();
-            LineError::Timeout {
-                store: self.name,
-                timeout: self.bound,
-            }
+        let bound = self.bound;
+        let mut operation = Box::pin(operation);
+        if let Ok(response) = timeout(bound, &mut operation).await {
+            return Ok(response);
+        }
+        tokio::spawn(async move {
+            on.await_late(operation, bound).await;
+            drop(turn);
+        });
+        Err(LineError::Timeout {
+            store: self.name,
+            timeout: bound,
         })
     }
 }
@@ -226,12 +324,14 @@ impl<S: Session> MetaDataDao for Line<S> {
         if let Some(reason) = over_bounds(&transaction) {
             return CommitOutcome::NotSent { reason };
         }
-        match self.turn(is_urgent_commit(&transaction)).await {
+        match self.turn(Request::Commit(&transaction)).await {
             Err(error) => CommitOutcome::NotSent {
                 reason: error.to_string(),
             },
-            Ok((on, _turn)) => {
-                let answer = self.answer(&on, on.session.commit(&transaction)).await;
+            Ok((on, turn)) => {
+                let answer = self
+                    .answer(Arc::clone(&on), turn, on.commit(transaction))
+                    .await;
                 let outcome = answer.unwrap_or(CommitOutcome::Unknown);
                 self.refusal.note(&outcome);
                 outcome
@@ -240,11 +340,8 @@ impl<S: Session> MetaDataDao for Line<S> {
     }
 
     async fn read(&self, query: Query) -> ReadOutcome {
-        let found = match self.turn(is_urgent_read(&query)).await {
-            Err(error) => Err(error),
-            Ok((on, _turn)) => self.answer(&on, on.session.read(&query)).await,
-        };
-        match found.unwrap_or_else(|error| Err(error.to_string())) {
+        let found = self.read_with(query, |session, query| session.read(query));
+        match found.await {
             Ok(snapshot) => ReadOutcome::Snapshot(snapshot),
             Err(reason) => ReadOutcome::Failed { reason },
         }
@@ -290,8 +387,7 @@ async fn stay_connected<D: Dial>(
                 if log.connected() {
                     session.announce();
                 }
-                let hangs = Notify::new();
-                let linked = previous.insert(Arc::new(Linked { session, hangs }));
+                let linked = previous.insert(Arc::new(Linked::new(session)));
                 let _ = tell.send_replace(Ok(Arc::clone(linked)));
                 // Nobody may watch.
                 let _ = changes.send(Change::Everything);
@@ -330,13 +426,14 @@ mod tests {
     use doyen_runtime::store::memory::MemoryStore;
     use futures_util::StreamExt;
     use std::future::pending;
-    use std::sync::atomic::{AtomicU32, Ordering};
+    use std::sync::atomic::AtomicU32;
 
     /// A store in memory behind a connection, and how many more calls get no answer.
     #[derive(Clone, Default)]
     struct Far {
         store: MemoryStore,
         hangs: Arc<AtomicU32>,
+        delay: Duration,
     }
 
     struct FarSession {
@@ -346,6 +443,9 @@ mod tests {
 
     impl FarSession {
         async fn hang(&self) {
+            if !self.far.delay.is_zero() {
+                sleep(self.far.delay).await;
+            }
             let left = |left: u32| left.checked_sub(1);
             let hangs = &self.far.hangs;
             if hangs
@@ -415,7 +515,8 @@ mod tests {
         let answered = line.read(Query::default()).await;
         assert!(matches!(answered, ReadOutcome::Snapshot(_)));
         let all = u32::try_from(CALLS_MAX).unwrap();
-        let busy = line.turns.acquire_many(all).await.unwrap();
+        let on = line.linked().await.unwrap();
+        let busy = on.read_turns.acquire_many(all).await.unwrap();
         let refused = line.read(Query::default()).await;
         assert!(matches!(refused, ReadOutcome::Failed { reason } if reason.contains("too many")));
         assert_eq!(line.trouble(), None);
@@ -450,5 +551,44 @@ mod tests {
         let answered = line.read(Query::default()).await;
         assert!(matches!(answered, ReadOutcome::Snapshot(_)));
         assert_eq!(line.trouble(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_operation_keeps_its_turn_and_the_connection() {
+        let line = Line::open(Far {
+            delay: Duration::from_secs(9),
+            ..Far::default()
+        });
+        let first = line.linked().await.unwrap();
+        let late = line.read(Query::default()).await;
+        assert!(matches!(late, ReadOutcome::Failed { .. }));
+        assert_eq!(first.read_turns.available_permits(), CALLS_MAX - 1);
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!(first.read_turns.available_permits(), CALLS_MAX);
+        assert!(Arc::ptr_eq(&first, &line.linked().await.unwrap()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hung_session_is_left_in_bounded_time() {
+        // All operations hang, or only one.
+        for (hangs, seconds) in [(u32::MAX, 10), (1, 25)] {
+            let far = Far::default();
+            far.hangs.store(hangs, Ordering::SeqCst);
+            let line = Line::open(far);
+            line.store_id().await.unwrap();
+            let began = tokio::time::Instant::now();
+            let reads = async {
+                for _ in 0..60 {
+                    line.read(Query::default()).await;
+                    sleep(Duration::from_secs(1)).await;
+                }
+            };
+            let mut state = line.state.clone();
+            tokio::select! {
+                biased;
+                _ = state.wait_for(Result::is_err) => assert_eq!(began.elapsed().as_secs(), seconds),
+                () = reads => panic!("the session was kept"),
+            }
+        }
     }
 }

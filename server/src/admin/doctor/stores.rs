@@ -28,7 +28,7 @@ const POSTGRES_FACTS: &str = "
         coalesce(has_schema_privilege(current_schema(), 'CREATE'), false),
         clock_timestamp(),
         has_function_privilege(
-            to_regproc(CASE $1 WHEN 'doyen_store' THEN 'doyen_apply' ELSE 'doyen_write' END), 'EXECUTE')";
+            to_regproc(CASE $1 WHEN 'doyen_store' THEN 'doyen_apply_batch' ELSE 'doyen_write' END), 'EXECUTE')";
 
 pub(super) async fn metadata(settings: &Settings) -> Vec<Finding> {
     match &settings.store {
@@ -155,8 +155,8 @@ async fn postgres(
         Finding::warning(check, evidence, "set fsync = on in postgresql.conf")
     } else if !may_call.unwrap_or(may_create) {
         let evidence = format!(
-            "this login may not create or call Doyen's procedures in {place}, so a host that dies \
-             during a write delays the others by seconds"
+            "this login may not create or call Doyen's procedures in {place}, so writes are \
+             slower, and a host that dies during one can delay the others by seconds"
         );
         let remedy = "grant it CREATE on its schema for one start, or EXECUTE if they exist";
         Finding::warning(check, evidence, remedy)

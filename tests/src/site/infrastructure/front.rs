@@ -13,9 +13,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-/// Only a commit has one of these: a record for ZooKeeper, or the call for PostgreSQL in this release
-/// and in earlier ones.
-const COMMIT_MARKS: [&str; 3] = ["doyen1 ", "doyen_apply($1, $2", "doyen_commit($1, $2"];
+/// Only a commit has one of these: a record for ZooKeeper, or for PostgreSQL the kind of an operation,
+/// after its length.
+const COMMIT_MARKS: [&str; 4] = ["doyen1 ", "\0\x06create", "\0\x03put", "\0\x06delete"];
 /// The length of PostgreSQL's `Sync`.
 const WITHHELD_BYTES: usize = 5;
 

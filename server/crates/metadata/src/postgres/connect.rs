@@ -93,7 +93,7 @@ impl Connection {
         Ok(best.1)
     }
 
-    async fn open(
+    pub(super) async fn open(
         host: &str,
         mut login: Login,
         changes: Option<&broadcast::Sender<Change>>,
@@ -159,6 +159,19 @@ impl Connection {
         }
         let listen = "LISTEN doyen; LISTEN doyen_loss";
         self.client.batch_execute(listen).await.map_err(failed)
+    }
+
+    /// Makes the session plan each prepared statement once, with index lookups.
+    pub(super) async fn use_generic_plans(&self) -> Result<(), Error> {
+        let statements = "
+            -- A pooler without a reset query passes on the statements of its previous client.
+            DEALLOCATE ALL;
+            SET plan_cache_mode = force_generic_plan;
+            -- A plan for a small table stays in use while the table grows.
+            SET enable_seqscan = off; SET enable_bitmapscan = off;
+            -- The scan of doyen_store, which has no index, then seems to be worth these.
+            SET jit = off; SET max_parallel_workers_per_gather = 0";
+        self.client.batch_execute(statements).await
     }
 
     /// Whether a procedure exists, and this role may call it.

@@ -17,10 +17,17 @@ use doyen_support::health::{self, Cause};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio_postgres::{Client, Error};
+use tokio_postgres::{Client, Error, Row};
 
 /// Why a connection is closed when another process has found a gap.
 pub(super) const LOSS_RECORDED: &str = "another process found that commits were lost";
+/// One row with a [`Status`]. `doyen_commits()` would take a snapshot of its own.
+pub(super) const STATUS: &str = "
+    SELECT coalesce((SELECT commits FROM doyen_history WHERE run = doyen_run()), 0) AS commits,
+        current_setting('transaction_read_only')::boolean AS is_read_only, count(*) AS losses,
+        (sum(lost) FILTER (WHERE lost_at IS NOT NULL))::bigint AS lost,
+        date_trunc('second', max(lost_at))::text AS lost_at
+    FROM doyen_history WHERE lost > 0";
 
 /// What one process has seen of the store's history, over all its connections.
 #[derive(Debug, Default)]
@@ -40,7 +47,7 @@ struct Observed {
     is_rolled_back: bool,
 }
 
-/// The state of the server, asked for after each read.
+/// The state of the server, which each read returns.
 pub(super) struct Status {
     pub(super) commits: i64,
     pub(super) is_read_only: bool,
@@ -49,13 +56,13 @@ pub(super) struct Status {
 }
 
 impl Status {
-    pub(super) async fn of(client: &Client) -> Result<Self, Error> {
-        let query = "SELECT doyen_commits(), current_setting('transaction_read_only')::boolean,
-                count(*), (sum(lost) FILTER (WHERE lost_at IS NOT NULL))::bigint,
-                date_trunc('second', max(lost_at))::text
-            FROM doyen_history WHERE lost > 0";
-        let row = client.query_typed_one(query, &[]).await?;
-        let (lost, at): (Option<i64>, Option<&str>) = (row.try_get(3)?, row.try_get(4)?);
+    async fn of(client: &Client) -> Result<Self, Error> {
+        Self::from_row(&client.query_typed_one(STATUS, &[]).await?)
+    }
+
+    pub(super) fn from_row(row: &Row) -> Result<Self, Error> {
+        let lost: Option<i64> = row.try_get("lost")?;
+        let at: Option<&str> = row.try_get("lost_at")?;
         let report = lost.zip(at).map(|(lost, at)| {
             format!(
                 "PostgreSQL lost at least {lost} acknowledged commits (found at {at}), as after a \
@@ -69,9 +76,9 @@ impl Status {
             None => health::clear(Cause::CommitsLost, "metadata"),
         }
         Ok(Self {
-            commits: row.try_get(0)?,
-            is_read_only: row.try_get(1)?,
-            losses: row.try_get(2)?,
+            commits: row.try_get("commits")?,
+            is_read_only: row.try_get("is_read_only")?,
+            losses: row.try_get("losses")?,
             report,
         })
     }

@@ -1,11 +1,50 @@
 //! Looks into the store in PostgreSQL: its folders, or one record.
 
-use super::{PlainConnection, PostgresOptions};
+use super::problem::explain;
+use super::{PlainConnection, PostgresOptions, PostgresStore};
+use crate::folders::FolderList;
+use async_trait::async_trait;
 use doyen_core::store::content::Content;
 use doyen_core::store::key::Key;
+use doyen_core::store::transaction::Query;
 use doyen_core::time::Stamp;
 use std::io;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::{Error, Row};
+
+/// The first `$3` folders in the range `$1..$2`, in order, with one step in the index for each.
+pub(super) const FOLDERS: &str = "
+    WITH RECURSIVE found (folder) AS (
+        (SELECT folder FROM doyen_records WHERE folder >= $1 ORDER BY folder LIMIT 1)
+        UNION ALL
+        SELECT (SELECT folder FROM doyen_records WHERE folder > found.folder ORDER BY folder LIMIT 1)
+        FROM found WHERE found.folder < $2)
+    SELECT folder FROM found WHERE folder < $2 LIMIT $3";
+/// Of one statement on the store's connection, where other operations wait behind it.
+const FOLDERS_MAX: u16 = 2_048;
+
+#[async_trait]
+impl FolderList for PostgresStore {
+    async fn subfolders(&self, top: &Key) -> anyhow::Result<Vec<Key>> {
+        let mut all: Vec<Key> = Vec::new();
+        loop {
+            let (first, to) = range(top);
+            // No text has a NUL, so this is the next one.
+            let from = all.last().map_or(first, |last| format!("{last}/\u{1}"));
+            let rows = self.read_with(Query::default(), move |session, _| {
+                Box::pin(async move {
+                    let rows = session.reader.folders(&from, &to, FOLDERS_MAX.into()).await;
+                    rows.map_err(|error| explain(&error))
+                })
+            });
+            let rows = rows.await.map_err(anyhow::Error::msg)?;
+            all.extend(keys(&rows)?);
+            if rows.len() < usize::from(FOLDERS_MAX) {
+                return Ok(all);
+            }
+        }
+    }
+}
 
 /// The folders with records, from `top` down. This has a connection of its own: it may take longer
 /// than a store operation.
@@ -17,21 +56,24 @@ pub(crate) async fn folders_through(
     connection: &PlainConnection,
     top: &Key,
 ) -> io::Result<Vec<Key>> {
-    // One step in the index for each folder. `0` is the character after `/`.
-    let sql = "WITH RECURSIVE found(folder) AS ( \
-                 SELECT min(folder) FROM doyen_records WHERE folder >= $1 \
-                 UNION ALL \
-                 SELECT (SELECT min(folder) FROM doyen_records WHERE folder > found.folder) \
-                 FROM found WHERE found.folder < $2) \
-               SELECT folder FROM found WHERE folder < $2";
-    let (from, to) = (format!("{top}/"), format!("{top}0"));
-    let rows = connection.client().query(sql, &[&from, &to]).await;
-    let folder = |row: &tokio_postgres::Row| {
+    let (from, to) = range(top);
+    let client = connection.client();
+    let rows = client.query(FOLDERS, &[&from, &to, &i64::MAX]).await;
+    let folders = rows.and_then(|rows| keys(&rows));
+    folders.map_err(|error| connection.failure(&error))
+}
+
+/// `0` is the character after `/`.
+fn range(top: &Key) -> (String, String) {
+    (format!("{top}/"), format!("{top}0"))
+}
+
+fn keys(rows: &[Row]) -> Result<Vec<Key>, Error> {
+    let key = |row: &Row| {
         let folder: &str = row.try_get(0)?;
-        Ok(Key::new(folder.trim_end_matches('/')))
+        Ok(Key::new(folder.strip_suffix('/').unwrap_or(folder)))
     };
-    rows.and_then(|rows| rows.iter().map(folder).collect())
-        .map_err(|error| connection.failure(&error))
+    rows.iter().map(key).collect()
 }
 
 /// A record and the time of its last change. Unlike the store, this creates no table.

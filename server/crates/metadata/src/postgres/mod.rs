@@ -1,9 +1,10 @@
 //! Records in PostgreSQL.
 //!
-//! A commit is one call of a procedure in the database (`schema.sql`), which also notifies watchers.
-//! Guards hold because commits are serialised; a few hundred a second are far more than a cluster
-//! makes. `connect.rs` finds the primary, and `history.rs` detects a failover that lost commits.
+//! Waiting commits are one call of a procedure in the database (`batch.rs`, `schema.sql`), which also
+//! notifies watchers. Guards hold because these calls are serialised. `connect.rs` finds the primary,
+//! and `history.rs` detects a failover that lost commits.
 
+mod batch;
 mod connect;
 #[doc(hidden)]
 pub mod diagnosis;
@@ -11,32 +12,32 @@ mod history;
 #[doc(hidden)]
 pub mod listing;
 mod login;
-mod pages;
 mod parameters;
 mod plain;
 mod problem;
+mod read;
+mod side;
 mod silence;
 #[doc(hidden)]
 pub mod tls;
+mod write;
 
 #[doc(hidden)]
 pub use plain::PlainConnection;
 
-use super::line::{Dial, Line, Session};
+use super::line::{Concurrency, Dial, Line, Session};
 use anyhow::anyhow;
 use async_trait::async_trait;
+use batch::Batcher;
 use connect::{Connection, setup_timed_out, text};
-use doyen_core::store::content::Content;
-use doyen_core::store::key::Key;
-use doyen_core::store::transaction::{
-    Change, CommitOutcome, Operation, Query, Snapshot, Stored, Transaction, TransactionId, Version,
-};
+use doyen_core::store::transaction::{Change, CommitOutcome, Query, Snapshot, Transaction};
 use doyen_core::time::Stamp;
 use doyen_support::named_file;
 use futures_util::FutureExt;
-use futures_util::future::try_join3;
-use history::{History, LOSS_RECORDED, Status};
+use futures_util::future::try_join5;
+use history::{History, LOSS_RECORDED};
 use problem::explain;
+use read::Reader;
 use silence::Sweeps;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -44,20 +45,15 @@ use std::time::Duration;
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tokio_postgres::error::SqlState;
-use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Config, Error, Row};
+use tokio_postgres::{Config, Error};
+use write::{Method, Writer};
 
 /// For everything between the login and the first operation.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Each step has a shorter timeout of its own, but a name may have many addresses.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The SQLSTATE with which the function reports a failed operation.
-const REFUSED: &str = "DY001";
-const APPLY: &str = "CALL doyen_apply($1, $2, $3, $4, $5, $6, NULL, NULL)";
-/// For a role without that procedure. It keeps its lock until Sync, or until [`silence::sweep`].
-const PLAIN_COMMIT: &str =
-    "SELECT stamp, doyen_commits() FROM doyen_commit($1, $2, $3, $4, $5, $6) stamp";
+/// Reads in flight. A distant server needs many, and an urgent read waits behind them all.
+const READS_MAX: usize = 128;
 const READ_ONLY: &str = "the server has become read-only";
 const NO_FSYNC: &str =
     "PostgreSQL runs with `fsync = off`: a crash of its host loses acknowledged jobs";
@@ -107,15 +103,36 @@ pub type PostgresStore = Line<PostgresSession>;
 
 /// A connection to it.
 pub struct PostgresSession {
-    client: Arc<Client>,
+    reader: Reader,
+    committer: Committer,
+    method: Method,
+    primary: Primary,
     store_id: String,
-    history: Arc<History>,
-    /// The run of the server; see [`History`].
-    run: i64,
     has_fsync: bool,
-    commit_statement: &'static str,
     host: String,
+}
+
+enum Committer {
+    Batches(Batcher),
+    OneByOne(Writer),
+}
+
+/// The server of a session.
+#[derive(Clone)]
+struct Primary {
+    history: Arc<History>,
+    /// See [`History`].
+    run: i64,
     close: mpsc::Sender<String>,
+}
+
+impl Primary {
+    /// Closes the session, so that the primary is looked for again. Returns the reason.
+    fn reconnect(&self, reason: &str) -> String {
+        // An error means that it is being closed already.
+        let _ = self.close.try_send(reason.to_owned());
+        reason.to_owned()
+    }
 }
 
 #[async_trait]
@@ -188,7 +205,8 @@ impl PostgresSession {
         changes: &broadcast::Sender<Change>,
         sweeps: Sweeps,
     ) -> Result<(Self, JoinHandle<String>), String> {
-        let history = previous.map_or_else(Arc::default, |session| Arc::clone(&session.history));
+        let history =
+            previous.map_or_else(Arc::default, |session| Arc::clone(&session.primary.history));
         let connection = options.connect(Some(changes), sweeps).await;
         let connection = connection.map_err(|error| error.to_string())?;
         let host = connection.host.clone();
@@ -204,60 +222,63 @@ impl PostgresSession {
     ) -> anyhow::Result<(Self, JoinHandle<String>)> {
         connection.prepare().await?;
         let run = history.verify(&connection).await?;
-        let value = async |query| {
-            let value = text(&connection.client, query).await;
-            value.map_err(|error| anyhow!(explain(&error)))
-        };
-        let store_id = value("SELECT id FROM doyen_store").await?;
-        let has_fsync = value("SHOW fsync").await? != "off";
-        let commit_statement = match connection.can_call("doyen_apply").await {
-            Ok(true) => APPLY,
-            Ok(false) => PLAIN_COMMIT,
-            Err(error) => return Err(anyhow!(explain(&error))),
-        };
-        let session = Self {
-            client: connection.client,
-            store_id,
-            history,
-            run,
-            has_fsync,
-            commit_statement,
-            host: connection.host,
-            close: connection.close,
-        };
+        let close = connection.close.clone();
+        let session = Self::prepare(
+            &connection,
+            Primary {
+                history,
+                run,
+                close,
+            },
+        )
+        .await;
+        let session = session.map_err(|error| anyhow!(explain(&error)))?;
         Ok((session, connection.task))
     }
 
-    /// Closes the connection, so that the primary is looked for again. Returns the reason.
-    fn reconnect(&self, reason: &str) -> String {
-        // An error means that it is being closed already.
-        let _ = self.close.try_send(reason.to_owned());
-        reason.to_owned()
-    }
-
-    async fn find(&self, query: &Query) -> Result<Snapshot, Error> {
-        let now = "SELECT doyen_time(stamp) FROM doyen_store";
-        let folders: Vec<String> = query
-            .folders
-            .iter()
-            .map(|folder| format!("{folder}/"))
-            .collect();
-        let (of, names): (Vec<&str>, Vec<&str>) = query.keys.iter().map(super::split).unzip();
-        let whole = "SELECT * FROM doyen_records WHERE folder = ANY($1) UNION ALL
-            SELECT r.* FROM unnest($2::text[], $3::text[]) k (folder, name)
-            JOIN doyen_records r ON r.folder = k.folder AND r.name = k.name";
-        let given: [&(dyn ToSql + Sync); 3] = [&folders, &of, &names];
-        let given = given.map(|texts| (texts, Type::TEXT_ARRAY));
-        // The statements are pipelined, and run in this order.
-        let (now, rows, mut snapshot) = try_join3(
-            self.client.query_typed_one(now, &[]),
-            self.client.query_typed(whole, &given),
-            pages::read(&self.client, query),
+    async fn prepare(connection: &Connection, primary: Primary) -> Result<Self, Error> {
+        let client = &connection.client;
+        // The statements are pipelined, and begin in this order.
+        let ((), store_id, fsync, method, reader) = try_join5(
+            connection.use_generic_plans(),
+            text(client, "SELECT id FROM doyen_store"),
+            text(client, "SHOW fsync"),
+            Method::best(connection),
+            Reader::prepare(Arc::clone(client)),
         )
         .await?;
-        snapshot.stamp = stamp(&now, 0)?;
-        for row in rows {
-            snapshot.add([record(&row)?]);
+        let writer = Writer::prepare(Arc::clone(client), method, primary.clone()).await?;
+        let committer = match method {
+            Method::Batch => {
+                Committer::Batches(Batcher::start(connection, writer, primary.clone()))
+            }
+            Method::Single | Method::Plain => Committer::OneByOne(writer),
+        };
+        Ok(Self {
+            reader,
+            committer,
+            method,
+            primary,
+            store_id,
+            has_fsync: fsync != "off",
+            host: connection.host.clone(),
+        })
+    }
+
+    /// Reads, and checks that the server still is the primary and has lost nothing.
+    async fn find(&self, query: &Query) -> Result<Snapshot, String> {
+        let primary = &self.primary;
+        let commits_before = primary.history.commits(primary.run);
+        let found = self.reader.read(query).await;
+        let (snapshot, status) = found.map_err(|error| explain(&error))?;
+        if status.is_read_only {
+            return Err(primary.reconnect(READ_ONLY));
+        }
+        if status.commits < commits_before {
+            return Err(primary.reconnect("the tables went back to an earlier state"));
+        }
+        if !primary.history.update(primary.run, status) {
+            return Err(primary.reconnect(LOSS_RECORDED));
         }
         Ok(snapshot)
     }
@@ -271,7 +292,13 @@ impl Session for PostgresSession {
 
     fn announce(&self) {
         tracing::info!(host = self.host, "connected to PostgreSQL");
-        if self.commit_statement == PLAIN_COMMIT {
+        if self.method != Method::Batch {
+            tracing::warn!(
+                "the role may not create or call doyen_apply_batch, so each commit needs a flush of \
+                 its own; grant it CREATE on its schema for one start"
+            );
+        }
+        if self.method == Method::Plain {
             tracing::warn!(
                 "the role may not create or call doyen_apply, so a host that dies during a commit \
                  delays the others by seconds; grant it CREATE on its schema for one start"
@@ -283,116 +310,47 @@ impl Session for PostgresSession {
     }
 
     async fn commit(&self, transaction: &Transaction) -> CommitOutcome {
-        let all = &transaction.operations;
-        let (folders, names): (Vec<&str>, Vec<&str>) = all
-            .iter()
-            .map(|operation| super::split(operation.key()))
-            .unzip();
-        let (mut kinds, mut contents, mut versions) = (Vec::new(), Vec::new(), Vec::new());
-        for operation in all {
-            let (kind, content, version) = match operation {
-                Operation::Check { version, .. } => ("check", None, Some(*version)),
-                Operation::CheckAbsent { .. } => ("absent", None, None),
-                Operation::Create { value, .. } => ("create", Some(value), None),
-                Operation::Put { value, version, .. } => ("put", Some(value), *version),
-                Operation::Delete { version, .. } => ("delete", None, *version),
-            };
-            kinds.push(kind);
-            contents.push(content.map(Content::as_str));
-            versions.push(version.map(|version| i64::from(version.0)));
+        if write::has_nul(transaction) {
+            let reason = "PostgreSQL cannot store a NUL character in a key or record".to_owned();
+            return CommitOutcome::NotSent { reason };
         }
-        let id = &transaction.id.0;
-        let call = self.commit_statement;
-        let given: [(&(dyn ToSql + Sync), Type); 6] = [
-            (id, Type::TEXT),
-            (&kinds, Type::TEXT_ARRAY),
-            (&folders, Type::TEXT_ARRAY),
-            (&names, Type::TEXT_ARRAY),
-            (&contents, Type::TEXT_ARRAY),
-            (&versions, Type::INT8_ARRAY),
-        ];
-        let answer = self.client.query_typed_one(call, &given).await;
-        match answer.and_then(|row| Ok((stamp(&row, 0)?, row.try_get(1)?))) {
-            Ok((stamp, commits)) => {
-                self.history.advance(self.run, commits);
-                CommitOutcome::Committed { stamp }
-            }
-            Err(error) if error.code() == Some(&SqlState::READ_ONLY_SQL_TRANSACTION) => {
-                let reason = self.reconnect(READ_ONLY);
-                CommitOutcome::NotSent { reason }
-            }
-            Err(error) => outcome(&error),
+        match &self.committer {
+            Committer::Batches(batcher) => batcher.commit(transaction).await,
+            Committer::OneByOne(writer) => writer.commit(transaction).await,
         }
     }
 
     async fn read(&self, query: &Query) -> Result<Snapshot, String> {
-        let failed = |error: Error| explain(&error);
-        let commits_before = self.history.commits(self.run);
-        let snapshot = self.find(query).await.map_err(failed)?;
-        // Asked last, so that its count covers every commit that the snapshot shows.
-        let status = Status::of(&self.client).await.map_err(failed)?;
-        if status.is_read_only {
-            return Err(self.reconnect(READ_ONLY));
-        }
-        if status.commits < commits_before {
-            return Err(self.reconnect("the tables went back to an earlier state"));
-        }
-        if !self.history.update(self.run, status) {
-            return Err(self.reconnect(LOSS_RECORDED));
-        }
+        let Committer::Batches(batcher) = &self.committer else {
+            return self.find(query).await;
+        };
+        batcher.before_read().await?;
+        let snapshot = self.find(query).await?;
+        batcher.after_read(query, &snapshot).await?;
         Ok(snapshot)
+    }
+
+    fn concurrency(&self) -> Option<Concurrency> {
+        (self.method == Method::Batch).then_some(Concurrency {
+            reads: READS_MAX,
+            commits: batch::COMMITS_MAX,
+        })
     }
 
     fn warning(&self) -> Option<String> {
         let no_fsync = || (!self.has_fsync).then(|| NO_FSYNC.to_owned());
-        self.history.report().or_else(no_fsync)
+        self.primary.history.report().or_else(no_fsync)
     }
 
     fn losses(&self) -> u64 {
-        self.history.losses()
+        self.primary.history.losses()
     }
 
     fn rollback(&self) -> Option<String> {
-        self.history.rollback()
+        self.primary.history.rollback()
     }
 }
 
-/// What became of a commit that failed. The server says of most errors that nothing was done.
-fn outcome(error: &Error) -> CommitOutcome {
-    let Some(said) = error.as_db_error() else {
-        return CommitOutcome::Unknown;
-    };
-    match said.code().code() {
-        REFUSED => said
-            .message()
-            .parse()
-            .map_or(CommitOutcome::Unknown, |operation| CommitOutcome::Refused {
-                operation,
-            }),
-        // It is shutting down, perhaps behind the commit.
-        code if code.starts_with("57") || code.starts_with("08") => CommitOutcome::Unknown,
-        // Out of memory, or a lock timeout: these can also follow the procedure's commit.
-        "53200" | "55P03" => CommitOutcome::Unknown,
-        _ => CommitOutcome::NotSent {
-            reason: explain(error),
-        },
-    }
-}
-
-fn stamp(row: &Row, column: usize) -> Result<Stamp, Error> {
-    let millis: i64 = row.try_get(column)?;
-    Ok(Stamp(u64::try_from(millis).unwrap_or(0)))
-}
-
-fn record(row: &Row) -> Result<(Key, Arc<Stored>), Error> {
-    let (folder, name): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
-    let version: i64 = row.try_get(3)?;
-    let stored = Stored {
-        value: row.try_get::<_, &str>(2)?.into(),
-        version: Version(u32::try_from(version).unwrap_or(u32::MAX)),
-        created: stamp(row, 4)?,
-        modified: stamp(row, 5)?,
-        written_by: TransactionId(row.try_get(6)?),
-    };
-    Ok((Key::new([folder, name].concat()), Arc::new(stored)))
+fn stamp(millis: i64) -> Stamp {
+    Stamp(u64::try_from(millis).unwrap_or(0))
 }

@@ -58,6 +58,74 @@ IF to_regproc('doyen_apply') IS NULL THEN BEGIN
 EXCEPTION WHEN insufficient_privilege OR raise_exception THEN
     -- The role has lost CREATE since the tables were made, or an event trigger forbids it. It then uses a plain statement.
 END; END IF;
+IF to_regproc('doyen_apply_batch') IS NULL THEN BEGIN
+    -- Carries out transactions in order, each whole or not at all, with one flush. Transaction t has the next sizes[t]
+    -- operations. It was committed unless refusals[t] has the index of one that failed, or errors[t] a message.
+    -- It does not call doyen_commit: a version of doyen_store's row for each transaction would overflow its page.
+    CREATE PROCEDURE doyen_apply_batch(ids text[], sizes integer[], kinds text[], folders text[], names text[], contents text[],
+        versions bigint[], INOUT now_ms bigint, INOUT commits bigint, INOUT refusals integer[], INOUT errors text[],
+        INOUT seconds double precision) LANGUAGE plpgsql AS $batch$
+    DECLARE
+        began timestamptz := clock_timestamp();
+        done integer := 0;
+        applied integer := 0;
+    BEGIN
+        -- This lock is granted in order of arrival. The row's lock is not, but older releases take only that.
+        PERFORM pg_advisory_xact_lock(526471903, 'doyen_store'::regclass::oid::integer);
+        UPDATE doyen_store SET stamp = doyen_time(stamp) RETURNING stamp INTO now_ms;
+        FOR t IN 1 .. cardinality(ids) LOOP
+            refusals[t] := NULL;
+            errors[t] := NULL;
+            -- An exception undoes the writes and notifications of this block.
+            BEGIN
+                FOR i IN done + 1 .. done + sizes[t] LOOP
+                    CASE kinds[i]
+                    WHEN 'check' THEN
+                        PERFORM FROM doyen_records r WHERE r.folder = folders[i] AND r.name = names[i] AND r.version = versions[i];
+                    WHEN 'absent' THEN
+                        PERFORM WHERE NOT EXISTS (SELECT FROM doyen_records r WHERE r.folder = folders[i] AND r.name = names[i]);
+                    WHEN 'create' THEN
+                        INSERT INTO doyen_records VALUES (folders[i], names[i], contents[i], 0, now_ms, now_ms, ids[t]) ON CONFLICT DO NOTHING;
+                    WHEN 'put' THEN
+                        UPDATE doyen_records r SET value = contents[i], version = (r.version + 1) & 4294967295, modified = now_ms, written_by = ids[t]
+                            WHERE r.folder = folders[i] AND r.name = names[i] AND r.version = coalesce(versions[i], r.version);
+                    WHEN 'delete' THEN
+                        DELETE FROM doyen_records r
+                            WHERE r.folder = folders[i] AND r.name = names[i] AND r.version = coalesce(versions[i], r.version);
+                    END CASE;
+                    IF NOT FOUND THEN
+                        RAISE EXCEPTION USING errcode = 'DY001', message = i - done - 1;
+                    END IF;
+                    IF kinds[i] IN ('create', 'put', 'delete') THEN
+                        PERFORM pg_notify('doyen', folders[i] || names[i]);
+                    END IF;
+                END LOOP;
+                applied := applied + 1;
+            EXCEPTION
+                WHEN SQLSTATE 'DY001' THEN refusals[t] := SQLERRM::integer;
+                -- These would hit every transaction. They end the batch, as a cancellation does, which OTHERS leaves out.
+                WHEN lock_not_available OR deadlock_detected OR insufficient_privilege THEN RAISE;
+                WHEN OTHERS THEN errors[t] := SQLERRM;
+            END;
+            done := done + sizes[t];
+        END LOOP;
+        IF applied = 0 THEN
+            -- Needs no flush.
+            commits := 0;
+            ROLLBACK;
+        ELSE
+            IF applied > 1 THEN
+                -- The trigger has counted one.
+                UPDATE doyen_history h SET commits = h.commits + applied - 1 WHERE run = doyen_run();
+            END IF;
+            commits := doyen_commits();
+            COMMIT;
+        END IF;
+        seconds := extract(epoch FROM clock_timestamp() - began);
+    END $batch$;
+EXCEPTION WHEN insufficient_privilege OR raise_exception THEN
+    -- As above. The role then commits one transaction at a time.
+END; END IF;
 IF to_regprocedure('doyen_time(bigint)') IS NOT NULL THEN
     RETURN;
 END IF;
