@@ -117,10 +117,14 @@ enum Bench {
     /// How a submission, a list, a failover, a server's start and its memory grow with ten times the
     /// contexts, and with ten times the stored jobs. Needs 5 GB of memory and 2 GB of disk.
     Growth(bench::growth::Options),
+    /// Jobs a second on PostgreSQL with a distant synchronous standby, compared with a near one.
+    Standby(bench::standby::Options),
     /// Memory of a server while many clients follow logs and events.
     Follow(bench::follow::Options),
     /// Latency and throughput of the Spark Connect gateway, compared with a port of the driver.
     Connect(bench::connect::Options),
+    /// Time of a script from `doyen run` to its exit: cold, warm and shared, beside `spark-submit`.
+    Application(bench::application::Options),
     /// Start time of a Spark context, compared with Spark alone.
     Context(bench::spark::ContextOptions),
     /// How long a job takes that does nothing, beside an executable that does nothing.
@@ -206,9 +210,11 @@ fn main() -> ExitCode {
         Verb::Bench(Bench::Upload(options)) => block_on(bench::upload::run(options)),
         Verb::Bench(Bench::Rest(options)) => block_on(bench::rest::run(options)),
         Verb::Bench(Bench::Growth(options)) => block_on(bench::growth::run(options)),
+        Verb::Bench(Bench::Standby(options)) => block_on(bench::standby::run(options)),
         Verb::Bench(Bench::List(options)) => block_on(bench::list::run(options)),
         Verb::Bench(Bench::Follow(options)) => block_on(bench::follow::run(options)),
         Verb::Bench(Bench::Connect(options)) => block_on(bench::connect::run(options)),
+        Verb::Bench(Bench::Application(options)) => block_on(bench::application::run(options)),
         Verb::Bench(Bench::Context(options)) if options.spare => {
             block_on(bench::spare::run(options))
         }

@@ -44,6 +44,11 @@ impl Asked {
         self.took += other.took;
         self.times.append(other.times);
     }
+
+    pub(super) fn per_second(&self) -> f64 {
+        let count = u32::try_from(self.times.len()).unwrap_or(u32::MAX);
+        f64::from(count) / self.took.as_secs_f64()
+    }
 }
 
 impl Post {

@@ -1,5 +1,6 @@
 //! Measuring. Every bench ends with one line whose field names stay the same in later releases.
 
+pub(crate) mod application;
 mod asker;
 pub(crate) mod bare;
 pub(crate) mod connect;
@@ -21,6 +22,7 @@ pub(crate) mod spare;
 pub(crate) mod spark;
 mod spin;
 pub(crate) mod sql;
+pub(crate) mod standby;
 mod stats;
 pub(crate) mod store;
 pub(crate) mod upload;

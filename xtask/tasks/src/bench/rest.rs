@@ -123,9 +123,8 @@ fn add_rates(result: &mut Map<String, Value>, prefix: &str, rates: &[Rate; 3]) {
 
 impl Rate {
     fn of(asked: &Asked) -> Self {
-        let count = u32::try_from(asked.times.len()).unwrap_or(u32::MAX);
         Self {
-            per_second: f64::from(count) / asked.took.as_secs_f64(),
+            per_second: asked.per_second(),
             p99_ms: asked.times.json(99),
         }
     }
