@@ -14,7 +14,7 @@ use xtask::venv::PYSPARK;
 /// The README has the same commands. Their paths are from the root of the repository.
 const EXAMPLE: &str = "\
 . target/try/env
-doyen server --set doyen.data-dir=target/try 2> target/try/log &
+doyen server --set doyen.spares.warm.applications=1 --set doyen.stop-drivers=true --set doyen.data-dir=target/try 2> target/try/log &
 doyen run server/drivers/examples/script/count_words.py -- to be or not to be
 doyen contexts create etl
 doyen run server/drivers/examples/script/count_words.py --context etl -- to be or not to be
