@@ -11,6 +11,7 @@
 
 mod evidence;
 mod file_rights;
+mod merge;
 mod messages;
 mod operation;
 mod queue;

@@ -48,7 +48,10 @@ pub enum RouteOutput {
 pub struct Route {
     driver: Incarnation,
     timeout: Duration,
+    heartbeat_interval: Duration,
     silence_max: Duration,
+    /// The first confirmation after a time without any, as between an idle driver's heartbeats.
+    resumed: Time,
     /// Servers of the launch and the configuration, for when no member is left.
     seeds: BTreeSet<Address>,
     /// With the time of each one's last confirmation of a heartbeat.
@@ -109,6 +112,8 @@ impl Route {
             driver,
             timeout: Self::timeout(times),
             silence_max: (times.driver_beat * MISSED_HEARTBEATS).max(Self::timeout(times)),
+            heartbeat_interval: times.driver_beat,
+            resumed: now,
             seeds: members.iter().chain(seeds).cloned().collect(),
             members: members
                 .iter()
@@ -148,9 +153,13 @@ impl Route {
 
     /// A server has confirmed a heartbeat. So an idle driver notices that its own server hangs.
     pub fn confirmed(&mut self, now: Time, by: &Address) {
+        let gap = now.since(self.last_confirmation());
         let Some(last) = self.members.get_mut(by) else {
             return;
         };
+        if gap > self.heartbeat_interval * 3 / 2 {
+            self.resumed = now;
+        }
         // After a pause of this driver, one confirmation must be the first.
         let previous = last.replace(now).unwrap_or_default();
         // Only members get heartbeats, so the silence of any other server proves nothing.
@@ -158,7 +167,9 @@ impl Route {
             && let Some(own) = self.members.get(server)
         {
             let silence = previous.since(own.unwrap_or_default().max(*since));
-            if silence >= self.silence_max {
+            // However long that time was, the server has missed only one heartbeat in it (E21).
+            let missed = previous.since(self.resumed) + self.heartbeat_interval;
+            if silence.min(missed) >= self.silence_max {
                 self.tried.remove(by);
                 self.leave(now, "it confirms no heartbeats");
             }
@@ -341,6 +352,15 @@ impl Route {
         });
     }
 
+    fn last_confirmation(&self) -> Time {
+        self.members
+            .values()
+            .flatten()
+            .copied()
+            .max()
+            .unwrap_or_default()
+    }
+
     fn candidates(&self) -> impl Iterator<Item = &Address> {
         let seeds = self.seeds.iter();
         let seeds = seeds.filter(|seed| !self.members.contains_key(seed));
@@ -353,9 +373,10 @@ impl Route {
             self.tried.clear();
             self.rounds = self.rounds.saturating_add(1);
         }
+        let latest = self.last_confirmation();
         let rank = |server: &Address| {
             let confirmed = self.members.get(server)?;
-            Some(confirmed.is_some_and(|at| now.since(at) < self.silence_max))
+            Some(confirmed.is_some_and(|at| latest.since(at) < self.silence_max))
         };
         let best = self.candidates().map(rank).max().flatten();
         let equals: Vec<_> = self

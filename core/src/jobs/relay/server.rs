@@ -1,7 +1,8 @@
-//! A server's side: the connected attempts, their requests and their watches (rules V2 to V6).
+//! A server's side: the connected attempts, their requests and their watches (rules V2 to V7).
 
 use super::evidence::Evidence;
 use super::file_rights::NamedFiles;
+use super::merge::{Merger, Part};
 use super::messages::{Denial, Request, Response};
 use super::operation::{Env, Operation};
 use super::queue::{Queue, Turn};
@@ -38,7 +39,8 @@ const NOTIFY_INTERVAL: Duration = Duration::from_millis(500);
 pub enum RelayOutput {
     /// Commit once, and call [`Relay::committed`] within `store-timeout`.
     Commit(Ticket, Transaction),
-    /// Read, and call [`Relay::was_read`] within `store-timeout`.
+    /// Read, and call [`Relay::was_read`] within `store-timeout`. The query may serve several
+    /// requests, and then has the ticket of the first.
     Read(Ticket, Query),
     /// Find the data files that this object names, and call [`Relay::scanned`].
     Scan(Ticket, String),
@@ -60,7 +62,8 @@ pub struct Relay {
     sessions: BTreeMap<AttemptId, Session>,
     requests: BTreeMap<Ticket, Open>,
     bytes: usize,
-    queue: Queue<RelayOutput>,
+    queue: Queue<Queued>,
+    merger: Merger,
     outputs: VecDeque<RelayOutput>,
     last_ticket: u64,
     /// The attempts that have yet to learn of a lost watch, and when the next ones do.
@@ -86,6 +89,14 @@ struct Open {
     bytes: usize,
 }
 
+/// A store operation that waits for its turn.
+#[derive(Clone, Debug)]
+enum Queued {
+    Commit(Transaction),
+    Read(Part),
+    LoneRead(Part),
+}
+
 impl Relay {
     /// The relay of a server without drivers.
     #[must_use]
@@ -98,6 +109,7 @@ impl Relay {
             requests: BTreeMap::new(),
             bytes: 0,
             queue: Queue::new(),
+            merger: Merger::new(times.store_call),
             outputs: VecDeque::new(),
             last_ticket: 0,
             uninformed: BTreeSet::new(),
@@ -132,6 +144,7 @@ impl Relay {
             Ok(open) => {
                 self.requests.insert(ticket, open);
                 self.advance(now, ticket, Reply::Resumed);
+                self.step(now);
             }
             Err(refusal) => (self.outputs).push_back(RelayOutput::Respond(ticket, refusal)),
         }
@@ -142,18 +155,23 @@ impl Relay {
     pub fn committed(&mut self, now: Time, ticket: Ticket, outcome: CommitOutcome) {
         (self.queue).ended(now, ticket, outcome.is_response(), self.store_timeout);
         self.advance(now, ticket, Reply::Committed(outcome));
+        self.step(now);
     }
 
     /// The outcome of [`RelayOutput::Read`].
     pub fn was_read(&mut self, now: Time, ticket: Ticket, outcome: ReadOutcome) {
-        let has_responded = matches!(outcome, ReadOutcome::Snapshot(_));
-        (self.queue).ended(now, ticket, has_responded, self.store_timeout);
-        self.advance(now, ticket, Reply::Read(outcome));
+        for (ticket, outcome) in self.merger.split(now, ticket, outcome) {
+            let has_responded = matches!(outcome, ReadOutcome::Snapshot(_));
+            (self.queue).ended(now, ticket, has_responded, self.store_timeout);
+            self.advance(now, ticket, Reply::Read(outcome));
+        }
+        self.step(now);
     }
 
     /// The outcome of [`RelayOutput::Scan`].
     pub fn scanned(&mut self, now: Time, ticket: Ticket, named: NamedFiles) {
         self.advance(now, ticket, Reply::Response(named));
+        self.step(now);
     }
 
     /// An event of the server's watch. It costs nothing for the drivers of other contexts.
@@ -189,8 +207,15 @@ impl Relay {
         while let Some(ticket) = self.queue.pop_expired(now) {
             self.respond(ticket, busy());
         }
-        while let Some((_, output)) = self.queue.pop(now) {
-            self.outputs.push_back(output);
+        while let Some((ticket, queued)) = self.queue.pop(now) {
+            match queued {
+                Queued::Commit(made) => self.outputs.push_back(RelayOutput::Commit(ticket, made)),
+                Queued::Read(part) => self.merger.push(now, part),
+                Queued::LoneRead(part) => self.merger.push_alone(part),
+            }
+        }
+        while let Some((ticket, query)) = self.merger.pop(now) {
+            self.outputs.push_back(RelayOutput::Read(ticket, query));
         }
         #[cfg(debug_assertions)]
         self.check_invariants();
@@ -207,6 +232,7 @@ impl Relay {
         self.queue
             .deadline()
             .into_iter()
+            .chain(self.merger.deadline())
             .chain(self.notify_at)
             .min()
     }
@@ -268,11 +294,22 @@ impl Relay {
         let until = now.after(self.store_timeout);
         match open.operation.next(&mut env, reply) {
             Ok(Step::Read(query)) => {
-                let read = RelayOutput::Read(ticket, query);
+                // Pages with records are slow: ZooKeeper reads one after the other.
+                let is_slow = !query.pages.is_empty() && session.evidence.jobs().next().is_some();
+                let part = Part {
+                    ticket,
+                    query,
+                    until,
+                };
+                let read = if is_slow || open.operation.is_urgent() {
+                    Queued::LoneRead(part)
+                } else {
+                    Queued::Read(part)
+                };
                 self.queue.push(ticket, turn, Access::Read, until, read);
             }
             Ok(Step::Commit(transaction)) => {
-                let commit = RelayOutput::Commit(ticket, transaction);
+                let commit = Queued::Commit(transaction);
                 self.queue.push(ticket, turn, Access::Commit, until, commit);
             }
             Ok(Step::Request(object)) => self.outputs.push_back(RelayOutput::Scan(ticket, object)),
@@ -280,7 +317,6 @@ impl Relay {
             Ok(Step::Wait(_)) => unreachable!("no operation waits"),
             Err(denial) => self.respond(ticket, denied(&denial)),
         }
-        self.step(now);
     }
 
     fn respond(&mut self, ticket: Ticket, response: Response) {
@@ -308,6 +344,11 @@ impl Relay {
 
     /// The context whose driver watches this record.
     fn context_of(&self, key: &Key) -> Option<ContextId> {
+        if let Some(context) = key.name().strip_suffix("-objects")
+            && self.layout.kind_of(key) == Some(RecordKind::Observe)
+        {
+            return Some(ContextId::new(context));
+        }
         let watched = [RecordKind::Context, RecordKind::Owner, RecordKind::Job];
         (self.layout.kind_of(key)).filter(|kind| watched.contains(kind))?;
         Some(ContextId::new(self.layout.path_of(key)?.split('/').nth(1)?))

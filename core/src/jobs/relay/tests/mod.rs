@@ -1,5 +1,6 @@
 //! A relay in front of a [`StoreModel`] with two contexts, and a route by itself.
 
+mod merge;
 mod objects;
 mod queue;
 mod records;

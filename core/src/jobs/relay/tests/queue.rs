@@ -22,7 +22,12 @@ const fn is_busy(output: &RelayOutput) -> bool {
 
 impl Site {
     /// Sends a request several times, to a store that does not respond.
-    fn send(&mut self, number: u64, request: &Request, times: usize) -> Vec<RelayOutput> {
+    pub(super) fn send(
+        &mut self,
+        number: u64,
+        request: &Request,
+        times: usize,
+    ) -> Vec<RelayOutput> {
         self.relay.open(&attempt(number));
         for _ in 0..times {
             self.relay

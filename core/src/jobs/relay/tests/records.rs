@@ -439,3 +439,17 @@ fn a_job_does_not_start_in_the_future() {
     site.denies(started_in(25), "future");
     site.commits(started_in(24));
 }
+
+#[test]
+fn a_driver_is_notified_of_its_named_objects() {
+    let mut site = Site::new();
+    site.read([]);
+    let change = |kind| Change::Record(layout().report(context(OWN).as_str(), kind));
+    for kind in ["progress", "objects"] {
+        site.relay.changed(site.now, &change(kind));
+    }
+    assert_eq!(
+        site.outputs(),
+        [RelayOutput::Notify(attempt(OWN), change("objects"))]
+    );
+}

@@ -125,3 +125,13 @@ fn a_driver_moves_to_a_member_that_confirms_its_heartbeats() {
         assert_eq!(dialled(&mut route).1, other);
     }
 }
+
+#[test]
+fn rare_heartbeats_give_a_server_no_less_time() {
+    let mut route = route(1);
+    let (_, other) = connect(&mut route);
+    for (millis, stays) in [(0, true), (4_000, true), (5_000, true), (6_000, false)] {
+        route.confirmed(Time::from_millis(millis), &other);
+        assert_eq!(route.server().is_some(), stays, "{millis}");
+    }
+}

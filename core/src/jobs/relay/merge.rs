@@ -1,0 +1,178 @@
+//! Sends the small reads that meet at a busy store as one query, and splits its result (rule V7).
+//!
+//! Each read gets what it would have found alone, so permissions are checked as without merging. It
+//! joins only a query that is not sent yet, so it remains a barrier (B2).
+
+use crate::input::Ticket;
+use crate::store::key::Key;
+use crate::store::transaction::{Query, ReadOutcome, Snapshot};
+use crate::time::Time;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// With fewer queries in flight, no read waits.
+pub(super) const BUSY_QUERIES: usize = 8;
+/// The keys and pages of a merged query. As many of the largest records fit in any store's response.
+const SIZE_MAX: usize = 80;
+const PARTS_MAX: usize = 16;
+/// A read waits for at most this fraction of `store-timeout`, so a distant store adds no round trip.
+const WAIT_DIVISOR: u32 = 32;
+/// After a merged query has failed, reads go alone for this many times `store-timeout`.
+const SUSPENDED_TIMEOUTS: u32 = 16;
+
+/// One read for a driver's request.
+#[derive(Clone, Debug)]
+pub(super) struct Part {
+    pub(super) ticket: Ticket,
+    pub(super) query: Query,
+    /// The end of its time in the queue (V6).
+    pub(super) until: Time,
+}
+
+/// The reads that have passed the window, which bounds their number.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Merger {
+    store_timeout: Duration,
+    /// The parts of the next query, and when it is sent at the latest.
+    waiting: Vec<Part>,
+    send_at: Option<Time>,
+    /// A query has the ticket of its first part.
+    in_flight: BTreeMap<Ticket, Vec<Part>>,
+    outputs: VecDeque<(Ticket, Query)>,
+    suspended_until: Time,
+}
+
+impl Merger {
+    pub(super) fn new(store_timeout: Duration) -> Self {
+        Self {
+            store_timeout,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn push(&mut self, now: Time, part: Part) {
+        if now < self.suspended_until || part.size() > SIZE_MAX / 4 {
+            return self.push_alone(part);
+        }
+        let size = self.waiting.iter().map(Part::size).sum::<usize>() + part.size();
+        let overlaps = |other: &Part| other.disturbs(&part) || part.disturbs(other);
+        if size > SIZE_MAX || self.waiting.len() >= PARTS_MAX || self.waiting.iter().any(overlaps) {
+            self.flush();
+        }
+        let latest = now.after(self.store_timeout / WAIT_DIVISOR);
+        self.send_at = Some(self.send_at.unwrap_or(latest).min(part.until));
+        self.waiting.push(part);
+    }
+
+    pub(super) fn push_alone(&mut self, part: Part) {
+        self.outputs.push_back((part.ticket, part.query.clone()));
+        self.in_flight.insert(part.ticket, vec![part]);
+    }
+
+    /// The next query for the store.
+    pub(super) fn pop(&mut self, now: Time) -> Option<(Ticket, Query)> {
+        if self.in_flight.len() < BUSY_QUERIES || self.send_at.is_some_and(|at| at <= now) {
+            self.flush();
+        }
+        self.outputs.pop_front()
+    }
+
+    /// Returns the outcomes of a query's parts. One that may have suffered from another is sent
+    /// again alone instead, if it has time left.
+    pub(super) fn split(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        outcome: ReadOutcome,
+    ) -> Vec<(Ticket, ReadOutcome)> {
+        let parts = self.in_flight.remove(&ticket);
+        let parts = parts.expect("each query has one outcome");
+        if parts.len() == 1 {
+            return vec![(ticket, outcome)];
+        }
+        if matches!(outcome, ReadOutcome::Failed { .. }) {
+            self.suspended_until = now.after(self.store_timeout * SUSPENDED_TIMEOUTS);
+        }
+        let mut outcomes = Vec::new();
+        for part in parts {
+            let share = match &outcome {
+                ReadOutcome::Snapshot(found) => {
+                    part.share(found).ok_or("the store's response was full")
+                }
+                ReadOutcome::Failed { reason } => Err(reason.as_str()),
+            };
+            match share {
+                Ok(found) => outcomes.push((part.ticket, ReadOutcome::Snapshot(found))),
+                Err(_) if now < part.until => self.push_alone(part),
+                Err(reason) => {
+                    let reason = reason.to_owned();
+                    outcomes.push((part.ticket, ReadOutcome::Failed { reason }));
+                }
+            }
+        }
+        outcomes
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Time> {
+        self.send_at
+    }
+
+    fn flush(&mut self) {
+        let Some(ticket) = self.waiting.first().map(|first| first.ticket) else {
+            return;
+        };
+        let mut merged = Query::default();
+        for Part { query, .. } in &self.waiting {
+            assert!(query.folders.is_empty(), "V2: folders are read in pages");
+            merged.add_keys(query.keys.iter().cloned());
+            merged.pages.extend(query.pages.clone());
+        }
+        self.send_at = None;
+        self.outputs.push_back((ticket, merged));
+        self.in_flight
+            .insert(ticket, std::mem::take(&mut self.waiting));
+    }
+}
+
+impl Part {
+    fn size(&self) -> usize {
+        self.query.keys.len() + self.query.pages.len()
+    }
+
+    fn is_paged(&self, key: &Key) -> bool {
+        self.query.pages.keys().any(|folder| key.is_in(folder))
+    }
+
+    /// Whether its records could be taken for those of the other's page.
+    fn disturbs(&self, other: &Self) -> bool {
+        let mut folders = self.query.pages.keys();
+        folders.any(|folder| other.query.pages.contains_key(folder))
+            || self.query.keys.iter().any(|key| other.is_paged(key))
+    }
+
+    /// Its records of a merged result; `None` if other pages may have taken the room of its own.
+    fn share(&self, found: &Snapshot) -> Option<Snapshot> {
+        let Query { keys, pages, .. } = &self.query;
+        let mut share = Snapshot {
+            stamp: found.stamp,
+            ..Snapshot::default()
+        };
+        for (folder, page) in pages
+            .iter()
+            .filter(|(folder, _)| found.more.contains(*folder))
+        {
+            let listed = found
+                .in_folder(folder)
+                .filter(|(key, _)| !keys.contains(*key));
+            if listed.count() < page.records.max(1) {
+                return None;
+            }
+            share.more.insert(folder.clone());
+        }
+        let records = found.records.iter();
+        let own = records.filter(|(key, _)| keys.contains(*key) || self.is_paged(key));
+        share.add(own.map(|(key, stored)| (key.clone(), Arc::clone(stored))));
+        Some(share)
+    }
+}
