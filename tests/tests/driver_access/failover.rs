@@ -63,6 +63,32 @@ async fn an_idle_driver_leaves_a_server_that_dies_stops_or_hangs() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[needs(Heavy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_idle_driver_moves_and_stores_its_log() {
+    let mut cluster = site(3, "60s").await;
+    let used = until_not_at(&cluster, None).await;
+    // Heartbeats and polls slow down after 10 s (E21).
+    tokio::time::sleep(std::time::Duration::from_secs(16)).await;
+    cluster.fault(used, Fault::Stop).unwrap();
+    let api = cluster.api(until_not_at(&cluster, Some(used)).await);
+    let left = format!("{}: it ", cluster.server(used).address());
+    let is_logged = async || {
+        let log = api
+            .get(format!("/contexts/{CONTEXT}/log"))
+            .await
+            .unwrap()
+            .text();
+        log.contains(&left).then_some(()).ok_or(log)
+    };
+    wait::until("the log shows the move", SOON, is_logged)
+        .await
+        .unwrap();
+    echoes(&api, CONTEXT, "first").await;
+    cluster.kill(used).await.unwrap();
+    stop_clean(cluster, &[CONTEXT]).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_ends_while_no_server_runs_and_its_result_waits() {
     let mut cluster = site(1, "10m").await;

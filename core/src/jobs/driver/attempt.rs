@@ -12,13 +12,14 @@ use super::take::{Ownership, is_stopping, standing};
 use crate::input::Ticket;
 use crate::output::{Effect, Output};
 use crate::planted::planted;
-use crate::records::context::{DriverPhase, LifeRecord};
+use crate::records::context::{ContextRecord, DriverPhase, LifeRecord};
 use crate::records::job::JobError;
 use crate::store::transaction::{CommitOutcome, Query, Snapshot, Version};
 use crate::time::{SLEPT, Time};
 use std::time::Duration;
 
-/// How often everything is read again, in case an event was lost (B1).
+/// How often everything is read again, in case an event was lost (B1). Its multiples fall
+/// together with heartbeats, which saves wake-ups.
 const RELIST_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the engine may take to end; then the driver exits, and the keeper ends the engine (E4).
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -105,7 +106,7 @@ impl Attempt {
             fence,
             life_floor: Version(0),
             reads_from: env.records.mark(),
-            relist_at: env.now.after(RELIST_INTERVAL),
+            relist_at: env.now.next(RELIST_INTERVAL),
             idle_asked: false,
             expiry: Expiry::new(env),
         };
@@ -282,7 +283,7 @@ impl Attempt {
             return Some(AttemptEnd::Lost(why));
         }
         if env.now >= self.relist_at {
-            self.relist_at = env.now.after(RELIST_INTERVAL);
+            self.relist_at = env.now.next(RELIST_INTERVAL);
             env.records.mark();
             env.listing.mark();
         }
@@ -365,6 +366,18 @@ impl Attempt {
             self.jobs.assume_running();
             self.engine_ended(None, env);
         }
+    }
+
+    /// Whether nothing needs frequent heartbeats (E21). A gateway's limit on jobs does (A8), and so
+    /// do the hand-out of a spare and the deadline of a move (E20).
+    pub(super) fn is_idle(&self, env: &Env) -> bool {
+        self.engine.is_ready()
+            && self.jobs.table.is_empty()
+            && !self.life.is_unclaimed()
+            && env
+                .context()
+                .and_then(ContextRecord::current_move)
+                .is_none()
     }
 
     /// When an ad-hoc context that got no job ends.

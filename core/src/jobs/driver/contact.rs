@@ -1,5 +1,6 @@
 //! Contact with the servers: which to dial, heartbeats, and their confirmations (rules E8, E9).
 
+use super::cadence::Cadence;
 use super::env::Env;
 use crate::identity::{Address, Identity};
 use crate::input::LinkEvent;
@@ -27,10 +28,14 @@ pub(super) struct Contact {
     settled: bool,
     dialled: Option<BTreeSet<Address>>,
     rejected: BTreeMap<Address, String>,
+    /// The dialled addresses at which nothing listens.
+    refusing: BTreeSet<Address>,
     sequence: u64,
+    /// The sequence number of the last heartbeat that went to all servers.
+    round: u64,
     beats: VecDeque<(u64, Time)>,
     confirmed: Option<Time>,
-    beat_at: Time,
+    pub(super) cadence: Cadence,
     owned: bool,
 }
 
@@ -40,8 +45,9 @@ impl Contact {
         match event {
             LinkEvent::Up { peer } => {
                 self.rejected.remove(&peer.address);
+                self.refusing.remove(&peer.address);
                 if self.links.is_empty() {
-                    self.beat_at = env.now;
+                    self.cadence.restart();
                     self.links.insert(peer);
                 } else if self.links.insert(peer.clone()) {
                     self.beat(&BTreeSet::from([peer]), owns, env);
@@ -54,13 +60,17 @@ impl Contact {
                 }
             }
             // The transport dials again; a server that is gone leaves the roster.
-            LinkEvent::Refused { .. } | LinkEvent::Silent { .. } => {}
+            LinkEvent::Refused { address } => {
+                if self.dials(&address) {
+                    self.refusing.insert(address);
+                }
+            }
+            LinkEvent::Silent { address } => {
+                self.refusing.remove(&address);
+            }
             LinkEvent::Rejected { address, reason } => {
-                let dialled = self
-                    .dialled
-                    .as_ref()
-                    .is_some_and(|all| all.contains(&address));
-                if dialled && self.rejected.get(&address) != Some(&reason) {
+                self.refusing.remove(&address);
+                if self.dials(&address) && self.rejected.get(&address) != Some(&reason) {
                     env.warn(format!("{address} refused this driver: {reason}"));
                     self.rejected.insert(address, reason);
                     // The secret may have changed.
@@ -100,6 +110,9 @@ impl Contact {
             self.confirmed = self.confirmed.max(Some(*sent));
             self.beats.retain(|(one, _)| *one > sequence);
         }
+        if (self.round..=self.sequence).contains(&sequence) {
+            self.cadence.confirmed(&from.address);
+        }
         let bound = env.config.limits().members_max;
         let servers = servers.get(..bound).unwrap_or(servers);
         let known = self.named.get(&from.address).map(Vec::as_slice);
@@ -137,8 +150,8 @@ impl Contact {
     }
 
     /// When the next heartbeat is due; `None` if no server would get it.
-    pub(super) fn due(&self) -> Option<Time> {
-        (!self.links.is_empty()).then_some(self.beat_at)
+    pub(super) fn due(&self, env: &Env) -> Option<Time> {
+        (!self.links.is_empty()).then(|| self.cadence.due(env.config.times()))
     }
 
     /// Dials if the set of servers changed. Sends a heartbeat if one is due or ownership changed.
@@ -147,11 +160,20 @@ impl Contact {
             self.dial(env);
         }
         let news = std::mem::replace(&mut self.owned, owns) != owns;
-        if news || env.now >= self.beat_at {
-            self.beat_at = env.now.next(env.config.times().driver_beat);
+        if news || env.now >= self.cadence.due(env.config.times()) {
+            let dialled = self.dialled.iter().flatten();
+            let awaited = dialled.filter(|server| !self.refusing.contains(*server));
+            self.cadence.sent(env.now, awaited.cloned().collect());
+            self.round = self.sequence.saturating_add(1);
             let links = self.links.clone();
             self.beat(&links, owns, env);
         }
+    }
+
+    fn dials(&self, address: &Address) -> bool {
+        self.dialled
+            .as_ref()
+            .is_some_and(|all| all.contains(address))
     }
 
     fn dial(&mut self, env: &mut Env) {
@@ -164,6 +186,7 @@ impl Contact {
         }
         if self.dialled.as_ref() != Some(&wanted) {
             self.rejected.retain(|address, _| wanted.contains(address));
+            self.refusing.retain(|address| wanted.contains(address));
             self.dialled = Some(wanted.clone());
             env.outbox.push(Output::Dial { addresses: wanted });
         }
@@ -199,7 +222,7 @@ fn addresses(of: &[Identity]) -> impl Iterator<Item = Address> + '_ {
 impl Contact {
     pub(super) fn check_invariants(&self, env: &Env) {
         assert!(
-            self.beat_at > env.now,
+            self.cadence.due(env.config.times()) > env.now,
             "E8: a heartbeat that is due is sent"
         );
         assert!(self.beats.len() <= HEARTBEATS_MAX);
@@ -211,6 +234,7 @@ impl Contact {
                 "E9: every member is dialled"
             );
         }
+        assert!(self.refusing.is_subset(dialled));
         assert!(self.rejected.keys().all(|server| dialled.contains(server)));
     }
 }

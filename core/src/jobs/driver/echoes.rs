@@ -32,8 +32,9 @@ impl Notification {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Echoes {
-    /// The expected echoes, each with its deadline.
-    expected: BTreeMap<(JobId, Notification), Time>,
+    /// How many echoes are expected, and until when. A commit may be sent before the event of the
+    /// previous one has arrived.
+    expected: BTreeMap<(JobId, Notification), (u32, Time)>,
     /// When each job is read, the earliest first.
     queue: VecDeque<(Time, JobId)>,
     queued: BTreeSet<JobId>,
@@ -44,13 +45,23 @@ impl Echoes {
         if self.expected.len() >= ECHOES_MAX {
             self.expected.pop_first();
         }
-        self.expected.insert((job.clone(), kind), now.after(DELAY));
+        let (count, until) = self.expected.entry((job.clone(), kind)).or_default();
+        *count = if now < *until {
+            count.saturating_add(1)
+        } else {
+            1
+        };
+        *until = now.after(DELAY);
     }
 
     /// Whether this notification was expected. Its job then comes out of [`Self::pop`].
     pub(super) fn postpones(&mut self, job: &JobId, kind: Notification, now: Time) -> bool {
-        let until = self.expected.remove(&(job.clone(), kind));
-        let is_echo = until.is_some_and(|until| now < until) && self.queue.len() < ECHOES_MAX;
+        let key = (job.clone(), kind);
+        let expected = self.expected.remove(&key).filter(|(_, until)| now < *until);
+        if let Some((count @ 2.., until)) = expected {
+            self.expected.insert(key, (count.saturating_sub(1), until));
+        }
+        let is_echo = expected.is_some() && self.queue.len() < ECHOES_MAX;
         if is_echo && self.queued.insert(job.clone()) {
             self.queue.push_back((now.after(DELAY), job.clone()));
         }

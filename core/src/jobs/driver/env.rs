@@ -62,6 +62,8 @@ pub(super) struct Keys {
     pub(super) context: Key,
     pub(super) owner: Key,
     pub(super) life: Key,
+    /// The report of named objects, which the driver's host reads and writes.
+    pub(super) objects: Key,
     /// The folder of its jobs.
     pub(super) jobs: Key,
 }
@@ -72,6 +74,7 @@ impl Keys {
             context: layout.context(context),
             owner: layout.owner(context),
             life: layout.life(context),
+            objects: layout.report(context.as_str(), "objects"),
             jobs: layout.jobs(context),
         }
     }

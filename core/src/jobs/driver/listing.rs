@@ -27,6 +27,13 @@ pub(super) enum Scope {
     Named(BTreeSet<JobId>),
 }
 
+impl Scope {
+    /// Whether it begins a read of all jobs, and has not failed before.
+    pub(super) fn is_first_page(&self) -> bool {
+        matches!(self, Self::Page(page) if *page == Round::first().page)
+    }
+}
+
 /// What remains to be read after a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Rest {

@@ -12,6 +12,7 @@
 mod admit;
 mod attempt;
 mod broken_host;
+mod cadence;
 mod contact;
 mod echoes;
 mod ending;
@@ -156,7 +157,7 @@ impl DriverProcess {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
         let heard = self.contact.confirmed();
-        let common = [self.env.store.retry_at(), self.contact.due()];
+        let common = [self.env.store.retry_at(), self.contact.due(&self.env)];
         let restart = match &self.phase {
             Phase::Owning(attempt) => [
                 attempt.life.expiry(),
@@ -355,6 +356,9 @@ impl DriverProcess {
         }
         if matches!(self.phase, Phase::Stopped) {
             return;
+        }
+        if !matches!(&self.phase, Phase::Owning(attempt) if attempt.is_idle(&self.env)) {
+            self.contact.cadence.note_work(self.env.now);
         }
         let owns = self.owns();
         self.contact.pump(owns, &mut self.env);

@@ -21,17 +21,23 @@ impl Heeded {
         Self(Keys::new(&Layout::new(cluster), context))
     }
 
-    /// The single records that it reads. Besides these, only its jobs matter.
+    /// The single records that it reads.
     #[must_use]
     pub fn records(&self) -> [Key; 4] {
         self.0.standing()
     }
 
-    /// Those of [`Self::records`] that a store should watch for it: its own context's.
+    /// The records that a store should watch for it: its own context's among [`Self::records`], and
+    /// the list of named objects, in which servers ask it to drop one.
     #[must_use]
     pub fn watched(&self) -> Vec<Key> {
         let keys = &self.0;
-        vec![keys.context.clone(), keys.owner.clone(), keys.life.clone()]
+        vec![
+            keys.context.clone(),
+            keys.owner.clone(),
+            keys.life.clone(),
+            keys.objects.clone(),
+        ]
     }
 
     /// The folder of its jobs.
@@ -45,7 +51,9 @@ impl Heeded {
     pub fn has(&self, change: &Change) -> bool {
         match change {
             Change::Everything => true,
-            Change::Record(key) => self.0.are_standing(key) || key.is_in(&self.0.jobs),
+            Change::Record(key) => {
+                self.0.are_standing(key) || key.is_in(&self.0.jobs) || *key == self.0.objects
+            }
         }
     }
 }
@@ -159,6 +167,20 @@ impl DriverProcess {
         let env = &mut self.env;
         if !env.store.is_open() || matches!(self.phase, Phase::Fenced { .. }) {
             return;
+        }
+        if let Phase::Owning(attempt) = &mut self.phase
+            && env.records.is_wanted()
+            && env.listing.is_wanted()
+            && attempt.jobs.table.is_empty()
+            && env.listing.wanted().is_first_page()
+        {
+            // The page is probably empty, so it does not delay the records.
+            let scope = env.listing.wanted();
+            let mut query = attempt.listing(&scope, env);
+            query.add_keys(env.keys.standing());
+            let ticket = env.outbox.read(query);
+            env.records.begin(ticket, env.now);
+            env.listing.begin(scope, ticket, env.now);
         }
         if env.records.is_wanted() {
             let query = Query::keys(env.keys.standing());

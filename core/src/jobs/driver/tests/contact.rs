@@ -8,6 +8,7 @@ use crate::identity::{ClusterId, Role};
 use crate::input::{EffectReport, Input, LinkEvent};
 use crate::output::{Effect, StopReason};
 use crate::records::cluster::Secret;
+use crate::records::spare::Spare;
 use crate::wire::Message;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -342,4 +343,80 @@ fn a_driver_of_a_full_cluster_learns_of_a_replaced_member() {
     }
     world.server_names(1, &[1, 3]);
     assert!(world.dials.last().unwrap().contains(&server(3).address));
+}
+
+/// Counts the heartbeats of this time, which these servers confirm.
+fn heartbeats(world: &mut World, seconds: u32, confirming: &[u16]) -> u64 {
+    let before = last_beat(world);
+    for _ in 0..seconds {
+        world.pass(Duration::from_secs(1));
+        let last = last_beat(world);
+        for port in confirming {
+            heard(world, *port, last);
+        }
+    }
+    last_beat(world) - before
+}
+
+fn idle() -> World {
+    let mut world = World::ready(&context());
+    world.link(1);
+    world.link(2);
+    assert_eq!(heartbeats(&mut world, 12, &[1, 2]), 11);
+    world
+}
+
+#[test]
+fn e21_an_idle_minute() {
+    let mut world = idle();
+    world.reads = 0;
+    world.commits.clear();
+    assert_eq!(heartbeats(&mut world, 60, &[1, 2]), 15);
+    assert_eq!((world.reads, world.commits.len()), (6, 1));
+}
+
+#[test]
+fn e21_a_job_ends_idleness_at_once() {
+    let mut world = idle();
+    assert_eq!(heartbeats(&mut world, 2, &[1, 2]), 0);
+    world.sent.clear();
+    world.submit(&job(1));
+    assert_eq!((world.started().len(), world.sent.len()), (1, 2));
+    assert_eq!(heartbeats(&mut world, 30, &[1, 2]), 30);
+}
+
+#[test]
+fn e21_an_unannounced_job_is_found_in_ten_seconds() {
+    let mut world = idle();
+    world.watched = false;
+    world.submit(&job(1));
+    heartbeats(&mut world, 10, &[1, 2]);
+    assert_eq!(world.started().len(), 1);
+}
+
+#[test]
+fn e21_every_live_member_must_confirm() {
+    let mut world = idle();
+    assert_eq!(heartbeats(&mut world, 12, &[1]), 9);
+    world.tell(Input::Link(LinkEvent::Down { peer: server(2) }));
+    let address = server(2).address;
+    world.tell(Input::Link(LinkEvent::Refused {
+        address: address.clone(),
+    }));
+    assert_eq!(heartbeats(&mut world, 12, &[1]), 4);
+    world.tell(Input::Link(LinkEvent::Silent { address }));
+    assert_eq!(heartbeats(&mut world, 12, &[1]), 9);
+}
+
+#[test]
+fn e21_a_spare_is_never_idle() {
+    let mut spare = context();
+    spare.set_spare(&Spare {
+        pool: "p".into(),
+        fit: "f".into(),
+    });
+    let mut world = World::ready(&spare);
+    world.link(1);
+    world.link(2);
+    assert_eq!(heartbeats(&mut world, 60, &[1, 2]), 60);
 }

@@ -411,6 +411,25 @@ fn b1_a_short_job_is_read_once() {
 }
 
 #[test]
+fn b1_late_echoes_cause_no_read() {
+    let mut world = World::ready(&context());
+    world.reads = 0;
+    world.watched = false;
+    world.submit(&job(1));
+    hint(&mut world, 1);
+    world.running(1);
+    world.answers = Answers::Held;
+    world.finish(1, "1");
+    let key = world.layout.job(&context().id, &job_id(1));
+    for _ in 0..3 {
+        world.tell(Input::StoreChanged(Change::Record(key.clone())));
+    }
+    world.release();
+    world.pass(Duration::from_secs(2));
+    assert_eq!(world.reads, 1);
+}
+
+#[test]
 fn b1_a_kill_that_is_taken_for_an_echo_is_a_second_late() {
     let mut world = World::ready(&context());
     world.submit(&job(1));

@@ -228,13 +228,20 @@ fn a_driver_heeds_only_its_own_context() {
         (layout.job_context(&job_id(1)), false),
         (layout.done(&job_id(1)), false),
         (layout.owner(&other), false),
+        (layout.report("ctx", "objects"), true),
+        (layout.log("ctx"), false),
         (layout.pulse(), false),
     ] {
         assert_eq!(heeded.has(&Change::Record(key.clone())), is_heeded, "{key}");
     }
     assert_eq!(
         heeded.watched(),
-        [layout.context(&own), layout.owner(&own), layout.life(&own)]
+        [
+            layout.context(&own),
+            layout.owner(&own),
+            layout.life(&own),
+            layout.report("ctx", "objects")
+        ]
     );
     assert!(heeded.has(&Change::Everything));
 }

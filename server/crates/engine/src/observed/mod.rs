@@ -6,6 +6,7 @@
 
 mod application;
 mod files;
+mod pace;
 mod publisher;
 pub mod relay;
 mod shipper;
@@ -29,6 +30,7 @@ use doyen_stores::logs::SharedStores;
 use doyen_stores::logs::log_writer::LogWriter;
 use doyen_stores::logs::streams::RESULT_BEFORE_LOG;
 use files::{ChildOutput, ContextOutput, Source};
+use pace::Pace;
 use publisher::Publisher;
 use relay::Relay;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,8 +43,6 @@ use tokio::time::{sleep, timeout};
 const HOLD_MAX: Duration = Duration::from_secs(2);
 /// An application's output is its result, and the driver of its own context ends with the report.
 const OUTPUT_HOLD_MAX: Duration = Duration::from_secs(60);
-/// How often the JVM is asked for progress and objects.
-const INSPECT_INTERVAL: Duration = Duration::from_secs(1);
 /// A job has two reports at most, and an engine too.
 const REPORTS_MAX: usize = 4;
 
@@ -68,6 +68,7 @@ struct Shared {
     launcher: Arc<DriverLauncher>,
     publication: Publication,
     publisher: Publisher,
+    pace: Arc<Pace>,
     /// Without Spark, an executable's argument may look like an application's class.
     has_spark: OnceLock<bool>,
     /// Until the engine starts: only the driver that owns the context writes its log.
@@ -97,6 +98,7 @@ impl ObservedLauncher {
         Self(Arc::new(Shared {
             publisher: Publisher::new(Arc::clone(&launcher), stores, context, publication.attempt),
             context_output: Mutex::new(Some(ContextOutput::new(&publication.folder))),
+            pace: Arc::default(),
             context_log: Mutex::default(),
             has_spark: OnceLock::new(),
             jobs: watch::Sender::default(),
@@ -118,6 +120,7 @@ impl ObservedLauncher {
 #[async_trait]
 impl Launcher for ObservedLauncher {
     fn set_clock(&self, clock: Clock) {
+        let _ = self.0.pace.clock.set(clock);
         self.0.launcher.set_clock(clock);
     }
 
@@ -151,7 +154,9 @@ impl Shared {
             if let Some(relay) = &this.publication.relay
                 && (serves_ui || (suits_connect && relay.serves_connect))
             {
-                relay.run(&this.launcher, &this.publication, reports).await;
+                relay
+                    .run(&this.launcher, &this.publication, &this.pace, reports)
+                    .await;
             }
         });
     }
@@ -160,7 +165,7 @@ impl Shared {
         let this = Arc::clone(self);
         let (over, is_over) = oneshot::channel();
         let task = tokio::spawn(async move {
-            summaries::ship(this.launcher.view(), &this.publication, is_over).await;
+            summaries::ship(this.launcher.view(), &this.publication, &this.pace, is_over).await;
         });
         Shipping { over, task }
     }
@@ -174,19 +179,12 @@ impl Shared {
         if let Some(mut output) = held(&self.context_output).take() {
             output.add(ChildOutput::new(folder.engine_log()));
             output.add(ChildOutput::new(folder.path().join("python.log")));
-            *held(&self.context_log) = self.ship(context.as_str(), output);
+            *held(&self.context_log) =
+                self.ship(context.as_str(), output, Some(Arc::clone(&self.pace)));
         }
         let this = Arc::clone(self);
         let publishing = tokio::spawn(async move {
-            loop {
-                if let Err(reason) = this.publisher.publish().await {
-                    tracing::debug!(
-                        reason = reason.to_string(),
-                        "cannot store progress and named objects"
-                    );
-                }
-                sleep(INSPECT_INTERVAL).await;
-            }
+            this.publisher.run(&this.pace).await;
         });
         let (this, (sender, mut received)) = (Arc::clone(self), mpsc::channel(REPORTS_MAX));
         tokio::spawn(async move {
@@ -213,7 +211,7 @@ impl Shared {
         let mut log = plain_name(job.as_str()).ok().and_then(|name| {
             let path = self.publication.folder.jobs().join(format!("{name}.log"));
             if !is_application {
-                return self.ship(name, ChildOutput::new(path));
+                return self.ship(name, ChildOutput::new(path), None);
             }
             let queue = self.launcher.view().expect_output(&job);
             let output = ApplicationOutput::new(queue, path, self.publication.log_bytes_max);
@@ -226,9 +224,9 @@ impl Shared {
         let (this, (sender, mut received)) = (Arc::clone(self), mpsc::channel(REPORTS_MAX));
         (self.jobs).send_modify(|jobs| drop(jobs.insert(job.clone(), sender.clone())));
         tokio::spawn(async move {
-            let mut has_ended = false;
+            let mut work = Some(this.pace.begin_work());
             while let Some(mut report) = received.recv().await {
-                let is_end = !has_ended && !matches!(report, EffectReport::JobRunning { .. });
+                let is_end = work.is_some() && !matches!(report, EffectReport::JobRunning { .. });
                 if is_end {
                     let objects = timeout(HOLD_MAX, this.publisher.after_job());
                     let (is_stored, _) = tokio::join!(this.hold_for_log(&job, log.take()), objects);
@@ -241,7 +239,7 @@ impl Shared {
                 }
                 let _ = reports.send(report).await;
                 if is_end {
-                    has_ended = true;
+                    work = None;
                     this.jobs.send_modify(|jobs| drop(jobs.remove(&job)));
                 }
             }
@@ -274,8 +272,8 @@ impl Shared {
         is_stored
     }
 
-    fn ship(&self, owner: &str, source: impl Source) -> Option<Shipping> {
-        let ship = |writer, over| shipper::ship(writer, source, over);
+    fn ship(&self, owner: &str, source: impl Source, pace: Option<Arc<Pace>>) -> Option<Shipping> {
+        let ship = |writer, over| shipper::ship(writer, source, pace, over);
         (self.publication.log_bytes_max > 0).then(|| self.spawn_shipper(owner, ship))
     }
 

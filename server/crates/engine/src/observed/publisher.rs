@@ -1,19 +1,30 @@
 //! Copies progress and named objects from the JVM to the store, and drops objects on request.
 
+use super::pace::Pace;
 use crate::driver_launcher::DriverLauncher;
 use crate::held;
 use anyhow::Context as _;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::records::context::IntentNumber;
+use doyen_core::store::transaction::Change;
+use doyen_runtime::host::watch_store;
 use doyen_stores::logs::SharedStores;
 use doyen_stores::logs::status::{
     ObjectList, ObjectsRecord, Progress, ProgressRecord, objects_key, progress_key,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 /// A client's request to drop an object can come between a read and a write.
 const TRIES_AFTER_JOB: usize = 3;
+/// The first poll after this time looks for such requests, since events may be lost and older
+/// relays send none. That is within 8 s, and a server waits for 10 s.
+const REREAD_AFTER: Duration = Duration::from_millis(7_500);
+/// Beyond this, events wait in the store's watch.
+const CHANGES_MAX: usize = 16;
 
 pub(super) struct Publisher {
     launcher: Arc<DriverLauncher>,
@@ -42,6 +53,48 @@ impl Publisher {
         }
     }
 
+    /// Publishes at this pace, and at once when a client asks to drop an object.
+    pub(super) async fn run(&self, pace: &Pace) {
+        let own = Change::Record(objects_key(&self.stores.layout, &self.context));
+        let (sender, mut changes) = mpsc::channel(CHANGES_MAX);
+        let mut unwatched = Some(sender);
+        let mut reread_at = Instant::now();
+        loop {
+            let outcome = if Instant::now() >= reread_at {
+                reread_at = Instant::now() + REREAD_AFTER;
+                self.publish().await
+            } else {
+                self.publish_changes().await
+            };
+            if let Err(reason) = outcome {
+                reread_at = Instant::now();
+                tracing::debug!(
+                    reason = reason.to_string(),
+                    "cannot store progress and named objects"
+                );
+            }
+            let has_objects = held(&self.objects)
+                .as_ref()
+                .is_some_and(|list| list.total > 0);
+            if let Some(sender) = unwatched.take_if(|_| has_objects) {
+                tokio::spawn(watch_store(Arc::clone(&self.stores.metadata), sender));
+            }
+            let changed = async {
+                while let Some(change) = changes.recv().await {
+                    if change == own || change == Change::Everything {
+                        return Some(());
+                    }
+                }
+                None
+            };
+            tokio::select! {
+                biased;
+                () = pace.tick() => {}
+                Some(()) = changed => reread_at = Instant::now(),
+            }
+        }
+    }
+
     /// Whoever learns that a job has ended finds the objects that it left.
     pub(super) async fn after_job(&self) {
         let Some(now) = self.launcher.inspect(&BTreeSet::new()).await else {
@@ -56,7 +109,8 @@ impl Publisher {
         }
     }
 
-    /// One round. It touches the store only if something changed, or there are objects to drop.
+    /// One round. It touches the store only if something changed, or there are objects that a client
+    /// may have asked to drop.
     pub(super) async fn publish(&self) -> anyhow::Result<()> {
         let mut progress = self.progress.lock().await;
         let key = objects_key(&self.stores.layout, &self.context);
@@ -84,10 +138,30 @@ impl Publisher {
             self.stores.write(&key, version, record.as_ref()).await?;
         }
         *held(&self.objects) = Some(now.named);
-        if progress.take().as_ref() != Some(&now.progress) {
-            self.write_progress(&now.progress).await?;
+        self.update_progress(&mut progress, now.progress).await
+    }
+
+    /// The same without looking for requests.
+    async fn publish_changes(&self) -> anyhow::Result<()> {
+        let mut progress = self.progress.lock().await;
+        let now = self.launcher.inspect(&BTreeSet::new()).await;
+        let now = now.context("the JVM does not respond")?;
+        if held(&self.objects).as_ref() != Some(&now.named) {
+            drop(progress);
+            return self.publish().await;
         }
-        *progress = Some(now.progress);
+        self.update_progress(&mut progress, now.progress).await
+    }
+
+    async fn update_progress(
+        &self,
+        stored: &mut Option<BTreeMap<JobId, Progress>>,
+        jobs: BTreeMap<JobId, Progress>,
+    ) -> anyhow::Result<()> {
+        if stored.take().as_ref() != Some(&jobs) {
+            self.write_progress(&jobs).await?;
+        }
+        *stored = Some(jobs);
         Ok(())
     }
 

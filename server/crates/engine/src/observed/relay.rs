@@ -4,6 +4,7 @@
 //! A server keeps a tunnel for Spark Connect for as long as its client is connected, so those count
 //! as clients. A tunnel to the UI carries one request.
 
+use super::pace::{Pace, Work};
 use super::{Publication, Reports};
 use crate::driver_launcher::DriverLauncher;
 use anyhow::{Context as _, ensure};
@@ -56,6 +57,7 @@ impl Relay {
         &self,
         launcher: &Arc<DriverLauncher>,
         publication: &Publication,
+        pace: &Pace,
         reports: Reports,
     ) {
         let listener = self.listen().await;
@@ -86,7 +88,7 @@ impl Relay {
             sleep(PAUSE).await;
         };
         if let Ok(listener) = listener {
-            self.serve(listener, &key, launcher, reports).await;
+            self.serve(listener, &key, launcher, pace, reports).await;
         }
     }
 
@@ -134,11 +136,12 @@ impl Relay {
         listener: TcpListener,
         key: &Arc<TunnelKey>,
         launcher: &Arc<DriverLauncher>,
+        pace: &Pace,
         reports: Reports,
     ) {
         let (mut handshakes, mut tunnels) = (JoinSet::new(), JoinSet::new());
         let mut ui_requests = JoinSet::new();
-        let mut has_clients = false;
+        let mut work: Option<Work<'_>> = None;
         loop {
             tokio::select! {
                 biased;
@@ -168,8 +171,9 @@ impl Relay {
                     }
                 }
             }
-            if has_clients == tunnels.is_empty() {
-                has_clients = !has_clients;
+            let has_clients = !tunnels.is_empty();
+            if has_clients != work.is_some() {
+                work = has_clients.then(|| pace.begin_work());
                 let _ = reports
                     .send(EffectReport::ClientsChanged { has_clients })
                     .await;

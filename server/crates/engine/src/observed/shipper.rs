@@ -1,7 +1,9 @@
 //! A task that copies one log to the shared stores.
 
 use super::files::Source;
+use super::pace::Pace;
 use doyen_stores::logs::log_writer::LogWriter;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
@@ -11,24 +13,41 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 /// How long the end of a log waits for a store that is unavailable.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Ships until `over` resolves or its sender is dropped, and then the rest.
+/// Ships until `over` resolves or its sender is dropped, and then the rest. A context's log has a
+/// `pace`; a job's is polled at [`INTERVAL`] from its start, so that a short one is stored once.
 pub(super) async fn ship(
     mut writer: LogWriter,
     mut source: impl Source,
+    pace: Option<Arc<Pace>>,
     mut over: oneshot::Receiver<()>,
 ) {
     let mut ended: Option<Instant> = None;
     let mut outcome = Ok(true);
     loop {
         if !matches!(outcome, Ok(false)) {
+            let pause = async {
+                match &pace {
+                    Some(pace) if outcome.is_ok() => pace.tick().await,
+                    _ => sleep(INTERVAL).await,
+                }
+            };
             tokio::select! {
                 biased;
                 _ = &mut over, if ended.is_none() => ended = Some(Instant::now()),
-                () = sleep(INTERVAL) => {}
+                () = pause => {}
             }
         }
         let (is_over, was_failing) = (ended.is_some(), outcome.is_err());
-        outcome = writer.ship(|| source.read(is_over), is_over).await;
+        let read = || {
+            let output = source.read(is_over);
+            if let Some(pace) = &pace
+                && !output.is_empty()
+            {
+                pace.note_activity();
+            }
+            output
+        };
+        outcome = writer.ship(read, is_over).await;
         match &outcome {
             Ok(true) if is_over => return,
             Err(reason) if gives_up(reason, ended, was_failing) => return,

@@ -1,6 +1,7 @@
 //! Copies the summaries of jobs to the store. No job's end waits for that.
 
 use super::Publication;
+use super::pace::Pace;
 use crate::spark_view::SparkView;
 use doyen_core::identity::JobId;
 use doyen_stores::logs::summary::{Summary, SummaryRecord};
@@ -10,25 +11,31 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-const INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);
 /// How long a summary waits for a store that does not take it.
 const TIMEOUT: Duration = Duration::from_secs(600);
 const WRITES_AT_ONCE: usize = 4;
 
 /// Until `over` resolves, and then once more.
-pub(super) async fn ship(view: &SparkView, publication: &Publication, over: impl Future) {
+pub(super) async fn ship(
+    view: &SparkView,
+    publication: &Publication,
+    pace: &Pace,
+    over: impl Future,
+) {
     let mut over = pin!(over);
     let mut failing_since = BTreeMap::new();
     loop {
-        let pause = match failing_since.is_empty() {
-            true => INTERVAL,
-            false => PAUSE_AFTER_FAILURE,
+        let pause = async {
+            match failing_since.is_empty() {
+                true => pace.tick().await,
+                false => sleep(PAUSE_AFTER_FAILURE).await,
+            }
         };
         let is_over = tokio::select! {
             biased;
             _ = &mut over => true,
-            () = sleep(pause) => false,
+            () = pause => false,
         };
         let earlier = std::mem::take(&mut failing_since);
         let writes = stream::iter(view.waiting()).map(|(job, summary)| async move {

@@ -40,7 +40,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct SharedStores {
     pub layout: Layout,
-    pub(crate) metadata: Arc<dyn MetaDataDao>,
+    pub metadata: Arc<dyn MetaDataDao>,
     pub(crate) binaries: Arc<dyn BinaryDao>,
 }
 
