@@ -1,6 +1,7 @@
 package doyen.host
 
 import java.io.File
+import java.lang.instrument.Instrumentation
 
 import scala.collection.JavaConverters._
 import scala.util.Try
@@ -11,10 +12,18 @@ import org.apache.spark.{SparkConf, SparkContext}
 import org.apache.spark.scheduler.{SparkListener, SparkListenerApplicationEnd}
 import org.apache.spark.sql.doyen.{Internals, SessionInternals, SqlChecks, SubmitInternals}
 
-/** A Java agent in the `spark-submit` of an application. It changes no class. */
+/** A Java agent in the `spark-submit` of an application. */
 object Agent {
-  def premain(options: String): Unit = for (file <- sys.props.remove("doyen.agent")) {
-    val task = new Message(new ObjectMapper().readTree(new File(file)))
+  def premain(options: String, instrumentation: Instrumentation): Unit = {
+    for (file <- sys.props.remove("doyen.agent")) prepare(read(file))
+    if (sys.props.contains(WarmJvm.AddressProperty)) WarmJvm.install(instrumentation)
+  }
+
+  private[host] def read(file: String): Message =
+    new Message(new ObjectMapper().readTree(new File(file)))
+
+  /** The last step before `SparkSubmit.main`, in a cold JVM and in a warm one. */
+  private[host] def prepare(task: Message): Unit = {
     val output = new RunOutput(task.text("report"))
     task.texts("warnings").foreach(output.warn)
     sys.props ++= task.map("settings")

@@ -8,23 +8,36 @@ import org.apache.spark.sql.doyen.{SessionInternals, SubmitInternals}
 
 /** Prepares a JVM that belongs to one application, before that starts. */
 private[doyen] object OwnJvm {
+  private val Environment = "java.lang.ProcessEnvironment"
 
   /**
    * Adds to `System.getenv`, and to what later child processes inherit. Variables that the cluster
    * manager gave this JVM would show in its UI, and reach Doyen's sidecar.
    */
   def addVariables(variables: Map[String, String]): Unit = {
-    val owner = "java.lang.ProcessEnvironment"
     def wrap(kind: String, text: String): AnyRef = {
-      val valueOf = Class.forName(owner + "$" + kind).getMethod("valueOf", classOf[String])
+      val valueOf = Class.forName(Environment + "$" + kind).getMethod("valueOf", classOf[String])
       valueOf.setAccessible(true)
       valueOf.invoke(null, text)
     }
-    val all = field[java.util.Map[AnyRef, AnyRef]](Class.forName(owner), "theEnvironment", null)
-    for ((name, value) <- variables) all.put(wrap("Variable", name), wrap("Value", value))
+    for ((name, value) <- variables) environment.put(wrap("Variable", name), wrap("Value", value))
     // The JVM has read this one at its start.
     variables.get("TZ").foreach(zone => TimeZone.setDefault(TimeZone.getTimeZone(zone)))
   }
+
+  /** Adds variables for the duration of `work`. */
+  def withVariables(variables: Map[String, String])(work: => Unit): Unit = {
+    val before = new java.util.HashMap[AnyRef, AnyRef](environment)
+    addVariables(variables)
+    try work
+    finally {
+      environment.clear()
+      environment.putAll(before)
+    }
+  }
+
+  private def environment =
+    field[java.util.Map[AnyRef, AnyRef]](Class.forName(Environment), "theEnvironment", null)
 
   /**
    * Unpacks each archive that has an alias, and links it into the working folder under that name.

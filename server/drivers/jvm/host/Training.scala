@@ -102,7 +102,7 @@ object Training {
   }
 
   /** Loads the classes of the jar that has this one, without running them. */
-  private def loadAll(member: Class[_], prefix: String): Unit = {
+  private[host] def loadAll(member: Class[_], prefix: String): Unit = {
     val jar = new JarFile(new File(member.getProtectionDomain.getCodeSource.getLocation.toURI))
     val files = try jar.entries.asScala.map(_.getName).toList finally jar.close()
     for (file <- files if file.startsWith(prefix) && file.endsWith(".class")) {

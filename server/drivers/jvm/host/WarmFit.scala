@@ -1,0 +1,206 @@
+package doyen.host
+
+import java.io.File
+import java.lang.management.ManagementFactory
+import java.nio.charset.StandardCharsets.UTF_8
+import java.nio.file.Files
+import java.util.Locale
+import java.util.zip.ZipFile
+
+import scala.annotation.tailrec
+import scala.collection.JavaConverters._
+
+import org.apache.spark.SPARK_VERSION
+import org.apache.spark.sql.doyen.{SessionInternals, WarmReset}
+
+/**
+ * Decides whether a run in this JVM would equal a cold one. The constructor and `check` throw
+ * `Unfit`. The book repeats the lists in `operations/warm-applications.md`.
+ *
+ * @param template
+ *   the arguments that `spark-submit` was started with
+ */
+private[doyen] final class WarmFit(template: List[String]) {
+  import WarmFit._
+
+  private val classPath = sys.props("java.class.path").split(":", -1).toList
+  private val confFolder = sys.env.getOrElse("SPARK_CONF_DIR", sys.env("SPARK_HOME") + "/conf")
+  private val filesAtStart = siteFiles
+  private val script = {
+    val file = new File(confFolder, "spark-env.sh")
+    val text = if (file.isFile) new String(Files.readAllBytes(file.toPath), UTF_8) else ""
+    text.replaceAll("(?m)^\\s*#.*", "")
+  }
+
+  val settings: Map[String, String] = parse(template, Map.empty).settings
+
+  checkVersions()
+  checkOptions()
+  checkScript()
+  checkColdKeys(settings)
+
+  /** `readOnce` are the system properties that classes have read for good. */
+  def check(arguments: List[String], task: Message, readOnce: Set[String]): Unit = {
+    val run = parse(arguments, task.map("settings"))
+    checkColdKeys(run.settings)
+    for (key <- LaunchKeys if run.settings.get(key) != settings.get(key)) {
+      throw Unfit(s"$key differs from the pool's, and is fixed when a JVM starts")
+    }
+    for (key <- readOnce if run.settings.contains(key)) throw Unfit(s"the warm-up has read $key")
+    val variables = task.map("env").filter { case (name, value) => System.getenv(name) != value }
+    variables.keys.foreach(checkVariable)
+    if (!task.flag("is_python")) {
+      // They inherit the variables of the JVM's start.
+      if (variables.nonEmpty) throw Unfit("--env would not reach the child processes of a class")
+      checkJar(run.file)
+    }
+    val text = (arguments ++ variables.values).mkString
+    if (text.exists(_ > 127) && Encodings.exists(sys.props(_) != "UTF-8")) {
+      throw Unfit("an argument or a variable is not ASCII, and the JVM's locale is not UTF-8")
+    }
+    // Spark's scripts would drop it.
+    if (arguments.exists(_.contains('\r'))) throw Unfit("an argument has a carriage return")
+    val files = siteFiles
+    for (file <- files.keySet ++ filesAtStart.keySet if files.get(file) != filesAtStart.get(file)) {
+      throw Unfit(s"$file has changed since the JVM started")
+    }
+  }
+
+  private def checkOptions(): Unit = {
+    val options = ManagementFactory.getRuntimeMXBean.getInputArguments.asScala
+    val (agents, others) = options.partition(_.startsWith("-javaagent:"))
+    // One agent is Doyen's.
+    for (option <- agents.drop(1) ++ others if !matches(SafeOptions, option) ||
+      matches(UnsafeOptions, option)) {
+      throw Unfit(s"the Java option ${option.takeWhile(_ != '=')} is not known to be safe")
+    }
+    // Spark 4 always has this entry.
+    for (entry <- classPath if !entry.startsWith("/") && entry != "hive-jackson/*") {
+      throw Unfit(s"the class path has the relative entry `$entry`")
+    }
+    for (name <- ConnectVariables if sys.env.contains(name)) throw Unfit(s"$name is set")
+  }
+
+  /** It has run once, and a cold start would run it again. */
+  private def checkScript(): Unit = {
+    if (script.split("[\\s;&|]+").exists(Set(".", "source", "eval"))) {
+      throw Unfit("spark-env.sh runs another script")
+    }
+    val calls = script.replaceAll("`([^`]*)`", "\\$($1)")
+    for (call <- """\$\(\s*(?=([^\s)]*))""".r.findAllMatchIn(calls)) {
+      val command = new File(call.group(1).replace("\"", "")).getName
+      if (!StableCommands.contains(command)) {
+        throw Unfit(s"spark-env.sh uses the output of `$command`, which may change")
+      }
+    }
+  }
+
+  private def checkVariable(name: String): Unit = {
+    if (matches(PlatformVariables, name.toUpperCase(Locale.ROOT))) {
+      throw Unfit(s"the variable $name must be set before a JVM starts")
+    }
+    if (script.split("\\W+").contains(name)) throw Unfit(s"spark-env.sh uses the variable $name")
+  }
+
+  /** Time and size of the jars, of those that a wildcard would add, and of configuration files. */
+  private def siteFiles: Map[File, (Long, Long)] = {
+    def list(folder: File) = Option(folder).flatMap(it => Option(it.listFiles)).toList.flatten
+    // The entry for class data sharing leads through a folder that does not exist.
+    val entries = (confFolder :: classPath).map(new File(_).toPath.normalize.toFile)
+    val beside = entries.filterNot(_.isDirectory).map(_.getParentFile).distinct.flatMap(list)
+    val files = entries ++ entries.flatMap(list) ++ beside.filter(_.getName.endsWith(".jar"))
+    // The driver reads Spark's defaults for each run.
+    val fixed = files.filter(file => file.isFile && file.getName != "spark-defaults.conf")
+    fixed.map(file => file -> ((file.lastModified, file.length))).toMap
+  }
+}
+
+private object WarmFit {
+
+  /** The releases of Spark whose static state was examined, with the Hadoop that they ship. */
+  private val Examined = Seq("""3\.5\.[0-9]""" -> """3\.3\.\d""", """4\.1\.3""" -> """3\.4\.\d""")
+
+  /** All that Spark's launcher turns into the JVM's command line. */
+  private val LaunchKeys = words(
+    """spark.driver.memory spark.driver.extraClassPath spark.driver.defaultExtraClassPath
+      spark.driver.extraJavaOptions spark.driver.defaultJavaOptions spark.driver.extraLibraryPath""")
+
+  /** These need a new JVM, unless they are empty or have this value. */
+  private val ColdKeys = Map(
+    "spark.api.mode" -> "classic",
+    "spark.driver.userClassPathFirst" -> "false",
+    "spark.hadoop.hadoop.caller.context.enabled" -> "",
+    "spark.kerberos.keytab" -> "",
+    "spark.kerberos.principal" -> "",
+    "spark.remote" -> "",
+    "spark.yarn.keytab" -> "",
+    "spark.yarn.principal" -> "")
+
+  private val SafeOptions = words(
+    """-D* -XX:* -Xlog* -Xm* -Xshare* -Xss* -da* -ea* -verbose* --add-* --enable-native-access*
+      --sun-misc-unsafe-memory-access*""")
+  private val UnsafeOptions = words(
+    """-Djava.security.manager* -Djava.system.class.loader* -Dspark.* -XX:StartFlightRecording*""")
+  private val StableCommands = words("""basename cd dirname hadoop hostname pwd readlink which""")
+  private val ConnectVariables = words("""SPARK_API_MODE SPARK_CONNECT_MODE SPARK_REMOTE""")
+  private val Encodings = Seq("file.encoding", "sun.jnu.encoding")
+
+  /**
+   * Line by line, those of: the shell; the C library; the JVM; Spark and its libraries; native
+   * libraries; programs that the JVM asks for credentials.
+   */
+  private val PlatformVariables = words(
+    """BASH* CDPATH GLOBIGNORE HOME IFS LOGNAME PATH POSIXLY_CORRECT PWD SHELL* TMPDIR USER _*
+      GCONV_PATH GLIBC_* HOSTALIASES LANG LANGUAGE LC_* LD_* LOCALDOMAIN LOCPATH MALLOC_* RES_OPTIONS
+      CLASSPATH IBM_* JAVA* JDK_* OPENJ9_* TZ TZDIR
+      CONTAINER_ID DEPLOY_MODE DOYEN_* HADOOP_* JETTY_* KRB5* LOG4J* PYSPARK_* SPARK* YARN_*
+      BLIS_* CUDA_* GOMP_* KMP_* MKL_* NCCL_* NVIDIA_* OMP_* OPENBLAS_* OPENSSL_* SSL_* UCX_*
+      AWS_* AZURE_* CLOUDSDK_* GOOGLE_* KUBE* ALL_PROXY HTTP_PROXY HTTPS_PROXY NO_PROXY""")
+
+  private final case class Submission(settings: Map[String, String], file: String)
+
+  /** It knows the options that the driver writes. */
+  @tailrec
+  private def parse(arguments: List[String], settings: Map[String, String]): Submission =
+    arguments match {
+      case "--properties-file" :: file :: rest => parse(rest, WarmReset.settingsIn(file) ++ settings)
+      case "--conf" :: setting :: rest =>
+        val (key, value) = setting.span(_ != '=')
+        parse(rest, settings + (key -> value.drop(1)))
+      case "--class" :: _ :: rest => parse(rest, settings)
+      case option :: rest if option.startsWith("--class=") => parse(rest, settings)
+      case file :: _ if !file.startsWith("-") => Submission(settings, file)
+      case other => throw Unfit(s"${other.take(1).mkString.takeWhile(_ != '=')} needs a new JVM")
+    }
+
+  private def checkVersions(): Unit = {
+    val hadoop = org.apache.hadoop.util.VersionInfo.getVersion
+    if (!Examined.exists(pair => SPARK_VERSION.matches(pair._1) && hadoop.matches(pair._2))) {
+      throw Unfit(s"Spark $SPARK_VERSION with Hadoop $hadoop was not examined for warm starts")
+    }
+  }
+
+  private def checkColdKeys(settings: Map[String, String]): Unit =
+    for ((key, safe) <- ColdKeys; value <- settings.get(key).map(_.trim)) {
+      if (value.nonEmpty && !value.equalsIgnoreCase(safe)) throw Unfit(s"$key needs a new JVM")
+    }
+
+  /**
+   * A few classes of Hadoop read `core-site.xml` once. To fetch a jar, `spark-submit` loads them
+   * before that jar is on the class path.
+   */
+  private def checkJar(name: String): Unit = {
+    val uri = SessionInternals.uriOf(name)
+    if (Set("file", "local")(uri.getScheme)) {
+      val jar = new ZipFile(uri.getPath)
+      val hasSite = try jar.getEntry("core-site.xml") != null finally jar.close()
+      if (hasSite) throw Unfit("the application's jar has a core-site.xml")
+    }
+  }
+
+  private def words(text: String): List[String] = text.split("\\s+").toList
+
+  /** A `*` stands for any ending. */
+  private def matches(patterns: List[String], name: String): Boolean =
+    patterns.exists(it => if (it.endsWith("*")) name.startsWith(it.init) else name == it)
+}
