@@ -5,6 +5,7 @@ use super::{Contacts, Supervisor};
 use crate::identity::{CallId, ContextId};
 use crate::jobs::purpose::NodeHandle;
 use crate::records::call::CallState;
+#[cfg(debug_assertions)]
 use crate::records::context::ContextState;
 use crate::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,11 +69,14 @@ impl Supervisor {
     pub(super) fn evaluate_agenda(&mut self, node: &mut NodeHandle<'_>, drivers: &Contacts) {
         let now = node.now();
         self.complete_agenda(now);
-        debug_assert!(
-            (self.view.contexts.keys())
-                .all(|id| self.agenda.contexts.contains(id) || self.may_rest(id, drivers)),
-            "news of a resting context puts it on the agenda"
-        );
+        #[cfg(debug_assertions)]
+        if self.view.contexts.len() <= crate::invariants::SCANNED_MAX {
+            let mut contexts = self.view.contexts.keys();
+            assert!(
+                contexts.all(|id| self.agenda.contexts.contains(id) || self.may_rest(id, drivers)),
+                "news of a resting context puts it on the agenda"
+            );
+        }
         for context in self.agenda.contexts.clone() {
             if self.reads.awaits_creation(&context) {
                 continue;
@@ -110,6 +114,7 @@ impl Supervisor {
         local.is_some_and(|local| local.busy || awaited || local.is_placed_but_unread(now))
     }
 
+    #[cfg(debug_assertions)]
     fn may_rest(&self, id: &ContextId, drivers: &Contacts) -> bool {
         let (context, owner) = (self.view.contexts.get(id), self.view.owners.get(id));
         let owner = owner.and_then(|record| record.value.owner.as_ref());
