@@ -21,8 +21,8 @@ use tokio::time::Instant;
 /// A client's request to drop an object can come between a read and a write.
 const TRIES_AFTER_JOB: usize = 3;
 /// The first poll after this time looks for such requests, since events may be lost and older
-/// relays send none. That is within 8 s, and a server waits for 10 s.
-const REREAD_AFTER: Duration = Duration::from_millis(7_500);
+/// relays send none. That is within 9 s, and a server waits for 10 s.
+const REREAD_AFTER: Duration = Duration::from_millis(4_500);
 /// Beyond this, events wait in the store's watch.
 const CHANGES_MAX: usize = 16;
 

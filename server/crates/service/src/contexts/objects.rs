@@ -14,7 +14,7 @@ use doyen_stores::records::record;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// How long a request waits for the driver, which reads its record within 8 s if it gets no event.
+/// How long a request waits for the driver, which reads its record within 9 s if it gets no event.
 const DROP_TIMEOUT: Duration = Duration::from_secs(10);
 const DROP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Requests that may wait for one driver: their names must fit into the record.
