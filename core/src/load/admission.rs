@@ -413,11 +413,13 @@ impl Admission {
             };
             let is_flood = flow.refusals >= FLOOD_REFUSALS
                 && flow.refused.is_some_and(|at| now.since(at) < wait_max / 2);
-            let deferred_timeout = match class {
-                Class::Read if is_outage => Duration::ZERO,
+            let (deferred_timeout, cause) = match class {
+                Class::Read if is_outage => (Duration::ZERO, Refusal::StoreUnavailable),
                 // A flood leaves them no seat.
-                _ if is_flood && !is_outage && flow.refusals >= flow.waiting() => timeout,
-                _ => self.outage_timeout,
+                _ if is_flood && !is_outage && flow.refusals >= flow.waiting() => {
+                    (timeout, Refusal::Delay)
+                }
+                _ => (self.outage_timeout, Refusal::StoreUnavailable),
             };
             while is_flood && let Some(id) = flow.pop_surplus(responded, wait_max / 4) {
                 expired.push((id, Refusal::Delay));
@@ -426,7 +428,7 @@ impl Admission {
                 expired.push((id, Refusal::Delay));
             }
             while let Some(id) = flow.pop_expired_deferred(now, deferred_timeout) {
-                expired.push((id, Refusal::StoreUnavailable));
+                expired.push((id, cause));
             }
         }
         self.flows.retain(|_, flow| flow.seats + flow.waiting() > 0);

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// A request behind at most this many others of its flow is never refused on arrival.
 const SHORT_QUEUE: usize = 4;
+/// A flow that has had no queue for this long forgets its refusals and hang-ups.
+const FORGET_AFTER: Duration = Duration::from_secs(10);
 
 /// Names a request from its arrival until it has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,10 +52,16 @@ pub(super) struct Flow {
     /// so that new requests are served as soon as the store is back.
     deferred: VecDeque<Waiter>,
     admitted: u64,
+    last_queued: Time,
 }
 
 impl Flow {
     pub(super) fn push(&mut self, id: EntryId, now: Time) {
+        if self.waiting() == 0 && now.since(self.last_queued) > FORGET_AFTER {
+            self.is_impatient = false;
+            self.refused = None;
+        }
+        self.last_queued = now;
         self.queue.push_back(Waiter {
             id,
             arrived: now,

@@ -63,6 +63,23 @@ fn a_stall_refuses_nothing() {
 }
 
 #[test]
+fn a_flood_is_forgotten_by_the_next_stall() {
+    let phases = [
+        near(0, 600, 200),
+        near(8_000, 100, 400),
+        near(35_000, 100, 20),
+        near(38_000, 100, 400),
+    ];
+    let phases = phases.map(|phase| Phase {
+        distance: 30,
+        ..phase
+    });
+    check(&phases, PATIENT, |counts| {
+        (BEGIN..35_000).contains(&counts.last_refusal)
+    });
+}
+
+#[test]
 fn a_flood_is_served_or_refused_in_time() {
     for (capacity, distance, patience) in [
         (60, 1, 2_000),
