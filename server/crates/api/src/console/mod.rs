@@ -35,7 +35,7 @@ pub use journal::Journal;
 use super::App;
 use super::http::access::Connection;
 use super::http::admission::{Admission, Demand};
-use super::http::operation::Operation;
+use super::http::operation::{Operation, matches};
 use super::http::reply::{Failure, Outcome};
 use super::http::request::ApiRequest;
 use axum::http::Method;
@@ -71,27 +71,30 @@ pub(super) enum Page {
     Query,
 }
 
+pub(super) const PAGES: &[(Page, &str)] = &[
+    (Page::Overview, "/"),
+    (Page::Overview, "/console"),
+    (Page::Cluster, "/console/cluster"),
+    (Page::Contexts, "/console/contexts"),
+    (Page::Context, "/console/contexts/{name}"),
+    (Page::Jobs, "/console/jobs"),
+    (Page::Job, "/console/jobs/{id}"),
+    (Page::Batches, "/console/batches"),
+    (Page::Sessions, "/console/sessions"),
+    (Page::Binaries, "/console/binaries"),
+    (Page::Binary, "/console/binaries/{name}"),
+    (Page::Data, "/console/data"),
+    (Page::DataFile, "/console/data/{name}"),
+    (Page::Query, "/console/sql"),
+];
+
 impl Page {
     /// The page that a request asks for.
     pub(super) fn of(request: &ApiRequest) -> Option<Self> {
-        let segments: Vec<&str> = request.segments.iter().map(String::as_str).collect();
-        let page = match segments.as_slice() {
-            [] | ["console"] => Self::Overview,
-            ["console", "cluster"] => Self::Cluster,
-            ["console", "contexts"] => Self::Contexts,
-            ["console", "contexts", _] => Self::Context,
-            ["console", "jobs"] => Self::Jobs,
-            ["console", "jobs", _] => Self::Job,
-            ["console", "batches"] => Self::Batches,
-            ["console", "sessions"] => Self::Sessions,
-            ["console", "binaries"] => Self::Binaries,
-            ["console", "binaries", _] => Self::Binary,
-            ["console", "data"] => Self::Data,
-            ["console", "data", _] => Self::DataFile,
-            ["console", "sql"] => Self::Query,
-            _ => return None,
-        };
-        (request.method == Method::GET).then_some(page)
+        let (page, _) = PAGES
+            .iter()
+            .find(|(_, path)| matches(path, &request.segments))?;
+        (request.method == Method::GET).then_some(*page)
     }
 
     const fn operation(self) -> Operation {

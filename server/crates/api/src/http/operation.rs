@@ -182,9 +182,9 @@ pub(crate) fn at(segments: &[String]) -> impl Iterator<Item = (Operation, &'stat
         .map(|(operation, method, _)| (*operation, method))
 }
 
-fn matches(path: &str, segments: &[String]) -> bool {
+pub(crate) fn matches(path: &str, segments: &[String]) -> bool {
     let mut given = segments.iter();
-    let mut parts = path.split('/').skip(1);
+    let mut parts = path.split_terminator('/').skip(1);
     let fits = |part: &str| {
         given
             .next()

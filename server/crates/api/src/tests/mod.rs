@@ -3,12 +3,14 @@
 mod access;
 mod batches;
 mod binaries;
+mod budgets;
 mod console;
 mod contexts;
 mod doubles;
 mod events;
 mod generic;
 mod jobs;
+mod large_sites;
 mod sockets;
 mod stale;
 mod submit;
