@@ -52,11 +52,21 @@ async fn all(spark: Spark) {
     // Each task gets a new worker, which must find its packages.
     let context = Context::create(&cluster, "py", &[("spark.python.worker.reuse", "false")]).await;
     files_zips_and_further_wheels_run(&context).await;
+    attaching_takes_few_calls(&context).await;
     nothing_stops_the_context(&context).await;
     errors_keep_cause_and_frames(&context).await;
     old_versions_serve_views_and_leave_no_daemons(&context, &cluster).await;
     a_kill_waits_for_a_job_that_outlasts_its_cancellation(&context).await;
     context.stop(cluster).await;
+}
+
+async fn attaching_takes_few_calls(context: &Context) {
+    let job = include_bytes!("attach_calls.py");
+    upload(context, "job", "text/x-python", job.into()).await;
+    let found = context.result("job", "job.Job", json!({})).await;
+    assert_eq!(found["imports"], found["imports_of_pyspark"]);
+    has(&found["imports"], "scala.Tuple2");
+    assert_eq!(found["calls"].as_array().unwrap().len(), 22, "{found:#}");
 }
 
 async fn files_zips_and_further_wheels_run(context: &Context) {

@@ -17,7 +17,7 @@ import org.apache.spark.SparkFiles
 import org.apache.spark.api.java.JavaSparkContext
 import org.apache.spark.sql.{Dataset, SparkSession}
 import org.apache.spark.sql.doyen.{Internals, RunScope}
-import py4j.{ClientServer, GatewayServer}
+import py4j.{ClientServer, GatewayServer, JVMView}
 
 /**
  * The JVM's side of Python jobs. Each process has a gateway of its own: a gateway calls back one
@@ -43,10 +43,8 @@ private[doyen] final class PythonJobs(shared: Shared, output: JobOutput) {
     val builder = new ClientServer.ClientServerBuilder(entry)
     val server =
       builder.authToken(secret).javaPort(0).javaAddress(InetAddress.getLoopbackAddress).build()
-    val view = server.getJavaServer.getGateway.getDefaultJVMView
-    for (name <- shared.application.pythonImports) {
-      if (name.endsWith("*")) view.addStarImport(name) else view.addSingleImport(name)
-    }
+    entry.view = Some(server.getJavaServer.getGateway.getDefaultJVMView)
+    shared.application.pythonImports.foreach(entry.addImports)
     server.startServer()
     gateways.put(process, server -> entry)
     val port = server.getJavaServer.getListeningPort
@@ -131,6 +129,12 @@ final class PythonEntry private[host] (shared: Shared, output: JobOutput, log: P
   @volatile private[host] var guest = Option.empty[Guest]
   private[host] val broadcasts = new ConcurrentLinkedQueue[Long]
   private[host] val claims = new ConcurrentLinkedQueue[NamedStore#Claim]
+  @volatile private[host] var view = Option.empty[JVMView]
+
+  /** Does what Py4J's `java_import` does, for each line. */
+  def addImports(lines: String): Unit = for (view <- view; name <- lines.split('\n')) {
+    if (name.endsWith("*")) view.addStarImport(name) else view.addSingleImport(name)
+  }
 
   def javaContext: JavaSparkContext = new JavaSparkContext(shared.context)
 

@@ -8,25 +8,34 @@ import os
 import signal
 import socket
 import sys
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any, Iterator
 
-from py4j.java_gateway import JavaClass, JavaPackage
-from pyspark import SparkConf, SparkContext
-from pyspark.java_gateway import launch_gateway
+from py4j.java_gateway import JavaClass, JavaMember, JavaPackage
+from py4j.protocol import STATIC_PREFIX
+from pyspark import SparkConf, SparkContext, java_gateway
 from pyspark.sql import SparkSession
 from pyspark.sql.streaming import StreamingQuery, StreamingQueryManager
 from pyspark.sql.streaming.listener import QueryStartedEvent
 from pyspark.streaming import StreamingContext
 
 _CALLERS = ("__main__", "sparkjobserver.job", "pyspark.traceback_utils")
-# What PySpark's constructors look up by a short name. The JVM would try it with each import.
-_CLASSES = (
-    "org.apache.spark.api.python.PythonAccumulatorV2",
-    "org.apache.spark.api.python.PythonUtils",
-    "org.apache.spark.sql.SparkSession",
-    "org.apache.spark.sql.SparkSession$",
-)
+# The classes and static methods that PySpark's constructors look up, each with a call of the JVM.
+# Of two with the same short name, the later one gets it: PySpark 4 uses the full name.
+_CLASSES = {
+    "org.apache.spark.SparkFiles": ("getRootDirectory",),
+    "org.apache.spark.api.python.PythonAccumulatorV2": (),
+    "org.apache.spark.api.python.PythonUtils": (
+        "getPythonAuthSocketTimeout",
+        "getSparkBufferSize",
+        "isEncryptionEnabled",
+    ),
+    "org.apache.spark.sql.classic.SparkSession": ("setActiveSession", "setDefaultSession"),
+    "org.apache.spark.sql.classic.SparkSession$": (),
+    "org.apache.spark.sql.SparkSession": ("setActiveSession", "setDefaultSession"),
+    "org.apache.spark.sql.SparkSession$": (),
+    "org.apache.spark.util.Utils": ("createTempDir", "getLocalDir"),
+}
 
 
 def prepare() -> None:
@@ -46,13 +55,17 @@ class Attachment:
         # PySpark reads them here. They were never in the environment that /proc shows.
         os.environ["PYSPARK_GATEWAY_PORT"] = str(port)
         os.environ["PYSPARK_GATEWAY_SECRET"] = secret
-        self.gateway: Any = launch_gateway()
+        imports: list[str] = []
+        with _replaced(java_gateway, java_import=lambda _view, name: imports.append(name)):
+            self.gateway: Any = java_gateway.launch_gateway()
         self.entry: Any = self.gateway.entry_point
+        self.entry.addImports("\n".join(imports))
         conf = _Settings(json.loads(self.entry.settings()))
-        with _known_names(self.gateway.jvm):
-            self.context: Any = SparkContext(
-                gateway=self.gateway, jsc=self.entry.javaContext(), conf=conf
-            )
+        jvm = self.gateway.jvm
+        java_context = self.entry.javaContext()
+        # Only for the constructors: a job may import other classes, or change a setting.
+        with _replaced(jvm, **_known_names(jvm)), _known_settings(java_context, conf):
+            self.context: Any = SparkContext(gateway=self.gateway, jsc=java_context, conf=conf)
             self.session: Any = SparkSession(self.context, self.entry.session())
         # PySpark's handler would cancel the Spark jobs of the whole context.
         signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -100,21 +113,46 @@ class _Settings(SparkConf):  # type: ignore[misc]
 
 
 @contextmanager
-def _known_names(jvm: Any) -> Iterator[None]:
-    """Resolves some names without the JVM, until a job could import others under them."""
-    client = jvm._gateway_client
-    names = {name.rpartition(".")[2]: JavaClass(name, client) for name in _CLASSES}
-    scope, path = names, []
-    for part in ("org", "apache", "spark", "util"):
-        path.append(part)
-        scope[part] = JavaPackage(".".join(path), client, jvm._id)
-        scope = vars(scope[part])
-    vars(jvm).update(names)
+def _replaced(owner: object, **attributes: object) -> Iterator[None]:
+    """Sets attributes for a while. It calls no ``getattr``, which Py4J would send to the JVM."""
+    own = vars(owner)
+    before = {name: own[name] for name in attributes if name in own}
+    own.update(attributes)
     try:
         yield
     finally:
-        for name in names:
-            del vars(jvm)[name]
+        for name in attributes:
+            del own[name]
+        own.update(before)
+
+
+def _known_names(jvm: Any) -> dict[str, Any]:
+    """What the JVM would answer for ``_CLASSES``."""
+    client = jvm._gateway_client
+    names: dict[str, Any] = {}
+    for name, methods in _CLASSES.items():
+        found = JavaClass(name, client)
+        for method in methods:
+            vars(found)[method] = JavaMember(method, None, STATIC_PREFIX + name, client)
+        *packages, short_name = name.split(".")
+        scope = names
+        for depth, part in enumerate(packages, 1):
+            package = JavaPackage(".".join(packages[:depth]), client, jvm._id)
+            scope = vars(scope.setdefault(part, package))
+        names[name] = names[short_name] = scope[short_name] = found
+    return names
+
+
+@contextmanager
+def _known_settings(java_context: Any, settings: _Settings) -> Iterator[None]:
+    """Answers ``sc().conf().get(...)``, which ``SparkContext``'s constructor repeats."""
+    context = java_context.sc()
+    conf = context.conf()
+    with ExitStack() as stack:
+        stack.enter_context(_replaced(java_context, sc=lambda: context))
+        stack.enter_context(_replaced(context, conf=lambda: conf))
+        stack.enter_context(_replaced(conf, get=settings.get))
+        yield
 
 
 def _check_polls(entry: Any) -> None:
