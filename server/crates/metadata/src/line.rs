@@ -14,9 +14,10 @@ use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, broadcast, watch as state};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// Events that a watcher may be behind before it is told [`Change::Everything`].
 const EVENTS_MAX: usize = 1024;
@@ -199,6 +200,35 @@ impl<S: Session> Linked<S> {
     }
 }
 
+/// An operation that was sent. If it times out or its caller leaves, a task takes it over with its
+/// turn, because the store still has to work on it.
+struct InFlight<S: Session, T: Send + 'static> {
+    on: Arc<Linked<S>>,
+    deadline: Instant,
+    bound: Duration,
+    unfinished: Option<(BoxFuture<'static, T>, OwnedSemaphorePermit)>,
+}
+
+impl<S: Session, T: Send + 'static> Drop for InFlight<S, T> {
+    fn drop(&mut self) {
+        if let Some((mut operation, turn)) = self.unfinished.take()
+            && !std::thread::panicking()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let on = Arc::clone(&self.on);
+            let Self {
+                deadline, bound, ..
+            } = *self;
+            runtime.spawn(async move {
+                if timeout_at(deadline, &mut operation).await.is_err() {
+                    on.await_late(operation, bound).await;
+                }
+                drop(turn);
+            });
+        }
+    }
+}
+
 /// What an operation needs a turn for.
 #[derive(Clone, Copy)]
 enum Request<'a> {
@@ -294,26 +324,28 @@ impl<S: Session> Line<S> {
         response.map_err(|error| error.to_string())?
     }
 
-    /// The response to an operation, if it comes in time. A late operation keeps its turn, because
-    /// the store still has to work on it.
+    /// The response to an operation, if it comes in time.
     async fn answer<T: Send + 'static>(
         &self,
         on: Arc<Linked<S>>,
         turn: OwnedSemaphorePermit,
         operation: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, LineError> {
-        let bound = self.bound;
-        let mut operation = Box::pin(operation);
-        if let Ok(response) = timeout(bound, &mut operation).await {
-            return Ok(response);
+        let deadline = Instant::now() + self.bound;
+        let mut guard = InFlight {
+            on,
+            deadline,
+            bound: self.bound,
+            unfinished: None,
+        };
+        let (operation, _) = guard.unfinished.insert((Box::pin(operation), turn));
+        let response = timeout_at(deadline, operation).await;
+        if response.is_ok() {
+            guard.unfinished = None;
         }
-        tokio::spawn(async move {
-            on.await_late(operation, bound).await;
-            drop(turn);
-        });
-        Err(LineError::Timeout {
+        response.map_err(|_| LineError::Timeout {
             store: self.name,
-            timeout: bound,
+            timeout: self.bound,
         })
     }
 }
@@ -576,7 +608,7 @@ mod tests {
             far.hangs.store(hangs, Ordering::SeqCst);
             let line = Line::open(far);
             line.store_id().await.unwrap();
-            let began = tokio::time::Instant::now();
+            let began = Instant::now();
             let reads = async {
                 for _ in 0..60 {
                     line.read(Query::default()).await;
@@ -590,5 +622,18 @@ mod tests {
                 () = reads => panic!("the session was kept"),
             }
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_abandoned_operation_keeps_its_turn_and_finds_a_hang() {
+        let far = Far::default();
+        far.hangs.store(1, Ordering::SeqCst);
+        let line = Line::open(far);
+        let first = line.linked().await.unwrap();
+        let abandoned = timeout(Duration::from_secs(1), line.read(Query::default())).await;
+        assert!(abandoned.is_err());
+        assert_eq!(first.read_turns.available_permits(), CALLS_MAX - 1);
+        sleep(Duration::from_secs(10)).await;
+        assert!(!Arc::ptr_eq(&first, &line.linked().await.unwrap()));
     }
 }

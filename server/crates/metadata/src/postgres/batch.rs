@@ -91,8 +91,8 @@ impl Batcher {
         outcome.await.unwrap_or(CommitOutcome::Unknown)
     }
 
-    /// Waits for commits that have timed out, or are about to: their writers read to learn the
-    /// outcome (W4), and a store that finishes no commit must not look available.
+    /// Waits for commits that have been pending for about a timeout: a store that finishes no
+    /// commit must not look available.
     pub(super) async fn before_read(&self) -> Result<(), String> {
         if self.shared.pending.borrow().is_empty() {
             return Ok(());

@@ -10,6 +10,7 @@ use doyen_core::store::transaction::Query;
 use doyen_core::time::Stamp;
 use std::io;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::types::Type;
 use tokio_postgres::{Error, Row};
 
 /// The first `$3` folders in the range `$1..$2`, in order, with one step in the index for each.
@@ -58,7 +59,16 @@ pub(crate) async fn folders_through(
 ) -> io::Result<Vec<Key>> {
     let (from, to) = range(top);
     let client = connection.client();
-    let rows = client.query(FOLDERS, &[&from, &to, &i64::MAX]).await;
+    let rows = client
+        .query_typed(
+            FOLDERS,
+            &[
+                (&from, Type::TEXT),
+                (&to, Type::TEXT),
+                (&i64::MAX, Type::INT8),
+            ],
+        )
+        .await;
     let folders = rows.and_then(|rows| keys(&rows));
     folders.map_err(|error| connection.failure(&error))
 }
@@ -83,7 +93,11 @@ pub async fn read_once(
 ) -> anyhow::Result<Option<(Content, Stamp)>> {
     let (connection, (folder, name)) = (PlainConnection::open(options).await?, crate::split(key));
     let sql = "SELECT value, modified FROM doyen_records WHERE folder = $1 AND name = $2";
-    match connection.client().query_opt(sql, &[&folder, &name]).await {
+    match connection
+        .client()
+        .query_typed_opt(sql, &[(&folder, Type::TEXT), (&name, Type::TEXT)])
+        .await
+    {
         Ok(Some(row)) => {
             let (value, modified): (String, i64) = (row.try_get(0)?, row.try_get(1)?);
             Ok(Some((value.into(), Stamp(modified.unsigned_abs()))))
