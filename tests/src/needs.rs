@@ -162,9 +162,7 @@ impl Need {
             Self::Release0_4_0 => Release::V0_4_0.program().map(drop),
             Self::Clients | Self::Optimised => self.find_program().map(drop),
             Self::Java => holds(java().is_some(), NO_JAVA),
-            Self::Jdk => run(Command::new(java_program().with_file_name("javac")).arg("-version"))
-                .map(drop)
-                .map_err(remedy("apt-get install openjdk-17-jdk-headless")),
+            Self::Jdk => has_javac().map_err(remedy("apt-get install openjdk-17-jdk-headless")),
             Self::Java17 => holds(
                 xtask::machine::require_java()? <= 17,
                 "Spark 3.5's Arrow fails on this Java; remedy: set JAVA_HOME to a Java 17",
@@ -291,6 +289,10 @@ fn holds(condition: bool, otherwise: &str) -> Outcome<()> {
 
 fn works(program: &str, arguments: &str) -> Outcome<()> {
     run(Command::new(program).args(arguments.split(' '))).map(drop)
+}
+
+fn has_javac() -> Outcome<()> {
+    run(Command::new(java_program().with_file_name("javac")).arg("-version")).map(drop)
 }
 
 fn remedy(text: &str) -> impl FnOnce(std::io::Error) -> std::io::Error {
