@@ -16,7 +16,7 @@ const SEATS: u32 = 128;
 const ROUND_TRIPS: u32 = 8;
 
 /// The distance from a time on, until the next one or the heal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct Distance {
     pub(crate) at: At,
@@ -41,6 +41,20 @@ impl Schedule {
     pub(crate) fn longest_round_trip(&self) -> Duration {
         let longest = self.distances().iter().map(Distance::longest).max();
         longest.unwrap_or_default()
+    }
+
+    /// The times at which the shortest or the longest round trip grows.
+    pub(crate) fn distance_increases(&self) -> Vec<Duration> {
+        let mut previous = Distance::default();
+        let mut increases = Vec::new();
+        for distance in self.distances() {
+            if distance.round_trip > previous.round_trip || distance.longest() > previous.longest()
+            {
+                increases.push(distance.at.duration());
+            }
+            previous = distance;
+        }
+        increases
     }
 
     /// The longest round trip that leaves the store an eighth of every server's `store-timeout`.

@@ -20,7 +20,7 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// The store operations that a request may need, as in [`Capacity::promised_rate`].
 const OPERATIONS: u32 = 12;
 /// Requests may wait for so long while servers learn a new distance (A9).
-const LEARNING: Duration = Duration::from_secs(12);
+pub(crate) const LEARNING: Duration = Duration::from_secs(12);
 
 #[derive(Clone, Debug)]
 pub(crate) struct LoadHistory {
@@ -30,8 +30,8 @@ pub(crate) struct LoadHistory {
     /// The most that distance adds to a store operation.
     pub(crate) round_trip: Duration,
     pub(crate) has_quotas: bool,
-    /// When the distance changes.
-    distance_changes: Vec<Duration>,
+    /// When the distance grows.
+    distance_increases: Vec<Duration>,
     /// When the requests of the workload are sent.
     pub(crate) others: Vec<Duration>,
     /// The requests that were answered before their clients hung up, by the second of the answer.
@@ -45,11 +45,7 @@ impl LoadHistory {
             promised_rate: schedule.capacity().map_or(0, Capacity::promised_rate),
             round_trip: schedule.longest_round_trip(),
             has_quotas: schedule.quotas().is_ok_and(|quotas| !quotas.is_empty()),
-            distance_changes: schedule
-                .distances()
-                .iter()
-                .map(|distance| distance.at.duration())
-                .collect(),
+            distance_increases: schedule.distance_increases(),
             others: schedule
                 .workload
                 .iter()
@@ -79,12 +75,8 @@ impl LoadHistory {
 
     /// For how long the clients of a load wait, beyond what distance and its changes may cost.
     pub(crate) fn patience(&self, load: &Load) -> Duration {
-        let is_constant = self.distance_changes.iter().all(Duration::is_zero);
-        let learning = if is_constant {
-            Duration::ZERO
-        } else {
-            LEARNING
-        };
+        let is_known = self.distance_increases.iter().all(Duration::is_zero);
+        let learning = if is_known { Duration::ZERO } else { LEARNING };
         load.timeout
             .duration()
             .saturating_sub(self.travel_time() + learning)
@@ -109,7 +101,7 @@ impl LoadHistory {
         // A longer distance postpones all answers, and looks like overload until it is learned.
         let postpones =
             |change: &Duration| *change < now && began < *change + self.travel_time() + LEARNING;
-        if self.distance_changes.iter().any(postpones) {
+        if self.distance_increases.iter().any(postpones) {
             return None;
         }
         let answered_after = Duration::from_secs(1) + self.travel_time();

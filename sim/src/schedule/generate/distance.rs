@@ -11,7 +11,9 @@ use std::time::Duration;
 
 /// The contexts are running by then, at any distance.
 const LOAD_BEGINS: At = At::from_secs(40);
-const LOAD_ENDS: At = At::from_secs(65);
+const CHANGES_END: At = At::from_secs(52);
+/// Goodput is judged again by then, after the last change.
+const LOAD_ENDS: At = At::from_secs(78);
 const CLIENT_TIMEOUT: At = At::from_secs(30);
 /// Longer round trips would need more than the times above.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(700);
@@ -64,7 +66,7 @@ fn distances(max: Duration, stream: &mut Stream) -> Vec<Distance> {
     let max = u64::try_from(max.as_millis()).unwrap_or_default();
     let mut times = vec![At(0)];
     for _ in 0..stream.below(3) {
-        times.push(stream.time(LOAD_BEGINS, LOAD_ENDS));
+        times.push(stream.time(LOAD_BEGINS, CHANGES_END));
     }
     times.sort_unstable();
     times.dedup();
