@@ -15,7 +15,7 @@ import org.apache.spark.sql.doyen.{Internals, SessionInternals, SqlChecks, Submi
 /** A Java agent in the `spark-submit` of an application. */
 object Agent {
   def premain(options: String, instrumentation: Instrumentation): Unit = {
-    for (file <- sys.props.remove("doyen.agent")) prepare(read(file))
+    for (file <- sys.props.remove("doyen.agent")) prepare(read(file), _ => ())
     if (sys.props.contains(WarmJvm.AddressProperty)) WarmJvm.install(instrumentation)
   }
 
@@ -23,7 +23,7 @@ object Agent {
     new Message(new ObjectMapper().readTree(new File(file)))
 
   /** The last step before `SparkSubmit.main`, in a cold JVM and in a warm one. */
-  private[host] def prepare(task: Message): Unit = {
+  private[host] def prepare(task: Message, onContext: SparkContext => Unit): Unit = {
     val output = new RunOutput(task.text("report"))
     task.texts("warnings").foreach(output.warn)
     sys.props ++= task.map("settings")
@@ -46,7 +46,7 @@ object Agent {
         System.err.println(s"Error: an archive of the application cannot be unpacked: $error")
         sys.exit(1)
     }
-    SparkWatch.start(new File(task.text("report")), output)
+    SparkWatch.start(new File(task.text("report")), output, onContext)
     val left = new LeftFiles(
       "That folder is deleted after spark.jobserver.dao-cleanup-after, by default 72 hours")
     sys.addShutdownHook {
@@ -81,13 +81,17 @@ private[doyen] object ScriptOutput {
 private[doyen] object SparkWatch {
   private val LookEveryMs = 20L
 
-  def start(report: File, output: RunOutput): Unit = Jobs.background("watch-spark") {
+  def start(
+      report: File,
+      output: RunOutput,
+      onContext: SparkContext => Unit = _ => ()): Unit = Jobs.background("watch-spark") {
     var found = SubmitInternals.activeContext
     while (found.isEmpty) {
       Thread.sleep(LookEveryMs)
       found = SubmitInternals.activeContext
     }
     for (context <- found) {
+      onContext(context)
       val status = Try(new ApplicationStatus(context, new File(s"$report.status")))
       if (status.isSuccess) SqlChecks.observe(context, SqlWarnings.to(output))
       val login = new HadoopLogin(context)

@@ -36,7 +36,7 @@ private[doyen] final class WarmFit(template: List[String]) {
 
   checkVersions()
   checkOptions()
-  checkScript()
+  checkScript(script)
   checkColdKeys(settings)
 
   /** `readOnce` are the system properties that classes have read for good. */
@@ -79,20 +79,6 @@ private[doyen] final class WarmFit(template: List[String]) {
       throw Unfit(s"the class path has the relative entry `$entry`")
     }
     for (name <- ConnectVariables if sys.env.contains(name)) throw Unfit(s"$name is set")
-  }
-
-  /** It has run once, and a cold start would run it again. */
-  private def checkScript(): Unit = {
-    if (script.split("[\\s;&|]+").exists(Set(".", "source", "eval"))) {
-      throw Unfit("spark-env.sh runs another script")
-    }
-    val calls = script.replaceAll("`([^`]*)`", "\\$($1)")
-    for (call <- """\$\(\s*(?=([^\s)]*))""".r.findAllMatchIn(calls)) {
-      val command = new File(call.group(1).replace("\"", "")).getName
-      if (!StableCommands.contains(command)) {
-        throw Unfit(s"spark-env.sh uses the output of `$command`, which may change")
-      }
-    }
   }
 
   private def checkVariable(name: String): Unit = {
@@ -141,7 +127,10 @@ private object WarmFit {
       --sun-misc-unsafe-memory-access*""")
   private val UnsafeOptions = words(
     """-Djava.security.manager* -Djava.system.class.loader* -Dspark.* -XX:StartFlightRecording*""")
-  private val StableCommands = words("""basename cd dirname hadoop hostname pwd readlink which""")
+  private val StableCommands = words(
+    """: [ [[ basename cd dirname echo export hostname pwd readlink test ulimit umask unset which""")
+  private val ShellKeywords = words("""! elif else fi if then""")
+  private val Substitution = """\$\(([^()]*)\)|`([^`]*)`""".r
   private val ConnectVariables = words("""SPARK_API_MODE SPARK_CONNECT_MODE SPARK_REMOTE""")
   private val Encodings = Seq("file.encoding", "sun.jnu.encoding")
 
@@ -178,6 +167,26 @@ private object WarmFit {
     if (!Examined.exists(pair => SPARK_VERSION.matches(pair._1) && hadoop.matches(pair._2))) {
       throw Unfit(s"Spark $SPARK_VERSION with Hadoop $hadoop was not examined for warm starts")
     }
+  }
+
+  /** `spark-env.sh` has run once, and a cold start would run it again. */
+  private def checkScript(text: String): Unit = Substitution.findFirstMatchIn(text) match {
+    case Some(inner) =>
+      inner.subgroups.filter(_ != null).foreach(checkScript)
+      checkScript(s"${inner.before}_${inner.after}")
+    case None =>
+      if (text.contains("$(")) throw Unfit("spark-env.sh has a substitution with parentheses")
+      val bare = """(?s)\\.|'[^']*'|"[^"]*"|\s#[^\n]*|>&""".r
+        .replaceAllIn(text, found => if (found.matched.head.isWhitespace) "" else "_")
+      for (command <- bare.split("[\n;&|]").map(_.trim) if command.nonEmpty) {
+        val call = words(command).dropWhile(it => ShellKeywords.contains(it) || it.matches("\\w+\\+?=.*"))
+        for (name <- call.headOption.map(new File(_).getName)) {
+          val isClassPath = name == "hadoop" && call.contains("classpath")
+          if (!StableCommands.contains(name) && !isClassPath) {
+            throw Unfit(s"spark-env.sh runs `$name`, whose effect may change")
+          }
+        }
+      }
   }
 
   private def checkColdKeys(settings: Map[String, String]): Unit =

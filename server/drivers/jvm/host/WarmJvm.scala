@@ -5,6 +5,7 @@ import java.security.ProtectionDomain
 
 import scala.collection.JavaConverters._
 
+import org.apache.spark.sql.doyen.WarmReset
 import org.apache.xbean.asm9.{ClassReader, ClassWriter, Opcodes}
 import org.apache.xbean.asm9.tree.{ClassNode, InsnList, MethodInsnNode, VarInsnNode}
 
@@ -74,7 +75,7 @@ object WarmJvm {
     sys.props("sun.java.command") = (Submit :: arguments).mkString(" ")
     WarmUp.useLoggingOfSite()
     properties.reportChangesAtExit(new RunOutput(task.text("report")))
-    Agent.prepare(task)
+    Agent.prepare(task, WarmReset.complete)
     arguments.toArray
   }
 

@@ -86,6 +86,15 @@ object WarmReset {
     Seq("defaultRootLevel", "sparkShellThresholdLevel").foreach(logging.set(_, null))
   }
 
+  /** The reader of process metrics takes its setting when it is made, from a running Spark. */
+  def complete(context: SparkContext): Unit =
+    if (context.getConf.getBoolean("spark.executor.processTreeMetrics.enabled", false)) {
+      val old = statics("spark.executor.ProcfsMetricsGetter$").get[AnyRef]("pTreeInfo")
+      val enabled = fields(old.getClass.getConstructor(classOf[String]).newInstance("/proc/"))
+      val names = if (IsSpark4) Seq("isAvailable") else Seq("pid", "isAvailable")
+      names.foreach(name => fields(old).set(name, enabled.get[AnyRef](name)))
+    }
+
   private def core(): Unit = {
     val utils = statics("spark.util.Utils$")
     utils.call("clearLocalRootDirs")

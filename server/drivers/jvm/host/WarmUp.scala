@@ -89,7 +89,14 @@ private[doyen] object WarmUp {
     // A JVM takes the next three only once.
     "sql.defaultUrlStreamHandlerFactory.enabled" -> false,
     "memory.unmanagedMemoryPollingInterval" -> "0s",
-    s"hadoop.$CallerContext" -> new Configuration().getBoolean(CallerContext, false))
+    s"hadoop.$CallerContext" -> ofSite.getBoolean(CallerContext, false))
+
+  /** With the files that Hadoop and Spark have added when the first task runs. */
+  private def ofSite: Configuration = {
+    val site = new Configuration
+    Seq("mapred", "yarn", "hdfs", "hive").foreach(name => site.addResource(s"$name-site.xml"))
+    site
+  }
 
   /** The thread takes its thread locals and its class loader with it. */
   private def inThread(loader: ClassLoader)(work: => Unit): Unit = {
