@@ -1,10 +1,11 @@
 //! Compares every way into a context with plain Spark. `compare.py` has the checks and their options.
 
 mod runs;
+mod warm;
 
 use crate::connect::start_servers;
 use crate::jvm::libraries::fetch;
-use doyen_tests::cluster::Options;
+use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::stop_clean;
 use doyen_tests::jvm;
 use doyen_tests::needs::Need;
@@ -33,23 +34,35 @@ fn delta_option() -> String {
 
 async fn compare(mut options: Options, arguments: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
-    let mut command = Command::new(options.python.as_ref().unwrap());
+    let python = options.python.clone().unwrap();
     options.extra += "spark.context-settings.context-init-timeout = 300s\n";
     let (cluster, gateways) = start_servers(options).await;
-    command.arg("-B");
-    command.arg(root().join("tests/tests/plain_spark/compare.py"));
-    command.args(arguments).current_dir(folder.path());
-    command.arg(format!("--url=http://{}", cluster.server(0).http_address()));
-    command.arg(format!("--gateway={}", gateways[0]));
-    command.arg("--doyen").arg(find_doyen());
-    command.env("PYTHONPATH", root().join("server/clients/python"));
-    let mut script = Running::start(command, folder.path(), "compare").unwrap();
-    let status = script.wait(WITHIN).await;
-    let has_passed = status.is_ok_and(|status| status.success());
-    assert!(has_passed, "{}\n{}", script.stdout(), script.stderr());
+    let gateway = format!("--gateway={}", gateways[0]);
+    let all = [arguments, &[gateway.as_str()]].concat();
+    run_checks(&cluster, &python, "compare.py", &all, folder.path()).await;
     // The check `runs` deletes its own contexts.
     let context = (!arguments.contains(&"runs")).then_some("compared");
     stop_clean(cluster, context.as_slice()).await;
+}
+
+async fn run_checks(
+    cluster: &Cluster,
+    python: &Path,
+    script: &str,
+    arguments: &[&str],
+    folder: &Path,
+) {
+    let mut command = Command::new(python);
+    command.arg("-B");
+    command.arg(root().join("tests/tests/plain_spark").join(script));
+    command.args(arguments).current_dir(folder);
+    command.arg(format!("--url=http://{}", cluster.server(0).http_address()));
+    command.arg("--doyen").arg(find_doyen());
+    command.env("PYTHONPATH", root().join("server/clients/python"));
+    let mut script = Running::start(command, folder, "compare").unwrap();
+    let status = script.wait(WITHIN).await;
+    let has_passed = status.is_ok_and(|status| status.success());
+    assert!(has_passed, "{}\n{}", script.stdout(), script.stderr());
 }
 
 #[needs(Spark, Connect)]

@@ -51,7 +51,7 @@ class Oracle:
 
     def _submit(self, kind: Kind, run: Run) -> Outcome:
         step = Step(Kind.KILLED if kind is Kind.KILLED else Kind.UNDISTURBED, [run])
-        [(process, outcome)] = _perform(self._command, step, "plain")
+        [(process, outcome)] = perform(self._command, step, "plain")
         # What fails on both sides would show nothing.
         errors = {label: seen for label, seen in outcome.items() if "raises " in str(seen)}
         is_complete = sum(label.endswith(": end") for label in outcome) == len(run.blocks)
@@ -100,13 +100,13 @@ class Comparison:
 
     def _compare(self, step: Step, expected: Future[list[Outcome]]) -> int:
         """Returns the number of differences."""
-        results = _perform(self._command, step, "doyen")
+        results = perform(self._command, step, "doyen")
         right = expected.result()
         if step.kind is Kind.RIVALS:
             right = [_of_rival(run, found) for run, (_, found) in zip(step.runs, results)]
         count = 0
         for (process, found), wanted in zip(results, right):
-            lines = list(_differences(found, wanted, process.warnings()))
+            lines = list(differences(found, wanted, process.warnings()))
             count += len(lines)
             total = len({*found, *wanted})
             print(f"{step}: {len(lines)} of {total} observations differ in {process.folder}")
@@ -116,7 +116,7 @@ class Comparison:
         return count
 
 
-def _perform(command: list[str], step: Step, side: str) -> list[tuple[Process, Outcome]]:
+def perform(command: list[str], step: Step, side: str) -> list[tuple[Process, Outcome]]:
     with Stage(Path(tempfile.mkdtemp(prefix=f"{side}-", dir=Path.cwd()))) as stage:
         first = stage.start(command, step.runs[0])
         is_held = step.kind is not Kind.UNDISTURBED and all(map(first.reaches, ["held", "waiting"]))
@@ -148,7 +148,7 @@ def _of_rival(run: Run, found: Outcome) -> Outcome:
     }
 
 
-def _differences(found: Outcome, expected: Outcome, warnings: list[str]) -> Iterator[str]:
+def differences(found: Outcome, expected: Outcome, warnings: list[str]) -> Iterator[str]:
     if not found["has begun"]:
         yield "the script has not begun"
         return

@@ -82,6 +82,8 @@ pub(super) enum Part {
     PlainSpark,
     /// Comparisons of whole runs, methods and cancellations with spark-submit
     SparkSubmit,
+    /// Comparisons of applications in warm JVMs with cold ones
+    WarmJvms,
     /// Rolling upgrades from release 0.1.0, and back
     #[value(name = "upgrade-0.1.0")]
     Upgrade0_1_0,
@@ -131,6 +133,7 @@ impl Part {
             (true, _) if needs(Need::Release0_4_0) => Self::Upgrade0_4_0,
             (true, _) if needs(Need::Optimised) => Self::LargeSite,
             (true, _) if is_in("plain_spark") && is_in("runs") => Self::SparkSubmit,
+            (true, _) if is_in("plain_spark") && is_in("warm") => Self::WarmJvms,
             (true, _) if is_in("plain_spark") => Self::PlainSpark,
             (true, _) if needs(Need::Spark4) || needs(Need::Connect4_3) => Self::Spark4,
             (true, _) if needs(Need::Kerberos) => Self::Kerberos,
@@ -170,6 +173,7 @@ impl Part {
             | Self::Spark4
             | Self::PlainSpark
             | Self::SparkSubmit
+            | Self::WarmJvms
             | Self::Applications
             | Self::Upgrade0_1_0
             | Self::Upgrade0_2_0

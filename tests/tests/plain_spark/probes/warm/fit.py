@@ -1,0 +1,68 @@
+"""Asks ``WarmFit`` of its own JVM about many runs, since each real refusal costs a warm-up."""
+
+from __future__ import annotations
+
+import json
+import zipfile
+from pathlib import Path
+from typing import Any
+
+from py4j.protocol import Py4JJavaError
+from pyspark import SparkContext
+
+SparkContext._ensure_initialized()
+jvm: Any = SparkContext._jvm
+CONF = Path("conf").absolute()
+CONF.mkdir()
+jvm.doyen.host.SparkSettings.setVariable("SPARK_CONF_DIR", str(CONF))
+
+
+def expect(
+    reason: str, arguments: str = "a.py", variable: str = "", script: str = "", changed: str = ""
+) -> None:
+    (CONF / "spark-env.sh").write_text(script)
+    task = {"is_python": ".py" in arguments, "env": {variable: "new"} if variable else {}}
+    tree = jvm.com.fasterxml.jackson.databind.ObjectMapper().readTree(json.dumps(task))
+    sequence = jvm.PythonUtils.toSeq
+    try:
+        fit = jvm.doyen.host.WarmFit(sequence(["spark-internal"]).toList())
+        if changed:
+            (CONF / changed).touch()
+        words = sequence(arguments.split(" ")).toList()
+        fit.check(words, jvm.doyen.host.Message(tree), sequence(["spark.once"]).toSet())
+        found = "it fits"
+    except Py4JJavaError as error:
+        found = error.java_exception.toString()
+    assert reason in found, (reason, found)
+
+
+for name, entry in [("plain.jar", "A.class"), ("site.jar", "core-site.xml")]:
+    with zipfile.ZipFile(name, "w") as jar:
+        jar.writestr(entry, "")
+Path("run.conf").write_text("spark.driver.extraLibraryPath /lib")
+
+expect("it fits", "--conf spark.driver.userClassPathFirst=false a.py --proxy-user", "USER_ID")
+expect("it fits", "--class=A plain.jar", changed="spark-defaults.conf")
+expect("it fits", variable="DAY", script="# . DAY\nA=$(/bin/hadoop classpath)\nB=`hostname -f` ")
+expect("spark.driver.memory differs", "--conf spark.driver.memory=2g a.py")
+expect("extraLibraryPath differs", "--properties-file run.conf a.py")
+expect("userClassPathFirst needs", "--conf spark.driver.userClassPathFirst=true a.py")
+expect("spark.kerberos.keytab needs", "--conf spark.kerberos.keytab=k a.py")
+expect("--proxy-user needs", "--proxy-user=ann a.py")
+expect("has read spark.once", "--conf spark.once=1 a.py")
+expect("carriage return", "a.py a\rb")
+expect("core-site.xml", "site.jar")
+expect("child processes", "plain.jar", "DAY")
+for name in ("TZ", "LD_PRELOAD", "_JAVA_OPTIONS", "https_proxy"):
+    expect(f"{name} must be set before", variable=name)
+expect("uses the variable DAY", variable="DAY", script="A=${DAY}")
+expect("runs `.`", script="[ -f a ] && . a")
+expect("runs `date`", script="A=$(dirname $(date))")
+expect("runs `cat`", script="A=`cat token`")
+expect("runs `kinit`", script="A=1 # it's one\nif [ -f k ]; then B='a b' kinit -kt k; fi")
+expect("it fits", script='if [ -z "$A" ]; then\n  export A="a; b" \\\n B=1 # why\nfi')
+expect("core-site.xml has changed", changed="core-site.xml")
+jvm.System.setProperty("sun.jnu.encoding", "ANSI_X3.4-1968")
+expect("not ASCII", "a.py é")
+jvm.System.setProperty("java.class.path", "a.jar")
+expect("relative entry")
