@@ -217,6 +217,28 @@ async fn a_warm_run_is_restarted_and_killed() {
     assert_eq!(site.read("runs"), "warm\ncold\nwarm\n");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_killed_before_the_answer_never_starts() {
+    let site = Site::start(1).await;
+    let _run = site.begin(SHOW, "--conf spark.mock.answer=never");
+    until("the JVM has the run", || !site.read("job").is_empty()).await;
+    // No list has a job before it runs.
+    let id = site.read("job");
+    site.api
+        .call(Call::delete(format!("/jobs/{id}")))
+        .await
+        .unwrap();
+    site.api.wait_job(&id, "KILLED", SOON).await.unwrap();
+    let log = site
+        .api
+        .get(format!("/jobs/{id}/log"))
+        .await
+        .unwrap()
+        .text();
+    assert!(!log.contains(COLD), "{log}");
+    assert_eq!(site.read("runs"), "");
+}
+
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_keeper_gets_the_owners_lease() {

@@ -29,8 +29,12 @@ def await_run(address: str) -> list[str]:
     print(secret, file=channel, flush=True)
     send("unfit" if (HOME / "unfit").exists() else "ready")
     (HOME / "pid").write_text(str(os.getpid()))
-    arguments: list[str] = json.loads(channel.readline())["arguments"]
+    run = json.loads(channel.readline())
+    arguments: list[str] = run["arguments"]
     answer = settings(arguments).get("spark.mock.answer", "accepted")
+    if answer == "never":
+        (HOME / "job").write_text(Path(run["python_site"]).parent.stem)
+        channel.readline()
     if answer != "none":
         send(answer)
     if answer != "accepted":

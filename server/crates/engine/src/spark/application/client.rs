@@ -63,6 +63,8 @@ enum Jvm {
     Warm(ChildHandle),
     /// The keeper will report its start.
     New(ChildHandle),
+    /// There is none, and nothing has run.
+    Cancelled,
 }
 
 impl Submitter {
@@ -90,7 +92,8 @@ impl Submitter {
         );
         let mut environment = python.environment_of_jvm(&base.environment);
         environment.insert("SPARK_HOME".into(), text_of(&spark.home));
-        environment.insert("SPARK_LAUNCHER_OPTS".into(), LAUNCHER_OPTIONS.into());
+        let launcher_options = environment.entry("SPARK_LAUNCHER_OPTS".into());
+        launcher_options.or_insert_with(|| LAUNCHER_OPTIONS.into());
         let (interpreter, is_chosen) = python.interpreter();
         if is_chosen {
             let chosen = properties.entry("spark.pyspark.python".into());
@@ -164,9 +167,11 @@ impl Submitter {
                 env: &launch.spec.env,
                 settings: &Properties::new(),
             };
-            let (handle, is_warm) = match self.launch(base, files, &launch, &setup, warm).await {
+            let launched = self.launch(base, files, &launch, &setup, &control, warm);
+            let (handle, is_warm) = match launched.await {
                 Ok(Jvm::Warm(handle)) => (handle, true),
                 Ok(Jvm::New(handle)) => (handle, false),
+                Ok(Jvm::Cancelled) => return JobEnd::Killed("cancelled"),
                 Err(error) => return JobEnd::io("the application cannot be prepared", &error),
             };
             let mut child = JobChild {
@@ -207,14 +212,16 @@ impl Submitter {
         files: &JobFiles,
         launch: &Launch<'_>,
         setup: &AgentSetup<'_>,
+        control: &JobControl,
         warm: Option<WarmJvm>,
     ) -> io::Result<Jvm> {
         if let Some(warm) = warm {
             // An archive may have been made since that JVM started.
             let properties = self.properties_with(warm.archive_class_path.as_deref());
             let run = write_run(base, files, launch, setup, properties)?;
-            match warm.offer(&run, files).await {
+            match warm.offer(&run, files, control).await {
                 Ok(handle) => return Ok(Jvm::Warm(handle)),
+                Err(_) if *control.kill.borrow() => return Ok(Jvm::Cancelled),
                 Err(reason) => announce_cold(files, &reason),
             }
         }

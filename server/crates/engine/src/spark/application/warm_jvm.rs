@@ -8,7 +8,7 @@
 use super::client::Submitter;
 use crate::base::EngineBase;
 use crate::host_fault;
-use crate::job::{JobFiles, exited};
+use crate::job::{JobControl, JobFiles, exited, raised};
 use crate::keeper::protocol::{Exit, Rung};
 use crate::keeper_client::ChildHandle;
 use crate::output::{Capture, OutputQueue};
@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::OwnedWriteHalf;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_stream::StreamExt;
 
 /// A JVM that has not answered a run in this time is killed, and the run starts cold.
@@ -134,8 +134,9 @@ impl WarmJvm {
         mut self,
         run: &Run,
         files: &JobFiles,
+        control: &JobControl,
     ) -> Result<ChildHandle, String> {
-        let reason = match self.ask(run).await {
+        let reason = match self.ask(run, control.clone()).await {
             Some(Event::Unfit { reason }) => reason,
             None => format!("the JVM of pool {} had ended, or did not answer", self.pool),
             // An unexpected answer does not prove that nothing runs.
@@ -152,14 +153,17 @@ impl WarmJvm {
     }
 
     /// `None` if the connection has ended without an answer.
-    async fn ask(&mut self, run: &Run) -> Option<Event> {
+    async fn ask(&mut self, run: &Run, mut control: JobControl) -> Option<Event> {
         let (mut lines, mut write) = self.connection.take()?;
         let answered = async {
             write.write_all(line(run).as_bytes()).await.ok()?;
             next_event(&mut lines).await
         };
-        if let Ok(answer) = timeout(ANSWER_TIMEOUT, answered).await {
-            return answer;
+        tokio::select! {
+            biased;
+            () = raised(&mut control.kill) => {}
+            answer = answered => return answer,
+            () = sleep(ANSWER_TIMEOUT) => {}
         }
         // It may accept just before the signal arrives.
         self.handle.signal(Rung::Kill).await;
