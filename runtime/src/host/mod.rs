@@ -13,6 +13,7 @@
 
 mod calls;
 mod decider;
+mod driver_heartbeats;
 mod events;
 mod feeders;
 mod handle;

@@ -1,6 +1,7 @@
 //! The loop of the host: wait, handle once, drain, arm the wake.
 
 use super::calls::StoreCalls;
+use super::driver_heartbeats::DriverHeartbeats;
 use super::feeders::{ask_store_id, launch, watch_store};
 use super::handle::{Dropped, HostHandle};
 use super::{Decider, HostParts, MakeProcess, events, fresh_identity};
@@ -88,6 +89,7 @@ pub(super) struct Task<D> {
     make: MakeProcess<D>,
     address: Address,
     calls: StoreCalls,
+    driver_heartbeats: DriverHeartbeats,
     effects: mpsc::UnboundedSender<Effect>,
     waiting: BTreeMap<RequestId, oneshot::Sender<Answer>>,
     dropped: Arc<Dropped>,
@@ -137,6 +139,7 @@ impl<D: Decider> Task<D> {
             make: parts.make,
             address: parts.address,
             calls: StoreCalls::new(parts.metadata, parts.store_call),
+            driver_heartbeats: DriverHeartbeats::default(),
             effects,
             waiting: BTreeMap::new(),
             dropped: handle.dropped.clone(),
@@ -205,6 +208,9 @@ impl<D: Decider> Task<D> {
             }
         }
         inbox.turns += 1;
+        if let Some(heartbeat) = self.driver_heartbeats.take_turn() {
+            return Turn::Input(heartbeat);
+        }
         loop {
             let clock = self.mechanism.clock;
             let timeout = self.process.poll_timeout();
@@ -215,8 +221,11 @@ impl<D: Decider> Task<D> {
                 () = self.leave.notified() => return Turn::Input(Input::Command(Command::Leave)),
                 answer = self.calls.next() => return Turn::Input(answer),
                 Some(event) = inbox.transport.recv() => {
-                    if event.life == self.mechanism.identity.incarnation {
-                        return Turn::Input(event.input);
+                    let backlog = inbox.transport.len();
+                    if event.life == self.mechanism.identity.incarnation
+                        && let Some(input) = self.driver_heartbeats.filter(event.input, backlog)
+                    {
+                        return Turn::Input(input);
                     }
                 }
                 Some(change) = inbox.changes.recv() => {
@@ -237,6 +246,9 @@ impl<D: Decider> Task<D> {
                     return Turn::Request(request);
                 }
                 () = self.dropped.wait() => return Turn::Dropped,
+                Some(heartbeat) = async { self.driver_heartbeats.pop() } => {
+                    return Turn::Input(heartbeat);
+                }
             }
         }
     }
@@ -360,6 +372,7 @@ impl<D: Decider> Task<D> {
     fn reincarnate(&mut self) {
         self.answer_all("this server begins a new life");
         self.calls.forget();
+        self.driver_heartbeats = DriverHeartbeats::default();
         self.mechanism.beat.forget();
         // Without random numbers the next number is as good: no other life of this address runs.
         let identity = fresh_identity(&self.address).unwrap_or_else(|error| {

@@ -2,13 +2,15 @@
 
 use crate::peer::{DEADLINE, Peer, beat, identity, up};
 use crate::script::{Script, call, idle, run};
-use doyen_core::identity::JobId;
+use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::{Command, EffectReport, Input, Ticket};
 use doyen_core::output::{Answer, BeatPlan, ClusterEvent, Effect, Output, StopReason};
 use doyen_core::records::call::CallOutcome;
 use doyen_core::records::cluster::Generation;
+use doyen_core::records::context::IntentNumber;
 use doyen_core::store::transaction::{Change, Query, Transaction, TransactionId};
 use doyen_core::time::Time;
+use doyen_core::wire::Message;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -273,4 +275,42 @@ async fn links_messages_and_beats_reach_the_process_and_its_own_go_out() {
             _ => {}
         }
     }
+}
+
+#[tokio::test]
+async fn a_slow_host_skips_outdated_driver_heartbeats() {
+    const SENT: u64 = 200;
+    fn begin(script: &mut Script) {
+        let credentials = crate::peer::credentials();
+        script.outputs.push_back(Output::Credentials(credentials));
+    }
+    let mut run = run(begin, |_, _, _| {
+        std::thread::sleep(Duration::from_millis(5));
+    })
+    .await;
+    let host = run.handle.view().identity.clone();
+    let mut driver = Peer::member(identity(1)).await;
+    driver.dial(&[&host]);
+    driver.until_link(up(&host)).await;
+    for sequence in 1..=SENT {
+        let heartbeat = Message::DriverBeat {
+            sequence,
+            context: ContextId::new("c"),
+            context_name: "c".to_owned(),
+            intent: IntentNumber(1),
+            owns: true,
+        };
+        driver.transport.send(&host, &heartbeat);
+    }
+    let mut handled = Vec::new();
+    run.until(|input| {
+        if let Input::Message { message, .. } = input
+            && let Message::DriverBeat { sequence, .. } = message
+        {
+            handled.push(*sequence);
+        }
+        handled.last() == Some(&SENT)
+    })
+    .await;
+    assert!(handled.is_sorted() && handled.len() < 100, "{handled:?}");
 }
