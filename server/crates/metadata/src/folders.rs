@@ -1,6 +1,6 @@
 //! Lists which folders exist. A query can only read folders whose names it knows.
 
-use super::postgres::{PlainConnection, PostgresOptions};
+use super::postgres::{PlainConnection, PostgresOptions, PostgresStore};
 use super::zookeeper::ZooKeeperStore;
 use super::{embedded, postgres};
 use async_trait::async_trait;
@@ -57,6 +57,13 @@ impl FolderList for PostgresFolders {
 
     async fn release(&self) {
         *self.1.lock().await = None;
+    }
+}
+
+#[async_trait]
+impl FolderList for PostgresStore {
+    async fn subfolders(&self, folder: &Key) -> anyhow::Result<Vec<Key>> {
+        self.folders(folder).await
     }
 }
 

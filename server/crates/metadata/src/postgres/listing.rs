@@ -2,8 +2,6 @@
 
 use super::problem::explain;
 use super::{PlainConnection, PostgresOptions, PostgresStore};
-use crate::folders::FolderList;
-use async_trait::async_trait;
 use doyen_core::store::content::Content;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Query;
@@ -24,9 +22,9 @@ pub(super) const FOLDERS: &str = "
 /// Of one statement on the store's connection, where other operations wait behind it.
 const FOLDERS_MAX: u16 = 2_048;
 
-#[async_trait]
-impl FolderList for PostgresStore {
-    async fn subfolders(&self, top: &Key) -> anyhow::Result<Vec<Key>> {
+impl PostgresStore {
+    /// The folders with records, from `top` down.
+    pub(crate) async fn folders(&self, top: &Key) -> anyhow::Result<Vec<Key>> {
         let mut all: Vec<Key> = Vec::new();
         loop {
             let (first, to) = range(top);
