@@ -192,6 +192,23 @@ async fn the_schema_of_each_release_works() {
     }
 }
 
+#[needs(Postgres)]
+#[tokio::test]
+async fn an_open_store_outlives_its_procedures() {
+    let server = server().await;
+    let store = open(&ordinary_user(&server), SOON);
+    commit(&store, "first").await;
+    for change in [
+        "DROP ROUTINE doyen_apply_batch",
+        "REVOKE ALL ON ROUTINE doyen_apply_batch FROM public, site",
+        "DROP ROUTINE doyen_apply",
+        "REVOKE ALL ON ROUTINE doyen_apply FROM public, site",
+    ] {
+        server.sql(change).unwrap();
+        commit(&store, &change.replace([' ', ','], "-")).await;
+    }
+}
+
 /// One of each kind of read; returns how many records and folders they found.
 async fn read_every_way(store: &PostgresStore) -> usize {
     let keys = Query::keys(["c/first", "large/7"].map(Key::new));

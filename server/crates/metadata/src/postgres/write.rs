@@ -36,6 +36,7 @@ impl Method {
 /// The commit statement of one connection.
 pub(super) struct Writer {
     client: Arc<Client>,
+    method: Method,
     statement: Statement,
     primary: Primary,
 }
@@ -70,6 +71,7 @@ impl Writer {
         let statement = client.prepare_typed(text, &types).await?;
         Ok(Self {
             client,
+            method,
             statement,
             primary,
         })
@@ -145,6 +147,12 @@ impl Writer {
             "25006" => CommitOutcome::NotSent {
                 reason: self.primary.reconnect(READ_ONLY),
             },
+            // The procedure itself is gone or forbidden. A new session creates it, or does without.
+            "42883" | "42501" if self.method != Method::Plain && reported.where_().is_none() => {
+                CommitOutcome::NotSent {
+                    reason: self.primary.reconnect(reported.message()),
+                }
+            }
             // It is shutting down, perhaps behind the commit.
             code if code.starts_with("57") || code.starts_with("08") => unknown(),
             // Out of memory, or a lock timeout: these can also follow the procedure's commit.
