@@ -31,6 +31,7 @@ UNEQUAL += r"|spark.driver.memory"
 
 def see(what: str, value: object) -> None:
     text = str(value).replace(str(Path.cwd().parent), "DRIVER")
+    text = re.sub("/data/tmp/[0-9a-f]{12}", "/data/tmp/DRIVER", text)
     print(f"{what}: {re.sub('[0-9a-f][0-9a-f-]{15,}', 'ID', text)}".replace("\n", " "))
 
 
