@@ -183,7 +183,7 @@ mod tests {
             "spark incomplete",
             "- 1 no Java",
             "fuzz not run",
-            "1 of 35 parts",
+            &format!("1 of {} parts", Part::value_variants().len()),
         ] {
             assert!(words.contains(row), "{row} is not in\n{table}");
         }
