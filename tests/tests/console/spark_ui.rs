@@ -301,7 +301,7 @@ async fn owner_and_guest(python: &Path) {
     stop_clean(cluster, &["etl"]).await;
 }
 
-#[needs(Spark, Browser, Nginx)]
+#[needs(Spark, Browser, Nginx, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn guests_look_and_only_the_owner_kills_in_a_ui_that_cannot_reach_the_api() {
     owner_and_guest(&Need::Spark.python()).await;

@@ -302,7 +302,7 @@ async fn on_a_cluster(spark: Spark) {
     probes.context.stop(cluster).await;
 }
 
-#[needs(Spark, Jdk)]
+#[needs(Spark, Jdk, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_gets_its_own_files_and_no_old_code() {
     let spark = Spark::three();

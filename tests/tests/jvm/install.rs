@@ -5,7 +5,7 @@ use doyen_tests::program::find_doyen;
 use serde_json::json;
 use std::process::Command;
 
-#[needs(Spark, Jdk)]
+#[needs(Spark, Jdk, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn python_jobs_need_no_installation_and_jvm_jobs_name_the_command() {
     let spark = Spark::three();

@@ -134,7 +134,7 @@ async fn with_a_local_master_of_spark_4() {
     locally(Spark::four(), "Java").await;
 }
 
-#[needs(Spark, Jdk)]
+#[needs(Spark, Jdk, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn on_a_standalone_cluster_whose_server_is_killed() {
     on_a_standalone_cluster(Spark::three()).await;

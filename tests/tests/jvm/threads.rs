@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 const ACTS: &str = "com.logs.jobs.Acts";
 
-#[needs(Spark, Jdk)]
+#[needs(Spark, Jdk, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kills_and_logs_follow_a_jobs_threads_and_wheels_are_unpacked() {
     all(&Spark::three()).await;

@@ -89,7 +89,7 @@ fn assert_holds(file: &Path, parts: &[&str]) {
     }
 }
 
-#[needs(Dpkg)]
+#[needs(Dpkg, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_packages_are_complete_and_the_tarball_upgrades_a_running_server() {
     let packages = Packages::build();
