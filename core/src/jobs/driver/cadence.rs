@@ -1,16 +1,16 @@
-//! When a driver sends its next heartbeat: less often while it is idle and every member confirms
-//! (rule E21).
+//! When a driver sends its next heartbeat: less often while it is idle (rule E21).
+//!
+//! Missing confirmations change nothing: a server that is behind would get more heartbeats from
+//! all drivers at once, and fall further behind.
 
 use crate::config::Times;
-use crate::identity::Address;
 use crate::time::Time;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long a driver keeps its normal interval after its last work.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// A holder allows five normal intervals before it lists a driver as silent (E19).
-const STRETCH_MAX: u32 = 4;
+pub(crate) const STRETCH_MAX: u32 = 4;
 /// Beyond this, TCP's keep-alive probes would take the heartbeats' place.
 const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(4);
 
@@ -18,9 +18,6 @@ const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(4);
 pub(super) struct Cadence {
     /// When the last heartbeat went to all servers; `None` if the next one is due at once.
     sent: Option<Time>,
-    /// The servers that have yet to confirm it. Any of them may be the holder.
-    awaited: BTreeSet<Address>,
-    is_confirmed: bool,
     /// When the driver last had work.
     busy_at: Time,
 }
@@ -35,24 +32,20 @@ impl Cadence {
         self.sent = None;
     }
 
-    pub(super) fn sent(&mut self, now: Time, awaited: BTreeSet<Address>) {
+    pub(super) const fn sent(&mut self, now: Time) {
         self.sent = Some(now);
-        self.awaited = awaited;
-        self.is_confirmed = false;
     }
 
-    /// A server has confirmed the last heartbeat.
-    pub(super) fn confirmed(&mut self, by: &Address) {
-        self.awaited.remove(by);
-        self.is_confirmed = true;
+    pub(super) fn is_idle(&self) -> bool {
+        self.sent
+            .is_some_and(|sent| sent.since(self.busy_at) >= IDLE_AFTER)
     }
 
     pub(super) fn due(&self, times: &Times) -> Time {
         let Some(sent) = self.sent else {
             return Time::ZERO;
         };
-        let is_idle = sent.since(self.busy_at) >= IDLE_AFTER;
-        if is_idle && self.is_confirmed && self.awaited.is_empty() {
+        if self.is_idle() {
             sent.next(idle_interval(times))
         } else {
             sent.next(times.driver_beat)

@@ -28,11 +28,9 @@ pub(super) struct Contact {
     settled: bool,
     dialled: Option<BTreeSet<Address>>,
     rejected: BTreeMap<Address, String>,
-    /// The dialled addresses at which nothing listens.
-    refusing: BTreeSet<Address>,
+    /// Lost servers that are not dialled until the next heartbeat or roster (E21).
+    postponed: BTreeSet<Address>,
     sequence: u64,
-    /// The sequence number of the last heartbeat that went to all servers.
-    round: u64,
     beats: VecDeque<(u64, Time)>,
     confirmed: Option<Time>,
     pub(super) cadence: Cadence,
@@ -45,7 +43,6 @@ impl Contact {
         match event {
             LinkEvent::Up { peer } => {
                 self.rejected.remove(&peer.address);
-                self.refusing.remove(&peer.address);
                 if self.links.is_empty() {
                     self.cadence.restart();
                     self.links.insert(peer);
@@ -58,18 +55,13 @@ impl Contact {
                     // No server is left to name the others.
                     env.records.mark();
                 }
+                self.postpone(peer.address);
             }
             // The transport dials again; a server that is gone leaves the roster.
-            LinkEvent::Refused { address } => {
-                if self.dials(&address) {
-                    self.refusing.insert(address);
-                }
-            }
-            LinkEvent::Silent { address } => {
-                self.refusing.remove(&address);
+            LinkEvent::Refused { address } | LinkEvent::Silent { address } => {
+                self.postpone(address);
             }
             LinkEvent::Rejected { address, reason } => {
-                self.refusing.remove(&address);
                 if self.dials(&address) && self.rejected.get(&address) != Some(&reason) {
                     env.warn(format!("{address} refused this driver: {reason}"));
                     self.rejected.insert(address, reason);
@@ -82,6 +74,7 @@ impl Contact {
 
     /// Applies a roster that was read.
     pub(super) fn observe(&mut self, roster: &Roster) {
+        self.resume_dialling();
         let older = roster.generation < self.roster.generation;
         planted!(KeepsOldRoster => return);
         if roster.listed.is_empty() || older {
@@ -109,9 +102,6 @@ impl Contact {
             planted!(ConfirmedNow => let sent = &env.now);
             self.confirmed = self.confirmed.max(Some(*sent));
             self.beats.retain(|(one, _)| *one > sequence);
-        }
-        if (self.round..=self.sequence).contains(&sequence) {
-            self.cadence.confirmed(&from.address);
         }
         let bound = env.config.limits().members_max;
         let servers = servers.get(..bound).unwrap_or(servers);
@@ -156,18 +146,38 @@ impl Contact {
 
     /// Dials if the set of servers changed. Sends a heartbeat if one is due or ownership changed.
     pub(super) fn pump(&mut self, owns: bool, env: &mut Env) {
+        let news = std::mem::replace(&mut self.owned, owns) != owns;
+        let is_due = news || env.now >= self.cadence.due(env.config.times());
+        if is_due || !self.may_postpone() {
+            self.resume_dialling();
+        }
         if !std::mem::replace(&mut self.settled, true) {
             self.dial(env);
         }
-        let news = std::mem::replace(&mut self.owned, owns) != owns;
-        if news || env.now >= self.cadence.due(env.config.times()) {
-            let dialled = self.dialled.iter().flatten();
-            let awaited = dialled.filter(|server| !self.refusing.contains(*server));
-            self.cadence.sent(env.now, awaited.cloned().collect());
-            self.round = self.sequence.saturating_add(1);
+        if is_due {
+            self.cadence.sent(env.now);
             let links = self.links.clone();
             self.beat(&links, owns, env);
         }
+    }
+
+    fn may_postpone(&self) -> bool {
+        self.cadence.is_idle() && !self.links.is_empty()
+    }
+
+    /// Spreads the dials of idle drivers like their heartbeats, so that a restarted server does not
+    /// get all handshakes at once.
+    fn postpone(&mut self, address: Address) {
+        let is_linked = self.links.iter().any(|peer| peer.address == address);
+        if self.may_postpone() && self.dials(&address) && !is_linked {
+            self.postponed.insert(address);
+            self.settled = false;
+        }
+    }
+
+    fn resume_dialling(&mut self) {
+        self.settled &= self.postponed.is_empty();
+        self.postponed.clear();
     }
 
     fn dials(&self, address: &Address) -> bool {
@@ -184,9 +194,9 @@ impl Contact {
         } else {
             wanted.extend(addresses(&self.roster.listed));
         }
+        wanted.retain(|address| !self.postponed.contains(address));
         if self.dialled.as_ref() != Some(&wanted) {
             self.rejected.retain(|address, _| wanted.contains(address));
-            self.refusing.retain(|address| wanted.contains(address));
             self.dialled = Some(wanted.clone());
             env.outbox.push(Output::Dial { addresses: wanted });
         }
@@ -230,11 +240,11 @@ impl Contact {
         let dialled = self.dialled.as_ref().expect("a driver dials at its start");
         for server in &self.roster.listed {
             assert!(
-                dialled.contains(&server.address),
+                dialled.contains(&server.address) || self.postponed.contains(&server.address),
                 "E9: every member is dialled"
             );
         }
-        assert!(self.refusing.is_subset(dialled));
+        assert!(self.postponed.is_empty() || self.may_postpone(), "E21");
         assert!(self.rejected.keys().all(|server| dialled.contains(server)));
     }
 }

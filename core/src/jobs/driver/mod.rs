@@ -12,7 +12,7 @@
 mod admit;
 mod attempt;
 mod broken_host;
-mod cadence;
+pub(super) mod cadence;
 mod contact;
 mod echoes;
 mod ending;

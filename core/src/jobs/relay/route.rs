@@ -5,6 +5,7 @@ use super::messages::{Request, Response};
 use crate::config::Times;
 use crate::identity::{Address, Incarnation};
 use crate::input::Ticket;
+use crate::jobs::driver::cadence::STRETCH_MAX;
 use crate::planted::planted;
 use crate::store::transaction::CommitOutcome;
 use crate::time::Time;
@@ -52,6 +53,8 @@ pub struct Route {
     silence_max: Duration,
     /// The first confirmation after a time without any, as between an idle driver's heartbeats.
     resumed: Time,
+    /// The heartbeat intervals between its server's last two confirmations. Widens the spread (E21).
+    stretch: u32,
     /// Servers of the launch and the configuration, for when no member is left.
     seeds: BTreeSet<Address>,
     /// With the time of each one's last confirmation of a heartbeat.
@@ -114,6 +117,7 @@ impl Route {
             silence_max: (times.driver_beat * MISSED_HEARTBEATS).max(Self::timeout(times)),
             heartbeat_interval: times.driver_beat,
             resumed: now,
+            stretch: 1,
             seeds: members.iter().chain(seeds).cloned().collect(),
             members: members
                 .iter()
@@ -157,18 +161,24 @@ impl Route {
         let Some(last) = self.members.get_mut(by) else {
             return;
         };
+        // However long the last gap was, a server has missed no heartbeat before its end (E21).
+        let missed = now.since(self.resumed);
         if gap > self.heartbeat_interval * 3 / 2 {
             self.resumed = now;
         }
         // After a pause of this driver, one confirmation must be the first.
-        let previous = last.replace(now).unwrap_or_default();
+        let previous = last.replace(now);
+        if let Some(previous) = previous.filter(|_| self.server() == Some(by)) {
+            let rounded = now.since(previous) + self.heartbeat_interval / 2;
+            let fits = |factor: &u32| self.heartbeat_interval * *factor <= rounded;
+            self.stretch = (2..=STRETCH_MAX).rfind(fits).unwrap_or(1);
+        }
+        let previous = previous.unwrap_or_default();
         // Only members get heartbeats, so the silence of any other server proves nothing.
         if let State::Using { server, since, .. } = &self.state
             && let Some(own) = self.members.get(server)
         {
             let silence = previous.since(own.unwrap_or_default().max(*since));
-            // However long that time was, the server has missed only one heartbeat in it (E21).
-            let missed = previous.since(self.resumed) + self.heartbeat_interval;
             if silence.min(missed) >= self.silence_max {
                 self.tried.remove(by);
                 self.leave(now, "it confirms no heartbeats");
@@ -329,7 +339,9 @@ impl Route {
         self.cause = format!("{server}: {cause}");
         self.tried.insert(server.clone());
         let is_round_over = self.candidates().next().is_none();
-        let pause = Duration::from_millis(PAUSE_MS + self.driver.0 % SPREAD_MS);
+        let stretch = if is_round_over { 1 } else { self.stretch };
+        let spread_ms = SPREAD_MS * u64::from(stretch);
+        let pause = Duration::from_millis(PAUSE_MS + self.driver.0 % spread_ms);
         self.state = State::Waiting {
             until: if *is_up || is_round_over {
                 now.after(pause)

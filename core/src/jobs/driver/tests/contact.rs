@@ -129,7 +129,7 @@ fn a_server_that_hears_it_keeps_it_alive_without_the_store() {
     }
     // The timeout runs from when the confirmed heartbeat was sent, not from its confirmation. The
     // confirmation of a heartbeat that was never sent is ignored.
-    world.pass(Duration::from_secs(10));
+    assert!((0..4).any(|_| heartbeats(&mut world, 1, &[]) == 1));
     let last = last_beat(&world);
     world.pass(Duration::from_secs(100));
     heard(&mut world, 1, last);
@@ -395,17 +395,39 @@ fn e21_an_unannounced_job_is_found_in_ten_seconds() {
 }
 
 #[test]
-fn e21_every_live_member_must_confirm() {
+fn e21_late_servers_get_no_more_heartbeats() {
     let mut world = idle();
-    assert_eq!(heartbeats(&mut world, 12, &[1]), 9);
+    assert_eq!(heartbeats(&mut world, 12, &[1]), 3);
+    assert_eq!(heartbeats(&mut world, 12, &[]), 3);
+}
+
+#[test]
+fn e21_a_lost_server_is_dialled_later() {
+    let causes: [fn(&mut World); 3] = [
+        |world| assert_eq!(heartbeats(world, 4, &[1]), 1),
+        |world| world.submit(&job(1)),
+        |world| world.tell(Input::Link(LinkEvent::Down { peer: server(1) })),
+    ];
+    for (cause, stays_idle) in causes.into_iter().zip([true, false, false]) {
+        let mut world = idle();
+        world.tell(Input::Link(LinkEvent::Down { peer: server(2) }));
+        assert_eq!(dialled(&world), [1]);
+        cause(&mut world);
+        assert_eq!(dialled(&world), [1, 2]);
+        let address = server(2).address;
+        world.tell(Input::Link(LinkEvent::Refused { address }));
+        assert_eq!(dialled(&world) == [1], stays_idle);
+    }
+}
+
+#[test]
+fn e21_a_starting_server_is_dialled_later() {
+    let mut world = idle();
     world.tell(Input::Link(LinkEvent::Down { peer: server(2) }));
+    heartbeats(&mut world, 4, &[1]);
     let address = server(2).address;
-    world.tell(Input::Link(LinkEvent::Refused {
-        address: address.clone(),
-    }));
-    assert_eq!(heartbeats(&mut world, 12, &[1]), 4);
     world.tell(Input::Link(LinkEvent::Silent { address }));
-    assert_eq!(heartbeats(&mut world, 12, &[1]), 9);
+    assert_eq!(dialled(&world), [1]);
 }
 
 #[test]

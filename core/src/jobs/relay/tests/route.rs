@@ -135,3 +135,29 @@ fn rare_heartbeats_give_a_server_no_less_time() {
         assert_eq!(route.server().is_some(), stays, "{millis}");
     }
 }
+
+#[test]
+fn rare_heartbeats_reveal_a_hung_server() {
+    let mut route = route(1);
+    let (_, other) = connect(&mut route);
+    for (millis, stays) in [(0, true), (4_000, true), (8_000, false)] {
+        route.confirmed(Time::from_millis(millis), &other);
+        assert_eq!(route.server().is_some(), stays, "{millis}");
+    }
+}
+
+#[test]
+fn rare_heartbeats_spread_the_moves() {
+    for (interval_ms, pause_ms) in [(1_010, 899), (3_990, 3_299), (60_000, 3_299)] {
+        let mut route = route(3_199);
+        let (link, other) = connect(&mut route);
+        let own = route.server().unwrap().clone();
+        let now = Time::from_millis(interval_ms);
+        route.confirmed(Time::ZERO, &own);
+        route.confirmed(now, &own);
+        route.closed(now, link, "reset");
+        assert_eq!(route.deadline().unwrap().since(now).as_millis(), pause_ms);
+        route.request(now, Request::Read(Query::default()));
+        assert_eq!(dialled(&mut route).1, other);
+    }
+}
