@@ -3,6 +3,7 @@
 //! They would otherwise fill the inbox, so that servers' heartbeats are dropped and the store's
 //! events starve. To core this is a network that delays and loses messages.
 
+use crate::transport::listener::DRIVERS_MAX;
 use doyen_core::identity::Incarnation;
 use doyen_core::input::Input;
 use doyen_core::wire::Message;
@@ -10,8 +11,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The host is behind if so many events of the transport wait.
 const BACKLOG_MIN: usize = 32;
-/// As many as can be connected. The heartbeats of further drivers are handled at once.
-const DRIVERS_MAX: usize = 65_536;
 /// One turn in so many goes to a waiting heartbeat, however busy the host is.
 const TURNS: u32 = 4;
 

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 const SERVERS_MAX: usize = 128;
 /// Connections that drivers made: for each context one for heartbeats, one for records, and some for
 /// objects.
-const DRIVERS_MAX: usize = 65_536;
+pub(crate) const DRIVERS_MAX: usize = 65_536;
 /// Connections that have proved nothing.
 const UNPROVED_MAX: usize = 64;
 /// What a member needs at most for that. It counts pauses and not time, since a server that is busy

@@ -14,7 +14,7 @@ pub mod fuzzing;
 mod handshake;
 mod hello;
 mod hub;
-mod listener;
+pub(crate) mod listener;
 mod me;
 mod proof;
 mod quiet;
