@@ -87,10 +87,12 @@ pub fn is_secret(key: &str) -> bool {
         .replace(['.', '_', '-'], "")
         .replace("credentialsprovider", "")
         .replace("credentialprovider", "");
-    // `spark.executorEnv.DB_PASS` and its like.
-    let mut endings = ["_key", "_pass", "_pwd"].into_iter();
-    let is_variable = lower.contains("env.") && endings.any(|ending| lower.ends_with(ending));
-    is_variable || lower.contains(".sas.") || WORDS.iter().any(|word| joined.contains(word))
+    // `spark.executorEnv.DB_KEY` and its like.
+    let is_variable = lower.contains("env.") && lower.ends_with("_key");
+    is_variable
+        || ends_like_a_secret(key)
+        || lower.contains(".sas.")
+        || WORDS.iter().any(|word| joined.contains(word))
 }
 
 /// The value with every secret masked, be it by its key or by its text, as in a JDBC URL.
@@ -116,7 +118,7 @@ pub fn masked(path: &str, value: &Value) -> Value {
             };
             items.iter().enumerate().map(item).collect()
         }
-        _ if is_secret(path) || ends_like_a_secret(path) => MASK.into(),
+        _ if is_secret(path) => MASK.into(),
         Value::String(text) if holds_secret(text) => MASK.into(),
         other => other.clone(),
     }
@@ -181,6 +183,10 @@ mod tests {
             ),
             ("spark.executorEnv.DB_PASS", true),
             ("spark.llm.api-key", true),
+            ("spark.db.pwd", true),
+            ("spark.es.net.http.auth.pass", true),
+            ("spark.http.header.Authorization", true),
+            ("spark.cache.bypass", false),
             ("spark.job.partition_key", false),
             ("spark.executor.memory", false),
         ] {
