@@ -1,5 +1,6 @@
 //! Each cause of a problem is named in four places: `/readyz`, `doctor`, the console and an alert.
 
+use crate::reference::{self, code};
 use doyen_support::health::{Cause, Severity};
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options};
@@ -115,18 +116,19 @@ async fn until_doctor_names(cluster: &Cluster, index: usize, cause: Cause, words
 
 #[test]
 fn each_cause_is_in_the_manual() {
-    let monitoring = read("docs/src/operations/monitoring.md");
     let troubleshooting = read("docs/src/operations/troubleshooting.md");
     assert!(Cause::ALL.is_sorted_by_key(|cause| cause.severity()));
+    let rows = Cause::ALL.iter().map(|&cause| {
+        [
+            code(cause.name()),
+            cause.severity().name().to_owned(),
+            cause.title().to_owned(),
+            code(&alert(cause)),
+        ]
+    });
+    let table = reference::table(["cause", "severity", "title", "alert"], rows);
+    reference::check("operations/monitoring.md", "problems", &table);
     for &cause in Cause::ALL {
-        let row = format!(
-            "\n| `{}` | {} | {} | `{}` |\n",
-            cause.name(),
-            cause.severity().name(),
-            cause.title(),
-            alert(cause)
-        );
-        assert!(monitoring.contains(&row), "monitoring.md needs{row}");
         let entry = format!("\n| `{}` |", alert(cause));
         assert!(
             troubleshooting.contains(&entry),

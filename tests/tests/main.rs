@@ -51,6 +51,7 @@ mod postgres;
 mod preflight;
 mod process_table;
 mod recorder;
+mod reference;
 mod restart;
 mod secured_site;
 mod shards;

@@ -1,6 +1,7 @@
 //! `/metrics`, and the alert rules, the dashboard and the manual's table that are made for it.
 
 use crate::access::support::TokenFile;
+use crate::reference::{self, code};
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{SOON, cluster, drivers, executable, stop_clean};
@@ -49,10 +50,11 @@ pub(crate) fn promtool(arguments: &[&str], input: Stdio) {
     assert!(output.status.success(), "{arguments:?}: {output:?}");
 }
 
-/// The rows of the manual's table, from the scrape's own descriptions.
-fn table(scrape: &str) -> String {
-    let mut rows = String::new();
-    for family in scrape.split("# HELP ").skip(1) {
+/// Checks a table of the manual against the scrape's own descriptions of the metrics with `prefix`.
+pub(crate) fn check_manual(part: &str, scrape: &str, prefix: &str) {
+    let mut rows = Vec::new();
+    let families = scrape.split("# HELP ").skip(1);
+    for family in families.filter(|family| family.starts_with(prefix)) {
         let mut lines = family.lines();
         let (name, help) = lines.next().unwrap().split_once(' ').unwrap();
         let kind = lines.next().unwrap().rsplit(' ').next().unwrap();
@@ -61,17 +63,16 @@ fn table(scrape: &str) -> String {
             .split(['{', ','])
             .filter_map(|part| part.split_once('='));
         let labels = pairs.filter(|(label, _)| *label != "le");
-        let labels: Vec<_> = labels.map(|(label, _)| format!("`{label}`")).collect();
+        let labels: Vec<_> = labels.map(|(label, _)| code(label)).collect();
         let labels = labels.join(", ");
-        rows.push_str(&format!("| `{name}` | {kind} | {labels} | {help} |\n"));
+        rows.push([code(name), kind.to_owned(), labels, help.to_owned()]);
     }
-    rows
+    let table = reference::table(["metric", "type", "labels", "meaning"], rows);
+    reference::check("operations/monitoring.md", part, &table);
 }
 
 fn check_against_the_shipped_files(scrape: &str) {
-    let rows = table(scrape);
-    let manual = read("docs/src/operations/monitoring.md");
-    assert!(manual.contains(&rows), "monitoring.md needs:\n{rows}");
+    check_manual("metrics", scrape, "");
     let names = scrape
         .lines()
         .filter_map(|line| line.split(['{', ' ']).next());

@@ -1,6 +1,6 @@
 //! Oracles: each checks one property of a run and is named after it.
 //!
-//! The book's page `docs/src/simulation/oracles.md` has the table of property, file and promise.
+//! The book's page `docs/src/simulation/properties.md` is generated from their top comments.
 //! Each oracle's module says what it checks, which faults it assumes absent, and which rules of the
 //! protocol it follows.
 //!

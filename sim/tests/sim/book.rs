@@ -1,9 +1,6 @@
-//! The book tells of the simulator as it is: its pages name every fault, setting, oracle and
-//! counter, and the files that it shows can be read.
+//! The book names every fault and setting of a schedule, and the files that it shows can be read.
 
-use doyen_sim::coverage::CoveragePoint;
 use doyen_sim::env::random::PURPOSES;
-use doyen_sim::oracle;
 use doyen_sim::run::suite::{Suite, Work};
 use doyen_sim::schedule::generate::{generate, swarm};
 use doyen_sim::schedule::{format, settings};
@@ -27,14 +24,6 @@ fn blocks(page: &str, language: &str) -> Vec<String> {
         .filter_map(|part| part.split("```").next())
         .map(ToOwned::to_owned)
         .collect()
-}
-
-#[track_caller]
-fn has_row(page: &str, file: &str, row: &str) {
-    assert!(
-        page.lines().any(|line| line == row),
-        "docs/src/simulation/{file} lacks this row:\n{row}"
-    );
 }
 
 #[test]
@@ -89,31 +78,6 @@ fn enum_words(table: &toml::Table) -> impl Iterator<Item = &String> {
         Some(toml::Value::String(word)) => Some(word),
         _ => None,
     })
-}
-
-#[test]
-fn every_oracle_has_its_row() {
-    let page = page("oracles.md");
-    let rows = page.matches("\n| `").count();
-    let all = oracle::Oracles::default();
-    for oracle in all.each() {
-        let row = format!("\n| `{}` |", oracle.name());
-        assert!(page.contains(&row), "oracles.md lacks {}", oracle.name());
-    }
-    assert_eq!(
-        rows,
-        all.each().count(),
-        "oracles.md has a row for each oracle and no other"
-    );
-}
-
-#[test]
-fn every_counter_has_its_row() {
-    let page = page("coverage.md");
-    for thing in CoveragePoint::ALL {
-        let row = format!("| `{}` | {} |", thing.word(), thing.sentence());
-        has_row(&page, "coverage.md", &row);
-    }
 }
 
 #[test]

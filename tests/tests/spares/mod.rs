@@ -139,6 +139,7 @@ async fn each_spare_goes_to_one_creation_that_fits_and_the_others_learn_why_they
     ] {
         assert!(metrics.contains(line), "no {line} in {metrics}");
     }
+    crate::metrics::check_manual("metrics of spares", &metrics, "doyen_spare");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
