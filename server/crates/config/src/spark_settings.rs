@@ -87,10 +87,15 @@ pub fn is_secret(key: &str) -> bool {
         .replace(['.', '_', '-'], "")
         .replace("credentialsprovider", "")
         .replace("credentialprovider", "");
-    // `spark.executorEnv.DB_KEY` and its like.
-    let is_variable = lower.contains("env.") && lower.ends_with("_key");
+    // `spark.executorEnv.DB_PASS` and its like.
+    let mut endings = ["_key", "_pass", "_pwd"].into_iter();
+    let is_variable = lower.contains("env.") && endings.any(|ending| lower.ends_with(ending));
+    // A variable or a pod's label that is mistaken for a secret may be refused or lose its effect.
+    let is_plain = lower.starts_with("spark.")
+        && !lower.starts_with("spark.kubernetes.")
+        && !lower.contains("env.");
     is_variable
-        || ends_like_a_secret(key)
+        || (is_plain && ends_like_a_secret(key))
         || lower.contains(".sas.")
         || WORDS.iter().any(|word| joined.contains(word))
 }
@@ -118,7 +123,7 @@ pub fn masked(path: &str, value: &Value) -> Value {
             };
             items.iter().enumerate().map(item).collect()
         }
-        _ if is_secret(path) => MASK.into(),
+        _ if is_secret(path) || ends_like_a_secret(path) => MASK.into(),
         Value::String(text) if holds_secret(text) => MASK.into(),
         other => other.clone(),
     }
@@ -187,6 +192,8 @@ mod tests {
             ("spark.es.net.http.auth.pass", true),
             ("spark.http.header.Authorization", true),
             ("spark.cache.bypass", false),
+            ("spark.executorEnv.SESSION_COOKIE", false),
+            ("spark.kubernetes.driver.label.authorization", false),
             ("spark.job.partition_key", false),
             ("spark.executor.memory", false),
         ] {
