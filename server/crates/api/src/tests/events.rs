@@ -1,4 +1,4 @@
-//! Streams of events when a client is slow, notifications are lost, or nothing happens.
+//! Streams of events and logs when a client is slow, notifications are lost, or nothing happens.
 
 use super::support::{THEN, World, context, job};
 use axum::body::Body;
@@ -77,4 +77,38 @@ async fn the_end_of_a_known_job_is_reported_once_although_its_notification_was_l
     assert!(is_of(&next(&mut events).await, &one, "FINISHED"));
     notify(&world, Change::Record(world.layout.done(&one.id)));
     assert_eq!(next(&mut events).await, ": keep-alive\n\n");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_followed_log_ends_with_its_job() {
+    for (is_notified, within_ms) in [(true, 10), (false, 510)] {
+        let world = World::new();
+        let etl = context("etl", ContextState::Running);
+        let mut followed = job(&etl, JobState::Running);
+        world.put_job(&followed);
+        let path = format!("/jobs/{}/log?follow=true", followed.id);
+        let request = Request::get(path).body(Body::empty()).unwrap();
+        let response = world.router.clone().oneshot(request).await.unwrap();
+        let read = tokio::spawn(response.into_body().collect());
+        tokio::time::sleep(Duration::from_millis(600)).await;
+        assert!(!read.is_finished());
+
+        let live = world.layout.job(&etl.id, &followed.id);
+        let delete = Transaction::new(TransactionId("end".into())).delete_any(live);
+        world
+            .store
+            .model
+            .lock()
+            .unwrap()
+            .commit(&delete, Stamp(THEN));
+        followed.state = JobState::Finished;
+        world.put_job(&followed);
+        if is_notified {
+            notify(&world, Change::Record(world.layout.done(&followed.id)));
+        }
+        let ended = tokio::time::timeout(Duration::from_millis(within_ms), read).await;
+        ended.unwrap().unwrap().unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(world.store.watchers.lock().unwrap()[0].is_closed());
+    }
 }

@@ -5,6 +5,7 @@
 //! Content that cannot be continued ends with an error: if it ends normally, it is whole.
 //! One stream of an application never has notes: without `from`, incomplete standard output is an error.
 
+mod follow;
 pub(crate) mod lines;
 mod report;
 mod view;
@@ -23,12 +24,13 @@ use doyen_auth::caller::Caller;
 use doyen_core::records::grants::Right;
 use doyen_stores::logs::log::note;
 use doyen_stores::logs::streams::{Loss, Stream};
+use follow::Subscription;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
-use view::{LogView, POLL_INTERVAL, SharedView};
+use tokio::time::Instant;
+use view::LogView;
 
 /// After so long without the store, a follower is better off at another server.
 const STORE_PATIENCE: Duration = Duration::from_secs(30);
@@ -112,7 +114,7 @@ async fn open(
     let following = match range.follow {
         true => Some((
             service.extras.followers.admit(caller)?,
-            service.logs.follow(&owner),
+            Subscription::new(service, &owner)?,
         )),
         false => None,
     };
@@ -196,7 +198,7 @@ struct Reader {
     adds_notes: bool,
     stream: Option<Stream>,
     must_be_whole: bool,
-    following: Option<(Follower, Arc<SharedView>)>,
+    following: Option<(Follower, Subscription)>,
 }
 
 impl Reader {
@@ -269,14 +271,13 @@ impl Reader {
 
     /// Waits for the next view.
     async fn wait(&mut self) -> Result<(), Error> {
-        let Some((follower, shared)) = &mut self.following else {
+        let Some((follower, subscription)) = &mut self.following else {
             return Ok(());
         };
         let (service, owner, begun) = (&self.service, &self.owner, Instant::now());
         let polled = async {
             while begun.elapsed() < STORE_PATIENCE {
-                sleep(POLL_INTERVAL).await;
-                if let Some(view) = view::poll(service, owner, shared).await {
+                if let Some(view) = subscription.next(service, owner).await {
                     return Some(view);
                 }
             }

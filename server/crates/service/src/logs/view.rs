@@ -1,5 +1,6 @@
 //! Reads logs from the shared stores. Clients that read the same log share the reads.
 
+use super::follow::FollowedLogs;
 use crate::{Error, Service, jobs};
 use bytes::Bytes;
 use doyen_core::identity::{ContextId, JobId};
@@ -16,15 +17,12 @@ use doyen_stores::records::record;
 use doyen_support::lock::lock;
 use futures_util::TryStreamExt;
 use hashlink::LruCache;
-use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OnceCell, Semaphore};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-/// How often the record of a followed log is read.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long after the end of a job or context its driver may still be storing the log.
 const CLOSE_GRACE_MS: u64 = 10_000;
 const SEGMENTS_CACHED: usize = 8;
@@ -39,7 +37,7 @@ pub enum Owner {
 }
 
 impl Owner {
-    fn id(&self) -> &str {
+    pub(super) fn id(&self) -> &str {
         match self {
             Self::Job(id) => id.as_str(),
             Self::Context(id) => id.as_str(),
@@ -80,11 +78,8 @@ struct End {
     was_abrupt: bool,
 }
 
-/// The last read of a followed log, and when it was made; no view if it failed.
-pub(super) type SharedView = tokio::sync::Mutex<Option<(Instant, Option<Arc<LogView>>)>>;
-
 pub(crate) struct LogCache {
-    followed: Mutex<BTreeMap<String, Weak<SharedView>>>,
+    pub(super) followed: Mutex<FollowedLogs>,
     /// The segments that were asked for last, by name.
     segments: Mutex<LruCache<String, Arc<OnceCell<Bytes>>>>,
     reads: Semaphore,
@@ -101,37 +96,11 @@ impl Default for LogCache {
 }
 
 impl LogCache {
-    pub(super) fn follow(&self, owner: &Owner) -> Arc<SharedView> {
-        let mut followed = lock(&self.followed);
-        followed.retain(|_, view| view.strong_count() > 0);
-        let known = followed.get(owner.id()).and_then(Weak::upgrade);
-        let view = known.unwrap_or_default();
-        followed.insert(owner.id().to_owned(), Arc::downgrade(&view));
-        view
-    }
-
     fn segment(&self, name: &str) -> Arc<OnceCell<Bytes>> {
         let mut segments = lock(&self.segments);
         let cell = segments.peek(name).cloned().unwrap_or_default();
         segments.insert(name.to_owned(), Arc::clone(&cell));
         cell
-    }
-}
-
-/// A view that is not older than the poll interval; `None` while the store is unavailable.
-pub(super) async fn poll(
-    service: &Service,
-    owner: &Owner,
-    shared: &SharedView,
-) -> Option<Arc<LogView>> {
-    let mut last = shared.lock().await;
-    match &*last {
-        Some((at, view)) if at.elapsed() < POLL_INTERVAL => view.clone(),
-        _ => {
-            let view = view(service, owner).await.ok();
-            *last = Some((Instant::now(), view.clone()));
-            view
-        }
     }
 }
 
