@@ -40,6 +40,7 @@ pub(super) fn context<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::E
     spare::SPARE.check::<D::Error>(&rest)?;
     super::host_fault::FAILED_HOSTS.check::<D::Error>(&rest)?;
     spare::HAND_OUT.check::<D::Error>(&rest)?;
+    spare::LOST_SPARE.check::<D::Error>(&rest)?;
     placement::SERVER.check(&rest).map(|()| rest)
 }
 
@@ -121,6 +122,7 @@ mod tests {
             ("previous", json!("b")),
             ("spare", spare),
             ("hand_out", hand_out),
+            ("lost_spare", json!(true)),
         ] {
             assert_checked::<ContextRecord>(&context, field, &valid, &json!(1));
         }

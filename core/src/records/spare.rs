@@ -11,6 +11,7 @@ use std::time::Duration;
 
 pub(super) const SPARE: Extension<Spare> = Extension::new("spare");
 pub(super) const HAND_OUT: Extension<HandOut> = Extension::new("hand_out");
+pub(super) const LOST_SPARE: Extension<bool> = Extension::new("lost_spare");
 pub(super) const UNCLAIMED: Extension<bool> = Extension::new("unclaimed");
 
 /// The top-level key of a creation's settings that holds their fit: a digest of the settings that
@@ -20,6 +21,9 @@ pub const FIT_SETTING: &str = "doyen.spare-fit";
 const NAME_PREFIX: &str = "~spare-";
 /// The user in a spare's record.
 pub(crate) const NOBODY: &str = "~spare";
+/// The timeout of a spare's start, unless `context-init-timeout` is longer. No client waits for it,
+/// and its warm-up takes minutes on a busy host (P1).
+pub const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A pool of a server's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,6 +108,12 @@ impl ContextRecord {
         HAND_OUT.get(&self.rest)
     }
 
+    /// Whether its spare ended during the hand-out, so that a new driver was launched (P6).
+    #[must_use]
+    pub fn has_lost_spare(&self) -> bool {
+        LOST_SPARE.is_in(&self.rest)
+    }
+
     /// The operation that created it, or took it from a pool.
     #[must_use]
     pub fn creation(&self) -> CallId {
@@ -113,6 +123,10 @@ impl ContextRecord {
 
     pub(crate) fn set_spare(&mut self, spare: &Spare) {
         SPARE.set(&mut self.rest, spare);
+    }
+
+    pub(crate) fn set_lost_spare(&mut self) {
+        LOST_SPARE.set(&mut self.rest, &true);
     }
 
     pub(crate) fn set_hand_out(&mut self, hand_out: &HandOut) {

@@ -1,15 +1,15 @@
-//! How the holder places, checks and ends the attempts of a context (rules E3, E8, E10, E13, P2).
+//! How the holder places, checks and ends the attempts of a context (rules E3, E8, E10, E13, P).
 
 use super::fixtures::{call_id, context_id, creation, deletion, driver, job_key};
 use super::world::{World, layout, ms, s, secs};
 use crate::identity::Identity;
 use crate::input::{Command, Input, NewCall, RequestId, Verdict};
-use crate::output::Effect;
-use crate::records::call::{CallOperation, Origin};
-use crate::records::context::{ContextState, LifeRecord};
+use crate::output::{Answer, Effect};
+use crate::records::call::{CallOperation, CallOutcome, Origin};
+use crate::records::context::{ContextState, DriverPhase, LifeRecord};
 use crate::records::job::JobState;
 use crate::records::restart::{Lease, RestartPolicy, RestartWhen};
-use crate::records::spare::{FIT_SETTING, Spare};
+use crate::records::spare::{FIT_SETTING, Pool, Spare};
 use crate::wire::{Message, Placement};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -148,23 +148,77 @@ fn w6_the_jobs_of_a_dead_driver_end_sixteen_at_a_time() {
     assert_eq!((0..20).filter_map(|n| world.done_job(n)).count(), 16);
 }
 
+fn with_starting_spare() -> World {
+    let mut world = World::holder();
+    world.asks(1, creation("~spare-p-1"));
+    let mut spare = world.context(1).unwrap();
+    spare.set_spare(&Spare {
+        pool: "p".into(),
+        fit: "f".into(),
+    });
+    world.puts(layout().context(&spare.id), &spare);
+    world.driver_takes(1);
+    change_life(&mut world, |life| life.set_unclaimed(true));
+    world.driver_is_linked(1);
+    world
+}
+
+#[test]
+fn p1_a_spare_has_ten_minutes_to_start() {
+    let mut world = with_starting_spare();
+    let pools = vec![Pool {
+        name: "p".into(),
+        size: 1,
+        max_age: secs(3_600),
+        fit: "f".into(),
+        settings: "{}".into(),
+    }];
+    world.tell(Input::Command(Command::KeepPools { pools }));
+    for _ in 0..59 {
+        world.driver_says(1, DriverPhase::Starting);
+        world.pass(secs(10));
+    }
+    assert_eq!(world.context(1).unwrap().state, ContextState::Started);
+    world.pass(secs(11));
+    let error = world.context(1).unwrap().error.unwrap();
+    assert!(error.message.ends_with("600 s of a spare"), "{error:?}");
+}
+
+#[test]
+fn p6_a_spare_that_ends_in_its_hand_out_is_replaced_once() {
+    let dies: fn(&mut World) = |world| world.verified(1, Verdict::Dead);
+    let reports_end: fn(&mut World) = |world| {
+        let ended = DriverPhase::Ended {
+            orderly: false,
+            error: None,
+        };
+        world.driver_says(1, ended);
+    };
+    for ends in [dies, reports_end] {
+        let mut world = with_starting_spare();
+        world.driver_is_ready(1);
+        world.asks(2, creation_with(&json!({FIT_SETTING: "f"})));
+        ends(&mut world);
+        assert_eq!(world.launches(), [1, 2]);
+        assert_eq!(world.answer_to(2), None);
+
+        world.driver_takes(1);
+        ends(&mut world);
+        assert_eq!(world.launches(), [1, 2]);
+        assert!(matches!(
+            world.answer_to(2),
+            Some(Answer::Call(CallOutcome::ContextFailed { .. }))
+        ));
+    }
+}
+
 #[test]
 fn p2_a_ready_spare_is_handed_out_unless_its_end_is_being_written() {
     for is_dead in [false, true] {
-        let mut world = World::holder();
-        world.asks(1, creation("slot"));
-        let mut spare = world.context(1).unwrap();
-        spare.set_spare(&Spare {
-            pool: "p".into(),
-            fit: "f".into(),
-        });
-        world.puts(layout().context(&spare.id), &spare);
-        world.driver_takes(1);
-        change_life(&mut world, |life| life.set_unclaimed(true));
-        world.driver_is_linked(1);
+        let mut world = with_starting_spare();
         world.driver_is_ready(1);
         if is_dead {
-            world.hold(layout().owner(&spare.id));
+            world.hold(layout().owner(&context_id(1)));
             world.verified(1, Verdict::Dead);
         }
         world.asks(2, creation_with(&json!({FIT_SETTING: "f"})));

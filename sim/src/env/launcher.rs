@@ -196,7 +196,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             ));
         }
         // A first driver that finds the lock held is a double, which gains nothing by waiting.
-        if context.attempt() > 1 || !context.failed_hosts().is_empty() {
+        if context.attempt() > 1 || !context.failed_hosts().is_empty() || context.has_lost_spare() {
             self.hosts[attempt].waits_for_lock_until = self.now.after(takes + LOCK_WITHIN);
         }
         attempt

@@ -12,8 +12,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-/// With the Java options of `compare.py`.
-const POOL: &str = r#"spark.context-settings.context-init-timeout = 300s
+/// With the Java options of `compare.py`. A warm-up may outlast the timeout.
+const POOL: &str = r#"spark.context-settings.context-init-timeout = 20s
 doyen.spares.warm {
   applications = 1
   settings.spark.driver.extraJavaOptions = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Duser.timezone=UTC"

@@ -1,6 +1,6 @@
 //! Pools for applications, with a mock of `spark-submit`. Servers, drivers and keepers are real.
 
-use super::{create, full_pool, get, pool_when};
+use super::{create, full_pool, get, ids, pool_when};
 use crate::connect::mock::with_submit;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::Cluster;
@@ -31,17 +31,18 @@ struct Site {
 
 impl Site {
     async fn start(size: u32) -> Self {
-        Self::first_of(1, size).await
+        Self::first_of(1, size, "").await
     }
 
     /// Starts only the first of these servers.
-    async fn first_of(servers: usize, size: u32) -> Self {
+    async fn first_of(servers: usize, size: u32, extra: &str) -> Self {
         let spark = tempfile::tempdir().unwrap();
         let mut options = with_submit(spark.path(), servers, include_str!("mock_submit.py"));
         let pool = format!(
             "doyen.spares.p {{ applications = {size}, settings.spark.shop.stage = pool }}\n"
         );
         options.extra.push_str(&pool);
+        options.extra.push_str(extra);
         let mut cluster = Cluster::prepare(options).unwrap();
         cluster.start_server(0).unwrap();
         cluster.wait_up(&[0]).await.unwrap();
@@ -201,6 +202,23 @@ async fn a_jvm_that_dies_waiting_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_driver_that_dies_in_the_hand_out_costs_no_run() {
+    // So that the paused driver is still handed out on a busy host.
+    let site = Site::first_of(1, 1, "doyen.times.driver-heartbeat-interval = 4s\n").await;
+    let spares = site.spares().await;
+    let driver = drivers(&site.cluster)[0];
+    running::send(driver, Fault::Stop).unwrap();
+    let dies = async {
+        pool_when(&site.api, SOON, |pool| ids(pool).is_disjoint(&spares)).await;
+        running::send(driver, Fault::Kill).unwrap();
+    };
+    let note = format!("{COLD}the spare ended during its hand-out");
+    let run = site.run(SHOW, "--conf spark.shop.stage=prod", 0, &note);
+    assert_eq!(tokio::join!(run, dies).0, "banner\nprod\n");
+    assert_eq!(site.read("runs"), "cold\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_warm_run_is_restarted_and_killed() {
     let site = Site::start(2).await;
     let once = "import os\nraise SystemExit('cold' not in open(os.environ['SPARK_HOME'] + '/runs').read())";
@@ -268,7 +286,7 @@ async fn a_paused_jvm_costs_no_run() {
 #[needs(Heavy, Release0_4_0)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn release_0_4_0_neither_takes_nor_starts_one() {
-    let mut site = Site::first_of(2, 2).await;
+    let mut site = Site::first_of(2, 2, "").await;
     let old = site.cluster.server_mut(1);
     old.program = Release::V0_4_0.program().unwrap();
     let text = fs::read_to_string(&old.config).unwrap();

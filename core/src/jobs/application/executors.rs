@@ -113,7 +113,8 @@ impl Earlier {
     #[must_use]
     pub fn before(next: Tag, context: &ContextRecord) -> Option<Self> {
         let restarts = context.restarts();
-        (restarts.total > 0).then(|| Self::new(next, restarts.application_id))
+        (restarts.total > 0 || context.has_lost_spare())
+            .then(|| Self::new(next, restarts.application_id))
     }
 
     /// All attempts of a context whose driver is killed; `None` if another attempt may follow,

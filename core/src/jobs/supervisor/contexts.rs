@@ -29,10 +29,12 @@ use crate::records::context::{
 use crate::records::job::JobError;
 use crate::records::layout::Layout;
 use crate::records::restart::Lease;
+use crate::records::spare;
 use crate::store::transaction::Transaction;
 use crate::store::{Versioned, encode};
 use crate::time::{Stamp, Time};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A context with the records that belong to it.
 #[derive(Clone)]
@@ -64,6 +66,28 @@ impl ContextRecords {
     fn is_unclaimed(&self) -> bool {
         planted!(SpareRunsUnconfirmed => return self.context.value.is_spare());
         self.context.value.is_spare() || self.life.value.is_unclaimed()
+    }
+
+    /// The driver of an older release never becomes a ready spare, and gets no extra time.
+    fn is_warming_up(&self) -> bool {
+        self.context.value.is_spare() && self.life.value.is_unclaimed()
+    }
+
+    fn start_timeout(&self, node: &NodeHandle<'_>) -> Duration {
+        match self.is_warming_up() {
+            true => node.times().context_init.max(spare::START_TIMEOUT),
+            false => node.times().context_init,
+        }
+    }
+
+    /// The error of a start that has timed out.
+    fn late_start(&self, compilation: Compilation) -> JobError {
+        let mut error = compilation.start_timeout();
+        if self.is_warming_up() && compilation != Compilation::Running {
+            let seconds = spare::START_TIMEOUT.as_secs();
+            error.message = format!("{}, or the {seconds} s of a spare", error.message);
+        }
+        error
     }
 
     /// The owner's lease, if it holds one (E7).
@@ -293,7 +317,9 @@ impl Supervisor {
             DriverPhase::Ended { orderly, error } => {
                 let asked = stopping || *orderly;
                 let (state, error) = ended_as(&records.context.value, asked, error.clone());
-                self.move_or_end(node, id, records, state, error);
+                if !self.replace_lost_spare(node, records) {
+                    self.move_or_end(node, id, records, state, error);
+                }
                 return;
             }
             DriverPhase::Ready {
@@ -306,10 +332,7 @@ impl Supervisor {
             DriverPhase::Ready { .. } | DriverPhase::Starting | DriverPhase::Silent => {}
         }
         if let Some(error) = local.over {
-            let error = self.explain_death(node, records, error);
-            planted!(DeletedEndsKilled => let stopping = false);
-            let (state, error) = ended_as(&records.context.value, stopping, Some(error));
-            self.end_attempt(node, id, records, state, error);
+            self.died(node, records, error);
             return;
         }
         if stopping && self.is_forced(id) {
@@ -347,6 +370,19 @@ impl Supervisor {
                 None => self.agenda.rest(id, lost),
             }
         }
+    }
+
+    /// Handles the proof that the owner's processes are gone (E3).
+    fn died(&mut self, node: &mut NodeHandle<'_>, records: &ContextRecords, error: JobError) {
+        if self.replace_lost_spare(node, records) {
+            return;
+        }
+        let context = &records.context.value;
+        let error = self.explain_death(node, records, error);
+        let stopping = context.state == ContextState::Stopping;
+        planted!(DeletedEndsKilled => let stopping = false);
+        let (state, error) = ended_as(context, stopping, Some(error));
+        self.end_attempt(node, &context.id, records, state, error);
     }
 
     /// Periodically asks the host whether the attempt's processes are gone (E3).
@@ -441,7 +477,7 @@ impl Supervisor {
         if records.context.value.state == ContextState::Started {
             let back = node.store_reachable_since();
             let since = local.compilation.timed_from(local.since);
-            let timeout = since.after(node.times().context_init);
+            let timeout = since.after(records.start_timeout(node));
             let late = self.local(id).start_grace.next_check(now, timeout, back);
             planted!(StartCountsOutage => let late = timeout);
             if now < late {
@@ -453,7 +489,7 @@ impl Supervisor {
             };
             let mut context = records.context.value.clone();
             context.state = ContextState::Stopping;
-            context.error = Some(local.compilation.start_timeout());
+            context.error = Some(records.late_start(local.compilation));
             context.intent = Some(Intent {
                 number: next_intent(&records.context.value, &records.owner.value),
                 since: node.store_time(),
@@ -499,9 +535,7 @@ impl Supervisor {
                 self.commit_context(node, id, transaction);
                 return true;
             }
-            self.wake(now.after(std::time::Duration::from_millis(
-                until.0.saturating_sub(stamp.0),
-            )));
+            self.wake(now.after(Duration::from_millis(until.0.saturating_sub(stamp.0))));
         }
         false
     }

@@ -5,10 +5,12 @@
 //! | none | creates a spare, once the slot's back-off is over |
 //! | a spare whose driver is ready | leaves it `STARTED`; gives it to a creation of the same fit |
 //! | a spare that no pool of this server wants, or an old one | stops it |
+//! | a spare that ends during its hand-out | launches its owner's context once more |
 //!
 //! A spare is launched, watched and ended like any other context.
 
 use super::calls::{accept_creation, new_context, stopping, take_name};
+use super::contexts::ContextRecords;
 use super::{Contacts, Supervisor};
 use crate::identity::{CallId, ContextId, derived_id};
 use crate::jobs::purpose::NodeHandle;
@@ -200,6 +202,30 @@ impl Supervisor {
         self.spares.news.insert(call.value.id.clone(), event);
         (self.spares).vacate(&spare.value.name, node.now().after(REFILL_DELAY));
         Some(accept_creation(node, transaction, layout, call, id.clone()))
+    }
+
+    /// P6: replaces the driver of a spare, which has ended or is proved dead, before its owner's
+    /// context has run. No job was written for it (J1). Returns whether the rule applies.
+    pub(super) fn replace_lost_spare(
+        &mut self,
+        node: &mut NodeHandle<'_>,
+        records: &ContextRecords,
+    ) -> bool {
+        let context = &records.context.value;
+        if context.state != ContextState::Started
+            || context.hand_out().is_none()
+            || context.has_lost_spare()
+            || self.drains.forbids_launch(&context.settings)
+        {
+            return false;
+        }
+        let id = &context.id;
+        let mut records = records.clone();
+        Arc::make_mut(&mut records.context).value.set_lost_spare();
+        let text = format!("context {id} is launched again: its spare ended during the hand-out");
+        self.local(id).news = Some(ClusterEvent::Warning { text });
+        self.supersede(node, id, &records);
+        true
     }
 
     /// Creates the spares that are missing, and stops those that are not wanted (P1, P4).

@@ -311,6 +311,7 @@ impl Restoration {
         context.clear_failed_hosts();
         crate::records::drain::MOVE.clear(&mut context.rest);
         crate::records::spare::HAND_OUT.clear(&mut context.rest);
+        crate::records::spare::LOST_SPARE.clear(&mut context.rest);
         context.set_restarts(&Restarts {
             cause: format!("the site was {}", self.reasons.event),
             ..Restarts::default()

@@ -569,12 +569,11 @@ impl Engine {
         if let Some(reason) = &settings.state().spare_miss
             && is_for_application(settings)
         {
-            files.announce(
-                match context.attempt() > 1 || context.hand_out().is_some() {
-                    true => "no warm spare was used: a restart never takes one",
-                    false => reason,
-                },
-            );
+            files.announce(match context.attempt() {
+                1 if context.has_lost_spare() => application::LOST_SPARE,
+                1 if context.hand_out().is_none() => reason,
+                _ => "no warm spare was used: a restart never takes one",
+            });
         }
         Ok(())
     }
@@ -631,6 +630,10 @@ async fn start_runner(base: &EngineBase) -> Result<Runner, JobError> {
         .as_ref()
         .filter(|_| base.context.attempt() == 1)
     {
+        let reason = match base.context.has_lost_spare() {
+            true => application::LOST_SPARE,
+            false => reason.as_str(),
+        };
         tracing::info!("{reason}");
     }
     match base.settings.engine().as_deref() {

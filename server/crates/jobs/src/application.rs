@@ -19,6 +19,8 @@ pub const ENGINE: &str = "application";
 /// The `doyen.engine` of a spare for an application. A driver of an older release refuses it; under
 /// [`ENGINE`] it would run the application with the settings of the pool.
 pub const WARM_ENGINE: &str = "warm-application";
+/// Why a context or an application that was given a spare has started cold (rule P6).
+pub const LOST_SPARE: &str = "no warm spare was used: the spare ended during its hand-out";
 /// Begins the name of an uploaded file, in a request and in a class path.
 pub const UPLOAD_PREFIX: &str = "upload:";
 /// The setting that `--name` stands for.

@@ -1,5 +1,6 @@
 //! `no_double_run`: a context with restart policy `never` runs at most one attempt, and a job's
 //! code runs at most once. An ad-hoc context may start again if its host could not prepare its job (E10).
+//! So may a spare whose engine has ended before it ran a job (P6).
 //!
 //! A job that ran is never recorded by its driver as not run, since its client would submit it
 //! again. A job that did not start is never recorded as run, unless an attempt of it was numbered.
@@ -51,6 +52,8 @@ pub(crate) struct NoDoubleRun {
     executors: LiveExecutors,
     /// Drivers whose host could not prepare a job.
     on_broken_host: BTreeSet<Incarnation>,
+    /// Drivers that started their engine as a spare's.
+    of_spares: BTreeSet<Incarnation>,
 }
 
 /// Whether all clocks run true, and no machine is suspended or has just resumed.
@@ -146,6 +149,9 @@ impl NoDoubleRun {
             {
                 self.restartable.insert(context.id.clone());
             }
+            (Effect::StartEngine { context }, Some(life)) if context.is_spare() => {
+                self.of_spares.insert(life.identity.incarnation);
+            }
             (Effect::StartJob { job }, Some(life))
                 if (!job.sync && self.restartable.contains(&job.context))
                     || job.supervision().is_some() =>
@@ -171,8 +177,9 @@ impl NoDoubleRun {
             .get(context)
             .is_none_or(|it| it.value.adhoc);
         let earlier = earlier.filter(|earlier| {
-            !is_adhoc
-                || !self.on_broken_host.contains(earlier)
+            let may_start_again = (is_adhoc && self.on_broken_host.contains(earlier))
+                || (self.of_spares.contains(earlier) && !self.of_spares.contains(&driver));
+            !may_start_again
                 || self.running.contains_key(earlier)
                 || self.jobs.values().any(|driver| driver == earlier)
         });

@@ -415,7 +415,9 @@ async fn store_report(base: &EngineBase, report: Value) {
         Arc::clone(&base.setup.results),
         settings_object(&base.context.id),
     );
-    let is_restart = base.context.attempt() > 1 || !base.context.failed_hosts().is_empty();
+    let is_restart = base.context.attempt() > 1
+        || !base.context.failed_hosts().is_empty()
+        || base.context.has_lost_spare();
     let stored = tokio::spawn(async move {
         while let Err(error) = replace(&*store, &name, &report, is_restart).await {
             tracing::warn!(%error, "cannot store the context's Spark configuration yet");

@@ -228,7 +228,10 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
         end_message: end_cause.and_then(|_| history::describe_end(record)),
         stopped_by: history::stopped_by(record),
         server: record.server().map(str::to_owned),
-        spare_pool: record.hand_out().map(|hand_out| hand_out.pool),
+        spare_pool: record
+            .hand_out()
+            .filter(|_| !record.has_lost_spare())
+            .map(|hand_out| hand_out.pool),
         cold_start: fit::cold_start(record),
         attempt: record.restart_policy().map(|_| record.attempt()),
         restart_cause: Some(record.restarts().cause).filter(|cause| !cause.is_empty()),

@@ -10,6 +10,7 @@ use crate::job::{JobControl, JobEnd, JobFiles, unless_over};
 use crate::output::{Capture, OutputQueue};
 use crate::spark::failed;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal};
+use doyen_core::records::spare::START_TIMEOUT;
 use std::fs::{File, TryLockError};
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,6 +137,7 @@ impl Waiting {
     /// Returns why the spare must end.
     async fn keep(&mut self, base: &EngineBase, template: &Submitter) -> JobError {
         let limit = base.succession.map_or(Duration::MAX, |it| it.start_timeout);
+        let limit = limit.max(START_TIMEOUT);
         let mut replacements = 0..REPLACEMENTS_MAX;
         loop {
             let jvm = self.jvm.as_mut().expect("only the owner takes the JVM");
@@ -147,7 +149,7 @@ impl Waiting {
             match timeout(limit, self.warm_up(base, template)).await {
                 Ok(Ok(())) => tracing::info!("the new JVM is warm"),
                 Ok(Err(error)) => return error,
-                Err(_) => return failed("the warm-up took longer than context-init-timeout"),
+                Err(_) => return failed(format!("the warm-up took longer than {limit:?}")),
             }
         }
     }

@@ -15,7 +15,7 @@ use doyen_core::jobs::application::is_cluster_mode;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::server_state::{CLASS_PATH, ServerState};
 use doyen_core::records::spare::Pool;
-use doyen_jobs::application::WARM_ENGINE;
+use doyen_jobs::application::{LOST_SPARE, WARM_ENGINE};
 use doyen_support::hex::hex;
 use doyen_support::lock::lock;
 use doyen_support::text::cut;
@@ -226,6 +226,9 @@ pub(crate) fn miss_of(settings: &str) -> Option<String> {
 
 /// Why a context was started without a spare, on a site with pools.
 pub fn cold_start(context: &ContextRecord) -> Option<String> {
+    if context.has_lost_spare() {
+        return Some(LOST_SPARE.to_owned());
+    }
     miss_of(&context.settings).filter(|_| context.hand_out().is_none())
 }
 
