@@ -2,11 +2,12 @@
 //! warm spare and in plain Spark.
 
 use super::machine::Machine;
-use super::spark::{ContextOptions, START_WITHIN, bare_line, delete, end, in_ms, start_with};
+use super::spark::{ContextOptions, bare_line, delete, end, in_ms, start_with};
 use super::sql::{CONTEXT, submit};
 use super::stats::{Times, rounded};
 use crate::say::Step;
 use crate::{Verdict, python};
+use doyen_core::records::spare::START_TIMEOUT;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::{Outcome, trouble, wait};
@@ -64,7 +65,7 @@ pub(super) async fn wait_for_spare(api: &Api) -> Outcome<()> {
 }
 
 async fn wait_for(api: &Api, what: &str, holds: impl Fn(&Value) -> bool) -> Outcome<()> {
-    let reached = wait::until(what, START_WITHIN, async || {
+    let reached = wait::until(what, START_TIMEOUT, async || {
         let pools = api.get("/spares").await.map_err(|e| e.to_string())?.json();
         holds(&pools).then_some(()).ok_or_else(|| pools.to_string())
     });
