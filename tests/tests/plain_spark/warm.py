@@ -90,6 +90,8 @@ class Checks:
     def state(self) -> None:
         arguments = ["--env", "DAY=monday", "--conf", "spark.hadoop.shop.region=north"]
         arguments += ["--conf", "spark.hadoop.fs.permissions.umask-mode=077"]
+        # A name in the native library that the script loads last.
+        arguments += ["--env", "gss_import_name=1"]
         if self._options.user_id != os.getuid():
             # This test's Python may lie in root's home.
             arguments += ["--conf", "spark.pyspark.python=/usr/bin/python3"]
@@ -100,6 +102,10 @@ class Checks:
         assert f"user id: {self._options.user_id}" in warm.lines, warm.lines
         late = re.findall(r"doyen: the system property (\S+)", warm.errors)
         assert late == ["io.netty.noUnsafe"], warm.errors
+        doubtful = re.findall(r"doyen: the application has set (\S+),", warm.errors)
+        assert doubtful == ["spark.unsafe.exceptionOnMemoryLeak"], warm.errors
+        native = re.findall(r"doyen: (\S+) may read the variable (\w+)", warm.errors)
+        assert native == [("libj2gss.so", "gss_import_name")], warm.errors
 
     def leftovers(self) -> None:
         arguments = ["--class", "Leftovers", probes_jar()]
@@ -112,10 +118,12 @@ class Checks:
         assert_equal(*(re.findall("Exception in thread.*", it.errors)[:1] for it in (warm, plain)))
 
     def reasons(self) -> None:
-        """The JVM refuses this run, which then tries the other reasons."""
+        self._warm([str(PROBES / "fit.py")])
         self._await_spare()
-        errors = execute([*self._run, "--env", "TZ=Asia/Tokyo", str(PROBES / "fit.py")]).errors
-        assert re.search(f"{COLD}.*variable TZ", errors) and WARM not in errors, errors
+        Path("once.py").write_text("print('once')")
+        lines, errors = execute([*self._run, "--conf", "spark.ssl.enabled=false", "once.py"])
+        assert re.search(f"{COLD}.*spark.ssl.enabled", errors) and WARM not in errors, errors
+        assert lines == ["once"], lines
 
     def tables(self) -> None:
         jars = [Path(shutil.copy(jar, Path.cwd())) for jar in self._options.delta.split(":")]
@@ -125,7 +133,7 @@ class Checks:
         arguments = conf_options({key: str(Path(name).absolute()) for key, name in ivy.items()})
         warm = self._warm([*arguments, "--packages", packages, str(PROBES / "tables.py")])
         assert warm.lines[-2:] == ["tables: ['of_delta', 'of_hive']", "sum: 6"], warm
-        assert "doyen: the system property" not in warm.errors, warm.errors
+        assert not re.search("doyen: the (system property|application has)", warm.errors), warm
 
     def examples(self) -> None:
         for name, *rest in EXAMPLES:

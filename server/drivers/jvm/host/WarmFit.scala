@@ -2,8 +2,6 @@ package doyen.host
 
 import java.io.File
 import java.lang.management.ManagementFactory
-import java.nio.charset.StandardCharsets.UTF_8
-import java.nio.file.Files
 import java.util.Locale
 import java.util.zip.ZipFile
 
@@ -17,6 +15,9 @@ import org.apache.spark.sql.doyen.{SessionInternals, WarmReset}
  * Decides whether a run in this JVM would equal a cold one. The constructor and `check` throw
  * `Unfit`. The book repeats the lists in `operations/warm-applications.md`.
  *
+ * A setting or a variable fits if it is on a list of examined ones, or if `WarmNames` shows that
+ * nothing which has run knows it.
+ *
  * @param template
  *   the arguments that `spark-submit` was started with
  */
@@ -26,34 +27,32 @@ private[doyen] final class WarmFit(template: List[String]) {
   private val classPath = sys.props("java.class.path").split(":", -1).toList
   private val confFolder = sys.env.getOrElse("SPARK_CONF_DIR", sys.env("SPARK_HOME") + "/conf")
   private val filesAtStart = siteFiles
-  private val script = {
-    val file = new File(confFolder, "spark-env.sh")
-    val text = if (file.isFile) new String(Files.readAllBytes(file.toPath), UTF_8) else ""
-    text.replaceAll("(?m)^\\s*#.*", "")
-  }
+  private val script = new File(confFolder, "spark-env.sh")
 
   val settings: Map[String, String] = parse(template, Map.empty).settings
 
   checkVersions()
   checkOptions()
-  checkScript(script)
-  checkColdKeys(settings)
+  checkScript(WarmNames.textOfScript(script))
 
-  /** `readOnce` are the system properties that classes have read for good. */
-  def check(arguments: List[String], task: Message, readOnce: Set[String]): Unit = {
+  /**
+   * `readOnce` are the system properties that classes have read for good. Returns the variables
+   * that the run adds, except for the examined ones.
+   */
+  def check(
+      arguments: List[String],
+      task: Message,
+      readOnce: Set[String],
+      names: WarmNames): Set[String] = {
     val run = parse(arguments, task.map("settings"))
-    checkColdKeys(run.settings)
+    checkSettings(run.settings, names)
     for (key <- LaunchKeys if run.settings.get(key) != settings.get(key)) {
       throw Unfit(s"$key differs from the pool's, and is fixed when a JVM starts")
     }
     for (key <- readOnce if run.settings.contains(key)) throw Unfit(s"the warm-up has read $key")
     val variables = task.map("env").filter { case (name, value) => System.getenv(name) != value }
-    variables.keys.foreach(checkVariable)
-    if (!task.flag("is_python")) {
-      // They inherit the variables of the JVM's start.
-      if (variables.nonEmpty) throw Unfit("--env would not reach the child processes of a class")
-      checkJar(run.file)
-    }
+    variables.keys.foreach(checkVariable(_, names))
+    if (!task.flag("is_python")) checkJar(run.file)
     val text = (arguments ++ variables.values).mkString
     if (text.exists(_ > 127) && Encodings.exists(sys.props(_) != "UTF-8")) {
       throw Unfit("an argument or a variable is not ASCII, and the JVM's locale is not UTF-8")
@@ -64,7 +63,24 @@ private[doyen] final class WarmFit(template: List[String]) {
     for (file <- files.keySet ++ filesAtStart.keySet if files.get(file) != filesAtStart.get(file)) {
       throw Unfit(s"$file has changed since the JVM started")
     }
+    variables.keySet.filterNot(matches(SafeVariables, _))
   }
+
+  def checkSettings(settings: Map[String, String], names: WarmNames): Unit =
+    for (key <- inDoubt(settings, names)) throw Unfit(s"the setting $key is not known to be safe")
+
+  /** `spark-submit` ignores a key without its prefix. */
+  def inDoubt(settings: Map[String, String], names: WarmNames): List[String] =
+    settings.keys.toList.sorted.filter(_.startsWith("spark.")).filterNot { key =>
+      val name = key.stripPrefix("spark.")
+      val value = settings(key).trim
+      SafeValues.get(key) match {
+        case Some(safe) => value.isEmpty || value.equalsIgnoreCase(safe)
+        case None =>
+          LaunchKeys.contains(key) || SafeKeys.exists(it => s"$name.".startsWith(s"$it.")) ||
+            !names.hasFamilyOf(key)
+      }
+    }
 
   private def checkOptions(): Unit = {
     val options = ManagementFactory.getRuntimeMXBean.getInputArguments.asScala
@@ -81,11 +97,18 @@ private[doyen] final class WarmFit(template: List[String]) {
     for (name <- ConnectVariables if sys.env.contains(name)) throw Unfit(s"$name is set")
   }
 
-  private def checkVariable(name: String): Unit = {
+  private def checkVariable(name: String, names: WarmNames): Unit = {
+    // Hadoop expands `${env.NAME}`, and a few of its classes read their settings once.
+    val ofHadoop = filesAtStart.keys.filter(_.getName == "core-site.xml")
+    for (file <- script +: ofHadoop.toSeq if WarmNames.wordsOfScript(file).contains(name)) {
+      throw Unfit(s"${file.getName} uses the variable $name")
+    }
     if (matches(PlatformVariables, name.toUpperCase(Locale.ROOT))) {
       throw Unfit(s"the variable $name must be set before a JVM starts")
     }
-    if (script.split("\\W+").contains(name)) throw Unfit(s"spark-env.sh uses the variable $name")
+    for (reader <- names.readerOfVariable(name) if !matches(SafeVariables, name)) {
+      throw Unfit(s"the variable $name is not known to be safe: $reader may have read it")
+    }
   }
 
   /** Time and size of the jars, of those that a wildcard would add, and of configuration files. */
@@ -111,11 +134,30 @@ private object WarmFit {
     """spark.driver.memory spark.driver.extraClassPath spark.driver.defaultExtraClassPath
       spark.driver.extraJavaOptions spark.driver.defaultJavaOptions spark.driver.extraLibraryPath""")
 
-  /** These need a new JVM, unless they are empty or have this value. */
-  private val ColdKeys = Map(
+  /**
+   * Below `spark.`, with all that is below them. Spark reads them for each submission, context or
+   * session, or `WarmReset` has it read them again, or the warm-up does not reach their reader.
+   */
+  private val SafeKeys = words(
+    """acls admin app appStateStore archives authenticate barrier blacklist blockManager broadcast
+      buffer checkpoint cleaner cores databricks decommission default deploy diskStore
+      dynamicAllocation eventLog excludeOnFailure executor executorEnv extraListeners files
+      hadoopRDD history hive home io
+      jars job kafka kryo kryoserializer kubernetes local locality log.level logConf master memory
+      metrics modify network plugins port pyspark python rdd redaction reducer repl resources rpc
+      scheduler security.credentials serializer shuffle speculation sql stage standalone storage
+      streaming submit task ui unsafe.sorter user worker yarn
+      driver.appUIAddress driver.bindAddress driver.blockManager driver.cores driver.host
+      driver.maxResultSize driver.memoryOverhead driver.memoryOverheadFactor driver.port
+      driver.resource driver.supervise
+      hadoop.avro hadoop.datanucleus hadoop.dfs hadoop.fs hadoop.google hadoop.hive hadoop.javax.jdo
+      hadoop.mapred hadoop.mapreduce hadoop.orc hadoop.parquet hadoop.spark.sql hadoop.yarn
+      hadoop.hadoop.security.credential hadoop.hadoop.tmp.dir hadoop.io.compression.codecs""")
+
+  /** These are safe only if they are empty or have this value. */
+  private val SafeValues = Map(
     "spark.api.mode" -> "classic",
     "spark.driver.userClassPathFirst" -> "false",
-    "spark.hadoop.hadoop.caller.context.enabled" -> "",
     "spark.kerberos.keytab" -> "",
     "spark.kerberos.principal" -> "",
     "spark.remote" -> "",
@@ -135,8 +177,15 @@ private object WarmFit {
   private val Encodings = Seq("file.encoding", "sun.jnu.encoding")
 
   /**
-   * Line by line, those of: the shell; the C library; the JVM; Spark and its libraries; native
-   * libraries; programs that the JVM asks for credentials.
+   * Python starts with the run. Only an interactive shell reads `ENV`. The others are words that a
+   * program has for another purpose.
+   */
+  private val SafeVariables = words("""PYTHON* ENV DEBUG NAME URL""")
+
+  /**
+   * These count as read even where `WarmNames` lacks them, since their names are computed, or
+   * native code that a run loads would miss them. Line by line, those of: the shell; the C library;
+   * the JVM; Spark and its libraries; native libraries; clients of clouds.
    */
   private val PlatformVariables = words(
     """BASH* CDPATH GLOBIGNORE HOME IFS LOGNAME PATH POSIXLY_CORRECT PWD SHELL* TMPDIR USER _*
@@ -188,11 +237,6 @@ private object WarmFit {
         }
       }
   }
-
-  private def checkColdKeys(settings: Map[String, String]): Unit =
-    for ((key, safe) <- ColdKeys; value <- settings.get(key).map(_.trim)) {
-      if (value.nonEmpty && !value.equalsIgnoreCase(safe)) throw Unfit(s"$key needs a new JVM")
-    }
 
   /**
    * A few classes of Hadoop read `core-site.xml` once. To fetch a jar, `spark-submit` loads them

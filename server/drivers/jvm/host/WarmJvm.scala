@@ -7,7 +7,8 @@ import scala.collection.JavaConverters._
 
 import org.apache.spark.sql.doyen.WarmReset
 import org.apache.xbean.asm9.{ClassReader, ClassWriter, Opcodes}
-import org.apache.xbean.asm9.tree.{ClassNode, InsnList, MethodInsnNode, VarInsnNode}
+import org.apache.xbean.asm9.tree.{AbstractInsnNode, ClassNode, InsnList, InsnNode}
+import org.apache.xbean.asm9.tree.{MethodInsnNode, VarInsnNode}
 
 /**
  * A `spark-submit` that starts before its application is known. It warms up, tells the driver
@@ -20,25 +21,29 @@ import org.apache.xbean.asm9.tree.{ClassNode, InsnList, MethodInsnNode, VarInsnN
 object WarmJvm {
   private[host] val AddressProperty = "doyen.warm"
   private val Submit = "org.apache.spark.deploy.SparkSubmit"
+  private val Builder = "java/lang/ProcessBuilder"
 
-  private[host] def install(instrumentation: Instrumentation): Unit =
-    instrumentation.addTransformer(new ClassFileTransformer {
-      override def transform(
-          loader: ClassLoader,
-          name: String,
-          redefined: Class[_],
-          domain: ProtectionDomain,
-          bytes: Array[Byte]): Array[Byte] =
-        if (name != Submit.replace('.', '/')) null
-        else {
-          instrumentation.removeTransformer(this)
-          withCall(bytes)
-        }
-    })
+  @volatile private var instrumentation: Instrumentation = _
+  @volatile private var changed = Set.empty[String]
+
+  private[host] def install(ofAgent: Instrumentation): Unit = {
+    instrumentation = ofAgent
+    val signature = "([Ljava/lang/String;)[Ljava/lang/String;"
+    prepend(Submit.replace('.', '/'), "main")(
+      new MethodInsnNode(Opcodes.INVOKESTATIC, "doyen/host/WarmJvm", "arguments", signature),
+      new VarInsnNode(Opcodes.ASTORE, 0))
+    // Without this call, a child inherits the variables of the JVM's start, and not the run's.
+    prepend(Builder, "start")(
+      new MethodInsnNode(Opcodes.INVOKEVIRTUAL, Builder, "environment", "()Ljava/util/Map;"),
+      new InsnNode(Opcodes.POP))
+    new ProcessBuilder()
+  }
 
   /** A later call comes from the application itself, and keeps its arguments. */
   def arguments(template: Array[String]): Array[String] =
     sys.props.remove(AddressProperty).fold(template)(file => await(new Channel(file), template))
+
+  def namesOfLoadedCode(): WarmNames = new WarmNames(instrumentation.getAllLoadedClasses)
 
   private def await(driver: Channel, template: Array[String]): Array[String] = {
     def attempt[T](what: String)(step: => T): T =
@@ -56,42 +61,74 @@ object WarmJvm {
     attempt("the warm-up")(WarmUp.useLoggingOfWarmUp())
     val fit = attempt("the check of the JVM")(new WarmFit(template.toList))
     val properties = attempt("the warm-up")(WarmUp.run(fit.settings))
+    val names = attempt("the check of the JVM") {
+      val names = namesOfLoadedCode()
+      fit.checkSettings(fit.settings, names)
+      names
+    }
+    // It gives memory back for the wait, and spares the run a collection.
+    System.gc()
     driver.send("ready")
     val run = driver.receive().getOrElse(sys.exit(0))
     val arguments = run.texts("arguments")
-    val task = attempt("the hand-out") {
+    val (task, variables) = attempt("the hand-out") {
       val task = Agent.read(run.text("agent"))
-      fit.check(arguments, task, properties.readOnce)
+      val variables = fit.check(arguments, task, properties.readOnce, names)
+      if (task.map("env").nonEmpty && !changed(Builder)) {
+        throw Unfit("with this Java, --env would not reach the JVM's child processes")
+      }
       // In this order, since Log4j's configuration may name variables.
       OwnJvm.addVariables(task.map("env"))
       for (site <- run.optional("python_site")) {
         val path = site +: sys.env.get("PYTHONPATH").toSeq
         OwnJvm.addVariables(Map("PYTHONPATH" -> path.mkString(":")))
       }
-      task
+      (task, variables)
     }
     driver.send("accepted")
     driver.close()
     sys.props("sun.java.command") = (Submit :: arguments).mkString(" ")
     WarmUp.useLoggingOfSite()
-    properties.reportChangesAtExit(new RunOutput(task.text("report")))
-    Agent.prepare(task, WarmReset.complete)
+    val output = new RunOutput(task.text("report"))
+    properties.reportChangesAtExit(output)
+    names.reportLibrariesAtExit(variables, output)
+    Agent.prepare(task, { context =>
+      WarmReset.complete(context)
+      for (key <- fit.inDoubt(context.getConf.getAll.toMap, names)) {
+        output.warn(
+          s"the application has set $key, which is not known to be safe in a warm JVM: " +
+            "pass it with --conf to start cold")
+      }
+    })
     arguments.toArray
   }
 
-  private def withCall(submit: Array[Byte]): Array[Byte] = {
-    val node = new ClassNode
-    new ClassReader(submit).accept(node, 0)
-    val signature = "([Ljava/lang/String;)[Ljava/lang/String;"
-    val call = new InsnList
-    call.add(new VarInsnNode(Opcodes.ALOAD, 0))
-    call.add(new MethodInsnNode(Opcodes.INVOKESTATIC, "doyen/host/WarmJvm", "arguments", signature))
-    call.add(new VarInsnNode(Opcodes.ASTORE, 0))
-    node.methods.asScala.filter(_.name == "main").foreach(_.instructions.insert(call))
-    val writer = new ClassWriter(0)
-    node.accept(writer)
-    writer.toByteArray
-  }
+  /** When this class is loaded, its methods of that name first give their first variable to `code`. */
+  private def prepend(owner: String, method: String)(code: AbstractInsnNode*): Unit =
+    instrumentation.addTransformer(new ClassFileTransformer {
+      override def transform(
+          loader: ClassLoader,
+          name: String,
+          redefined: Class[_],
+          domain: ProtectionDomain,
+          bytes: Array[Byte]): Array[Byte] =
+        if (name != owner) null
+        else {
+          instrumentation.removeTransformer(this)
+          val node = new ClassNode
+          new ClassReader(bytes).accept(node, 0)
+          for (found <- node.methods.asScala if found.name == method) {
+            val first = new InsnList
+            first.add(new VarInsnNode(Opcodes.ALOAD, 0))
+            code.foreach(it => first.add(it.clone(null)))
+            found.instructions.insert(first)
+          }
+          val writer = new ClassWriter(0)
+          node.accept(writer)
+          changed += owner
+          writer.toByteArray
+        }
+    })
 }
 
 /** Why an application must start cold. Users read it, so it holds no value of a setting. */

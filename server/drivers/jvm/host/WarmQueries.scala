@@ -8,7 +8,8 @@ import org.apache.spark.sql.functions.{avg, col, count, lit, sum, when}
 
 /**
  * The application of a warm-up: a little of what most applications do. Its argument is a scratch
- * folder. Whatever else it should use may have static state that `WarmReset` must know.
+ * folder. Whatever else it should use may have static state that `WarmReset` must know:
+ * a subquery, dynamic pruning and a cached table each fix a setting at their first use.
  */
 object WarmQueries {
   private val Orders =

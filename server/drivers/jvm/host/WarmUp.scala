@@ -65,8 +65,6 @@ private[doyen] object WarmUp {
     loader.isHiding = false
     reset.run()
     FileUtils.deleteDirectory(folder)
-    // It gives memory back for the wait, and spares the run a collection.
-    System.gc()
     properties
   }
 

@@ -1,4 +1,4 @@
-"""Asks ``WarmFit`` of its own JVM about many runs, since each real refusal costs a warm-up."""
+"""Asks ``WarmFit`` of its own warm JVM about many runs, since each real refusal costs a warm-up."""
 
 from __future__ import annotations
 
@@ -15,6 +15,19 @@ jvm: Any = SparkContext._jvm
 CONF = Path("conf").absolute()
 CONF.mkdir()
 jvm.doyen.host.SparkSettings.setVariable("SPARK_CONF_DIR", str(CONF))
+agent = jvm.Class.forName("doyen.host.WarmJvm$").getField("MODULE$").get(None)
+NAMES = agent.namesOfLoadedCode()
+ORDINARY_SETTINGS = """app.name cores.max databricks.delta.schema.autoMerge.enabled
+delta.logStore.class driver.maxResultSize dynamicAllocation.enabled executor.cores executor.memory
+executorEnv.DAY hadoop.fs.s3a.endpoint hadoop.hive.metastore.uris hadoop.shop.region jars.packages
+kubernetes.namespace serializer shop.stage sql.extensions yarn.queue"""
+DOUBTFUL_SETTINGS = """driver.log.dfsDir driver.unheardOf hadoop.hadoop.caller.context.enabled
+hadoop.hadoop.security.authentication hadoop.io.native.lib.available kerberos.keytab ssl.enabled
+testing yarn.principal"""
+ORDINARY_VARIABLES = """API_KEY BUCKET CONFIG DATABASE_URL DATE DAY DB_PASSWORD DEBUG DRY_RUN ENV
+ENVIRONMENT HOST INPUT LIMIT LOG_LEVEL MODE MONTH NAME OUTPUT PASSWORD PORT PYTHONUNBUFFERED REGION
+RUN_ID SOURCE STAGE TABLE TARGET TOKEN URL USER_ID VERSION YEAR"""
+failures: list[str] = []
 
 
 def expect(
@@ -29,11 +42,12 @@ def expect(
         if changed:
             (CONF / changed).touch()
         words = sequence(arguments.split(" ")).toList()
-        fit.check(words, jvm.doyen.host.Message(tree), sequence(["spark.once"]).toSet())
+        fit.check(words, jvm.doyen.host.Message(tree), sequence(["spark.once"]).toSet(), NAMES)
         found = "it fits"
     except Py4JJavaError as error:
         found = error.java_exception.toString()
-    assert reason in found, (reason, found)
+    if reason not in found:
+        failures.append(f"{arguments} {variable}: expected {reason!r}, found {found!r}")
 
 
 for name, entry in [("plain.jar", "A.class"), ("site.jar", "core-site.xml")]:
@@ -46,13 +60,20 @@ expect("it fits", "--class=A plain.jar", changed="spark-defaults.conf")
 expect("it fits", variable="DAY", script="# . DAY\nA=$(/bin/hadoop classpath)\nB=`hostname -f` ")
 expect("spark.driver.memory differs", "--conf spark.driver.memory=2g a.py")
 expect("extraLibraryPath differs", "--properties-file run.conf a.py")
-expect("userClassPathFirst needs", "--conf spark.driver.userClassPathFirst=true a.py")
-expect("spark.kerberos.keytab needs", "--conf spark.kerberos.keytab=k a.py")
+expect("userClassPathFirst is not known", "--conf spark.driver.userClassPathFirst=true a.py")
+for key in ORDINARY_SETTINGS.split():
+    expect("it fits", f"--conf spark.{key}=1 a.py")
+for key in DOUBTFUL_SETTINGS.split():
+    expect(f"spark.{key} is not known to be safe", f"--conf spark.{key}=1 a.py")
 expect("--proxy-user needs", "--proxy-user=ann a.py")
 expect("has read spark.once", "--conf spark.once=1 a.py")
 expect("carriage return", "a.py a\rb")
 expect("core-site.xml", "site.jar")
-expect("child processes", "plain.jar", "DAY")
+for name in ORDINARY_VARIABLES.split():
+    expect("it fits", "plain.jar", name)
+# No list has these. They are of a class, the C library, the shell and a script of Spark.
+for name in ("LOCAL_DIRS", "DATEMSK", "FUNCNEST", "RUNNER"):
+    expect(f"{name} is not known to be safe", variable=name)
 for name in ("TZ", "LD_PRELOAD", "_JAVA_OPTIONS", "https_proxy"):
     expect(f"{name} must be set before", variable=name)
 expect("uses the variable DAY", variable="DAY", script="A=${DAY}")
@@ -62,7 +83,10 @@ expect("runs `cat`", script="A=`cat token`")
 expect("runs `kinit`", script="A=1 # it's one\nif [ -f k ]; then B='a b' kinit -kt k; fi")
 expect("it fits", script='if [ -z "$A" ]; then\n  export A="a; b" \\\n B=1 # why\nfi')
 expect("core-site.xml has changed", changed="core-site.xml")
+(CONF / "core-site.xml").write_text("<configuration><!-- ${env.DAY} --></configuration>")
+expect("core-site.xml uses the variable DAY", variable="DAY")
 jvm.System.setProperty("sun.jnu.encoding", "ANSI_X3.4-1968")
 expect("not ASCII", "a.py é")
 jvm.System.setProperty("java.class.path", "a.jar")
 expect("relative entry")
+assert not failures, "\n".join(failures)

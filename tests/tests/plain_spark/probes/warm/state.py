@@ -23,6 +23,7 @@ SETTINGS: dict[str, Any] = {
     "spark.sql.broadcastExchange.maxThreadThreshold": "3",
     "spark.sql.codegen.cache.maxEntries": "1",
     "spark.sql.parquet.compression.codec": "gzip",
+    "spark.unsafe.exceptionOnMemoryLeak": "false",
 }
 # They differ between any two runs, or say how a cold start was forced.
 UNEQUAL = r"PYSPARK_GATEWAY_.*|DOYEN_(ATTEMPT|DATA_FILES)|SPARK_SUBMIT_OPTS|spark.app.submitTime"
@@ -61,6 +62,8 @@ see("host", module("util.Utils").localHostName())
 see("default host", module("internal.config.package").DRIVER_HOST_ADDRESS().defaultValueString())
 spark: Any = SparkSession.builder.config(map=SETTINGS).getOrCreate()
 sc = spark.sparkContext
+child = jvm.Runtime.getRuntime().exec("printenv DAY")
+see("child of the JVM", jvm.java.util.Scanner(child.getInputStream()).next())
 see("user", sc.sparkUser())
 see("login", jvm.org.apache.hadoop.security.UserGroupInformation.getLoginUser().toString())
 see("Hadoop's own", module("deploy.SparkHadoopUtil").get().conf().get("shop.region"))
@@ -106,5 +109,6 @@ sc.setLogLevel("ERROR")
 logger.warn("below the script's level")
 log = Path(f"{os.environ['DAY']}.log").read_text().splitlines()
 see("log", [line for line in log if line.startswith("shop") or "Submitted application" in line])
+jvm.System.loadLibrary("j2gss")
 jvm.System.setProperty("io.netty.noUnsafe", "true")
 sys.exit(7)
