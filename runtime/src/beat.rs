@@ -137,26 +137,30 @@ async fn keep_beating(
     mut targets: watch::Receiver<Arc<BTreeMap<Address, Duration>>>,
     end: CancellationToken,
 ) {
-    let mut running: BTreeMap<Address, (Duration, CancellationToken)> = BTreeMap::new();
+    let mut running: BTreeMap<Address, (watch::Sender<Duration>, CancellationToken)> =
+        BTreeMap::new();
     loop {
         let wanted = targets.borrow_and_update().clone();
         running.retain(|address, (interval, token)| {
-            let stays = wanted.get(address) == Some(interval);
-            if !stays {
+            let Some(&new) = wanted.get(address) else {
                 token.cancel();
-            }
-            stays
+                return false;
+            };
+            // The connection stays: a slow link may carry heartbeats, but no new handshake in time.
+            interval.send_if_modified(|old| std::mem::replace(old, new) != new);
+            true
         });
         for (address, interval) in &*wanted {
             running.entry(address.clone()).or_insert_with(|| {
                 let token = end.child_token();
+                let interval = watch::Sender::new(*interval);
                 let target = Target {
                     shared: shared.clone(),
                     address: address.clone(),
-                    interval: *interval,
+                    interval: interval.subscribe(),
                 };
                 spawn(target.keep(me.clone(), token.clone()));
-                (*interval, token)
+                (interval, token)
             });
         }
         tokio::select! {
@@ -170,7 +174,7 @@ async fn keep_beating(
 struct Target {
     shared: Arc<Shared>,
     address: Address,
-    interval: Duration,
+    interval: watch::Receiver<Duration>,
 }
 
 impl Target {
@@ -215,7 +219,11 @@ impl Target {
         // A task of its own: a heartbeat wakes nothing else, which on a core at rest costs more than the
         // beat. It ends when the set is dropped.
         let mut beating = JoinSet::new();
-        beating.spawn(beat(self.shared.clone(), self.interval, connection.writer));
+        beating.spawn(beat(
+            self.shared.clone(),
+            self.interval.clone(),
+            connection.writer,
+        ));
         tokio::select! {
             biased;
             () = closed(&mut reader) => {}
@@ -226,7 +234,11 @@ impl Target {
 }
 
 /// Beats on one connection until it takes no more.
-async fn beat(shared: Arc<Shared>, interval: Duration, mut writer: WriteHalf) -> io::Result<()> {
+async fn beat(
+    shared: Arc<Shared>,
+    mut interval: watch::Receiver<Duration>,
+    mut writer: WriteHalf,
+) -> io::Result<()> {
     let mut codec = codec(FRAME_BYTES_MAX);
     let mut bytes = BytesMut::new();
     let mut alarm = Alarm::new();
@@ -241,7 +253,12 @@ async fn beat(shared: Arc<Shared>, interval: Duration, mut writer: WriteHalf) ->
             let sent = timeout(WRITE_TIMEOUT, send).await;
             sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
         }
-        alarm.ring(next_beat(&shared.clock, interval)).await;
+        let next = next_beat(&shared.clock, *interval.borrow_and_update());
+        tokio::select! {
+            biased;
+            changed = interval.changed() => if changed.is_err() { return Ok(()) },
+            () = alarm.ring(next) => {}
+        }
     }
 }
 

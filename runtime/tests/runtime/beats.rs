@@ -42,6 +42,33 @@ async fn beats_count_up_stop_without_renewal_and_go_on_with_it() {
 }
 
 #[tokio::test]
+async fn a_new_interval_keeps_the_connection() {
+    let one = Peer::member(identity(1)).await;
+    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = proxy.local_addr().unwrap().port();
+    let target = Identity::new(
+        doyen_core::identity::Address::new("127.0.0.1", port),
+        Incarnation(2),
+    );
+    let address = free_address();
+    let mut config = crate::peer::config(target.clone());
+    config.listen = Some(address.clone());
+    let mut two = Peer::with(config).await;
+    two.transport.credentials(crate::peer::credentials());
+    // It passes on only one connection.
+    tokio::spawn(async move {
+        let mut near = proxy.accept().await?.0;
+        let mut far = tokio::net::TcpStream::connect(address.to_string()).await?;
+        tokio::io::copy_bidirectional(&mut near, &mut far).await
+    });
+    let thread = BeatThread::start(&one.transport).unwrap();
+    for interval_ms in [3_600_000, 10, 10, 10] {
+        thread.plan(plan(&one.me, &[(&target, interval_ms)]));
+        two.beat().await;
+    }
+}
+
+#[tokio::test]
 async fn a_dead_target_delays_no_other_one() {
     let one = Peer::member(identity(1)).await;
     let mut two = Peer::member(identity(2)).await;

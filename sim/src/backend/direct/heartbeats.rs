@@ -66,11 +66,15 @@ impl<S: Sink> Simulation<S> {
         }
         let mut old = std::mem::take(&mut node.runtime.beats.targets);
         for (address, interval) in &*plan.targets {
-            let kept = old
-                .iter()
-                .position(|one| one.address == *address && one.interval == *interval);
+            let kept = old.iter().position(|one| one.address == *address);
             let target = match kept {
-                Some(index) => old.remove(index),
+                Some(index) if old[index].interval == *interval => old.remove(index),
+                // It keeps its connection, and gets a heartbeat at once.
+                Some(index) => Target {
+                    interval: *interval,
+                    next: now,
+                    ..old.remove(index)
+                },
                 None => Target {
                     address: address.clone(),
                     node: self.server_at(address),
@@ -81,15 +85,9 @@ impl<S: Sink> Simulation<S> {
             };
             self.nodes[id].runtime.beats.targets.push(target);
         }
-        // A target of another interval is dialled anew, as the real thread does.
-        let keep = self.nodes[id].runtime.beats.targets.iter();
-        let keep = keep
-            .filter(|one| one.conn.is_some() || !old.iter().any(|o| o.address == one.address))
-            .map(|one| one.address.clone())
-            .collect();
-        self.set_dialled(id, Lane::Beat, &keep);
         let all = plan.targets.keys().cloned().collect();
         self.set_dialled(id, Lane::Beat, &all);
+        self.plan_beats(id);
     }
 
     /// A connection for beats is there: the first one goes out at once.
