@@ -13,6 +13,7 @@ use super::response_time::ResponseTime;
 use super::throughput::Throughput;
 use crate::config::Times;
 use crate::planted::planted;
+use crate::records::singleton::Epoch;
 use crate::time::Time;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -39,6 +40,8 @@ const STALL_FACTOR: u32 = 4;
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// A server counts as overloaded for this long after a refusal.
 const OVERLOADED_FOR: Duration = Duration::from_secs(10);
+/// The drivers of a lost server have moved to the others within this time.
+const FAILOVER_WORK: Duration = Duration::from_secs(12);
 
 /// What becomes of a request.
 pub type Decision = Result<(), Refusal>;
@@ -100,6 +103,9 @@ pub struct Admission {
     checked: Time,
     /// When the next waiting request may be admitted to a distant store.
     paced_until: Time,
+    /// Until when a queue may be the backlog of an interruption.
+    recovering_until: Time,
+    epoch: Option<Epoch>,
     refused: Option<Time>,
 }
 
@@ -130,6 +136,8 @@ impl Admission {
             sequence: 0,
             checked: Time::ZERO,
             paced_until: Time::ZERO,
+            recovering_until: Time::ZERO,
+            epoch: None,
             refused: None,
         }
     }
@@ -160,11 +168,19 @@ impl Admission {
     pub fn leave(&mut self, now: Time, id: EntryId) {
         self.count_answer(now, id);
         if let Some(key) = self.waiting.remove(&id) {
-            self.change_flow(&key, |flow| flow.remove(id));
+            self.change_flow(&key, |flow| flow.remove(id, now));
         } else if let Some(index) = self.seats.iter().position(|seat| seat.id == id) {
             self.free_seat(index);
         }
         self.step(now);
+    }
+
+    /// The singleton's epoch, as the server knows it. Requests wait for the work of a failover.
+    pub fn see_epoch(&mut self, now: Time, epoch: Epoch) {
+        if self.epoch.is_some_and(|known| known < epoch) {
+            self.recovering_until = self.recovering_until.max(now.after(FAILOVER_WORK));
+        }
+        self.epoch = self.epoch.max(Some(epoch));
     }
 
     /// The process has sent a store operation.
@@ -178,6 +194,10 @@ impl Admission {
         if self.is_outage(now) {
             self.flows.values_mut().for_each(Flow::defer);
         }
+        // A full store responds steadily, so a gap shows a pause of the store or of this host.
+        if self.store.silence(now) >= self.store_timeout / 2 + self.limit.distance() {
+            self.note_interruption(now);
+        }
         self.store.succeeded(now, now.since(sent));
         self.limit.measure(access, now.since(sent), self.target());
         self.adjust(now);
@@ -190,6 +210,8 @@ impl Admission {
         if now.since(sent) > self.target().near() {
             self.limit.timed_out(access);
             self.adjust(now);
+        } else {
+            self.note_interruption(now);
         }
     }
 
@@ -279,6 +301,29 @@ impl Admission {
         self.limit.distance().min(self.distance() * 2) * GRACE_ROUND_TRIPS
     }
 
+    /// Whether a flow's queue has another cause than its demand (A10).
+    fn is_stalled(&self, now: Time, class: Class, flow: &Flow) -> bool {
+        let recent = self.throughput.get(&class);
+        let is_usual = recent.is_some_and(|recent| flow.has_usual_rate(now, recent));
+        let is_recovering = now < self.recovering_until && !self.is_overloaded(now);
+        let seat_time = self.store.smoothed().saturating_mul(SEAT_ROUND_TRIPS);
+        let fits_seats = flow.arrivals_in(seat_time, now) <= MAX as u128;
+        // Clients hang up before a late store as they do before a full one.
+        let may_wait = match flow.hung_up {
+            None => is_usual || is_recovering,
+            Some(_) => is_usual && fits_seats && !self.limit.is_store_full(now),
+        };
+        may_wait && flow.refused.is_none()
+    }
+
+    /// It does not explain a queue that stood before it: a flood may cause interruptions itself.
+    fn note_interruption(&mut self, now: Time) {
+        let began = self.store.silent_since().unwrap_or(now);
+        if self.status(began).delay < self.wait_max() / 2 {
+            self.recovering_until = self.recovering_until.max(now.after(self.wait_max() * 2));
+        }
+    }
+
     fn count_answer(&mut self, now: Time, id: EntryId) {
         let Some((key, admitted)) = self.admitted.remove(&id) else {
             return;
@@ -349,14 +394,12 @@ impl Admission {
         }
         let wait_max = self.wait_max();
         let grace = self.grace(now);
-        let is_stalled = self
-            .flows
-            .get(key)?
-            .is_stalled(now, self.throughput.get(&key.0));
+        let is_stalled = self.is_stalled(now, key.0, self.flows.get(key)?);
         // Only the time in which the store responded counts: its silence may become an outage.
         let now = self.store.silent_since().unwrap_or(now);
         let flow = self.flows.get_mut(key)?;
-        let grace = if flow.is_impatient || flow.waiting() > MAX {
+        // Hang-ups keep the delay short, so it might never reach the end of the grace.
+        let grace = if flow.impatient_for(now) > grace * 2 || flow.waiting() > MAX {
             Duration::ZERO
         } else {
             grace
@@ -403,11 +446,16 @@ impl Admission {
         let timeout = (wait_max * 2 + self.grace(now)).min(self.outage_timeout);
         let responded = self.store.silent_since().unwrap_or(now);
         let mut expired = Vec::new();
-        for ((class, _), flow) in &mut self.flows {
+        let mut flows = std::mem::take(&mut self.flows);
+        for ((class, _), flow) in &mut flows {
             if is_outage {
                 flow.defer();
             }
-            let timeout = match flow.is_stalled(now, self.throughput.get(class)) {
+            let is_stalled = self.is_stalled(now, *class, flow);
+            if is_stalled && flow.delay(now) >= wait_max / 4 {
+                self.limit.probe(now);
+            }
+            let timeout = match is_stalled {
                 true => (timeout * STALL_FACTOR).min(self.outage_timeout),
                 false => timeout,
             };
@@ -431,7 +479,8 @@ impl Admission {
                 expired.push((id, cause));
             }
         }
-        self.flows.retain(|_, flow| flow.seats + flow.waiting() > 0);
+        flows.retain(|_, flow| flow.seats + flow.waiting() > 0);
+        self.flows = flows;
         for (id, refusal) in expired {
             self.refuse(now, id, refusal);
         }

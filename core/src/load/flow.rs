@@ -45,23 +45,28 @@ pub(super) struct Flow {
     pub(super) refused: Option<Time>,
     /// Its refusals on arrival since it last had none for a while.
     pub(super) refusals: usize,
-    /// A client has hung up while its request waited.
-    pub(super) is_impatient: bool,
+    /// When a client first hung up while its request waited.
+    pub(super) hung_up: Option<Time>,
     queue: VecDeque<Waiter>,
     /// The requests that have waited through an outage. They get the capacity that `queue` leaves,
     /// so that new requests are served as soon as the store is back.
     deferred: VecDeque<Waiter>,
     admitted: u64,
     last_queued: Time,
+    /// When `queue` was last empty.
+    queued_since: Time,
 }
 
 impl Flow {
     pub(super) fn push(&mut self, id: EntryId, now: Time) {
         if self.waiting() == 0 && now.since(self.last_queued) > FORGET_AFTER {
-            self.is_impatient = false;
+            self.hung_up = None;
             self.refused = None;
         }
         self.last_queued = now;
+        if self.queue.is_empty() {
+            self.queued_since = now;
+        }
         self.queue.push_back(Waiter {
             id,
             arrived: now,
@@ -71,10 +76,10 @@ impl Flow {
 
     /// Takes the request to admit next.
     pub(super) fn pop_next(&mut self) -> Option<EntryId> {
-        let next = self.queue.pop_front().or_else(|| match self.is_impatient {
+        let next = self.queue.pop_front().or_else(|| match self.hung_up {
             // The clients of the oldest ones would be gone before their answers.
-            true => self.deferred.pop_back(),
-            false => self.deferred.pop_front(),
+            Some(_) => self.deferred.pop_back(),
+            None => self.deferred.pop_front(),
         })?;
         self.admitted += 1;
         Some(next.id)
@@ -103,8 +108,8 @@ impl Flow {
         pop_older(&mut self.deferred, now, timeout)
     }
 
-    pub(super) fn remove(&mut self, id: EntryId) {
-        self.is_impatient = true;
+    pub(super) fn remove(&mut self, id: EntryId, now: Time) {
+        self.hung_up.get_or_insert(now);
         for queue in [&mut self.queue, &mut self.deferred] {
             if let Ok(index) = queue.binary_search_by_key(&id, |waiter| waiter.id) {
                 queue.remove(index);
@@ -126,10 +131,28 @@ impl Flow {
         oldest.map_or(Duration::ZERO, |oldest| now.since(oldest.arrived))
     }
 
-    /// Whether its clients wait, and send no more than the server has recently answered (A10).
-    pub(super) fn is_stalled(&self, now: Time, recent: Option<&Throughput>) -> bool {
-        let covers = |recent: &Throughput| recent.covers(now, self.queue.len(), self.delay(now));
-        !self.is_impatient && self.refused.is_none() && recent.is_some_and(covers)
+    /// For how long its present queue has been losing clients.
+    pub(super) fn impatient_for(&self, now: Time) -> Duration {
+        self.hung_up
+            .map_or(Duration::ZERO, |at| now.since(at.max(self.queued_since)))
+    }
+
+    /// Whether its clients send no more than the server has recently answered.
+    pub(super) fn has_usual_rate(&self, now: Time, recent: &Throughput) -> bool {
+        // A late server reads many requests at once, so the newer half of the time counts alone too.
+        [self.delay(now), self.delay(now) / 2]
+            .into_iter()
+            .any(|time| {
+                let older = self
+                    .queue
+                    .partition_point(|waiter| now.since(waiter.arrived) > time);
+                recent.covers(now, self.queue.len() - older, time)
+            })
+    }
+
+    /// How many requests arrive in this time, at the rate of its queue.
+    pub(super) fn arrivals_in(&self, time: Duration, now: Time) -> u128 {
+        self.queue.len() as u128 * time.as_millis() / self.delay(now).as_millis().max(1)
     }
 
     /// How long a new request would wait, at the rate at which the oldest one has advanced.

@@ -88,6 +88,8 @@ pub(super) struct Limit {
     cut: Option<Cut>,
     /// Until when the store counts as congested, because a cut has shortened its responses.
     congested_until: Time,
+    /// The cuts that have done so since the store became congested.
+    effective_cuts: u32,
 }
 
 /// The time since the last adjustment.
@@ -98,6 +100,8 @@ struct Round {
     in_use: usize,
     /// Something had to wait for the limit.
     was_reached: bool,
+    /// Requests wait in the hope that the store has room.
+    is_probing: bool,
 }
 
 /// The decreases since the store became late.
@@ -124,6 +128,7 @@ impl Default for Limit {
             round: Round::default(),
             cut: None,
             congested_until: Time::ZERO,
+            effective_cuts: 0,
         }
     }
 }
@@ -142,9 +147,19 @@ impl Limit {
         now < self.congested_until
     }
 
+    /// One cut may have met the end of a delay by chance; a second one confirms the congestion.
+    pub(super) fn is_store_full(&self, now: Time) -> bool {
+        self.is_congested(now) && self.effective_cuts > 1
+    }
+
     /// Notes that something waits for the limit. One that is never reached does not grow.
     pub(super) const fn reached(&mut self) {
         self.round.was_reached = true;
+    }
+
+    /// Makes the limit grow faster in this round, which soon shows whether the store is full.
+    pub(super) fn probe(&mut self, now: Time) {
+        self.round.is_probing = !self.is_store_full(now);
     }
 
     pub(super) fn measure(&mut self, access: Access, took: Duration, target: Target) {
@@ -179,6 +194,9 @@ impl Limit {
             Signal::DistantLate => in_use * 5 / 8,
             // The next load may be more costly than the one that set the limit.
             _ if !self.round.was_reached => INITIAL.max(in_use).clamp(value - value / 8, value + 1),
+            Signal::Busy | Signal::DistantLight if self.round.is_probing => {
+                value + value.div_ceil(divisor)
+            }
             Signal::Busy => value + 1,
             Signal::DistantLight if self.is_congested(now) => {
                 value + value.div_ceil(divisor.pow(2))
@@ -250,6 +268,10 @@ impl Limit {
             cut.took_max = cut.took_max.max(verdict.took.min);
             self.cut = Some(cut);
         } else if verdict.took.max < cut.took_max / 8 * 7 {
+            self.effective_cuts = match self.is_congested(now) {
+                true => self.effective_cuts.saturating_add(1),
+                false => 1,
+            };
             self.congested_until = now.after(self.round_time(target) * CONGESTED_ROUNDS);
         } else if verdict.has_baseline_risen {
             self.value = cut.limit_before;

@@ -113,7 +113,7 @@ impl Site<'_> {
             strategy: config.cluster.core.strategy(),
         };
         let of_service = service::Extras {
-            admission: Arc::clone(&of_api.meters.admission),
+            admission: super::tasks::admission(self, &of_api.meters.admission),
             configured_contexts: config.contexts.configured.clone(),
             spares: super::tasks::spares(self),
             backlog: super::tasks::backlog(self),

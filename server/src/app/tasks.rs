@@ -14,6 +14,7 @@ use doyen_engine::spark::class_archive::keep_archive;
 use doyen_runtime::launcher::Launcher;
 use doyen_service::Followers;
 use doyen_service::contexts::spares::Spares;
+use doyen_service::store_admission::StoreAdmission;
 use doyen_service::tasks::backlog::{LastBacklog, keep_measuring};
 use doyen_service::tasks::callbacks::{self, Counts, Parts};
 use doyen_service::tasks::credentials::{self, Credential, CredentialStatus};
@@ -172,6 +173,21 @@ pub(super) fn spares(site: &Site<'_>) -> Spares {
         counts.record(event);
     });
     spares
+}
+
+/// Starts telling the admission of failovers (rule A10).
+pub(super) fn admission(site: &Site<'_>, admission: &Arc<StoreAdmission>) -> Arc<StoreAdmission> {
+    let follower = Arc::clone(admission);
+    follow_events(site, "the admission's epoch", move |event| {
+        if let ClusterEvent::SingletonMoved { epoch, .. } = event {
+            follower.see_epoch(epoch);
+        }
+    });
+    let view = site.handle.view();
+    if view.holder.is_some() {
+        admission.see_epoch(view.epoch);
+    }
+    Arc::clone(admission)
 }
 
 /// Starts the journal of cluster events that the console shows.

@@ -14,6 +14,7 @@ use doyen_core::load::{Access, Admission, Class, EntryId};
 use doyen_core::output::Answer;
 use doyen_core::records::call::CallOutcome;
 use doyen_core::records::job::JobRefusal;
+use doyen_core::records::singleton::Epoch;
 use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
@@ -134,6 +135,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
             self.end_attempt(number, outcome);
             self.with_door(life, |door, now| door.admission.leave(now, id));
         }
+    }
+
+    pub(super) fn note_epoch(&mut self, id: NodeId, epoch: Epoch) {
+        self.with_door(self.nodes[id].life, |door, now| {
+            door.admission.see_epoch(now, epoch);
+        });
     }
 
     pub(super) fn note_store_call(&mut self, life: Life) {

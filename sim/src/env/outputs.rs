@@ -8,7 +8,7 @@ use super::node::NodeRandom;
 use super::store::{Call, StoreFault};
 use crate::schedule::crash_point::{Accident, Act, Doing, Family};
 use crate::trace::seen::{NodeId, Sink};
-use doyen_core::output::Output;
+use doyen_core::output::{ClusterEvent, Output};
 use std::time::Duration;
 
 /// What happens to the response to an output.
@@ -153,6 +153,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             Output::Effect(effect) => self.begin_effect(id, effect, response),
             Output::Answer { request, answer } => self.answered(request, Some(&answer)),
+            Output::Event(ClusterEvent::SingletonMoved { epoch, .. }) => self.note_epoch(id, epoch),
             Output::Event(_) => {}
             Output::Send { .. }
             | Output::Dial { .. }

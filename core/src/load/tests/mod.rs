@@ -7,6 +7,7 @@ use super::admission::WAITING_MAX;
 use super::limit::{INITIAL, Limit, MAX, MIN, Scope, Target};
 use super::*;
 use crate::config::Times;
+use crate::records::singleton::Epoch;
 use crate::time::Time;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -98,6 +99,31 @@ fn a_standing_queue_refuses_its_own_user_and_class_only() {
     assert_eq!(server.count(&flood, None), 0, "none waits for ever");
     server.run(80);
     assert!(!server.admission.status(server.now).is_overloaded);
+}
+
+#[test]
+fn a_queue_waits_for_a_while_after_an_interruption() {
+    let interruptions: [fn(&mut Server); 3] = [
+        |server| server.admission.see_epoch(server.now, Epoch(2)),
+        |server| {
+            server
+                .admission
+                .store_failed(server.now, Access::Read, server.now);
+        },
+        |server| server.respond_after(ROUND_TRIP * 4),
+    ];
+    for (interrupt, earlier) in interruptions.into_iter().zip([54, 0, 0]) {
+        let (mut server, _) = Server::full();
+        server.admission.see_epoch(server.now, Epoch(1));
+        interrupt(&mut server);
+        server.run(earlier);
+        server.send(1_000, "flood", Class::Write);
+        for decision in [None, Some(Err(Refusal::Delay))] {
+            server.run(14);
+            let late = server.send(1, "flood", Class::Write);
+            assert_eq!(server.count(&late, decision), 1);
+        }
+    }
 }
 
 #[test]

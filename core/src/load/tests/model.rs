@@ -32,7 +32,7 @@ enum Sender {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Phase {
     pub(super) from: u64,
-    /// Requests a second: those that are sent, and those that the store can carry.
+    /// Requests a second: those that are sent, and those that the store can carry (0 in a pause).
     pub(super) rate: u64,
     pub(super) capacity: u64,
     pub(super) distance: u64,
@@ -69,7 +69,7 @@ enum Event {
 #[derive(Default)]
 pub(super) struct Site {
     phases: Vec<Phase>,
-    patience: Duration,
+    patience: Vec<u64>,
     random: u64,
     now: Time,
     sequence: u64,
@@ -84,11 +84,11 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Runs the phases with clients that hang up after `patience`.
-    pub(super) fn run(servers: usize, phases: &[Phase], patience: u64, seed: u64) -> Counts {
+    /// Runs the phases with clients that hang up after each `patience` in turn.
+    pub(super) fn run(servers: usize, phases: &[Phase], patience: &[u64], seed: u64) -> Counts {
         let mut site = Self {
             phases: phases.to_vec(),
-            patience: Duration::from_millis(patience),
+            patience: patience.to_vec(),
             random: seed,
             servers: vec![Admission::new(&Times::default()); servers],
             ..Self::default()
@@ -115,7 +115,11 @@ impl Site {
                 let server = usize::try_from(self.below(1 << 16)).unwrap() % self.servers.len();
                 let id = self.servers[server].arrive(now, "user", Class::Write);
                 self.open.insert((server, id), false);
-                self.plan(self.patience, Event::HangUp(server, id));
+                self.patience.rotate_left(1);
+                self.plan(
+                    Duration::from_millis(self.patience[0]),
+                    Event::HangUp(server, id),
+                );
                 self.counts.sent += 1;
             }
             Event::Tick => {
@@ -202,7 +206,15 @@ impl Site {
     }
 
     fn call_store(&mut self, access: Access, outcome: Event) {
-        let phase = self.phase();
+        let mut phase = self.phase();
+        if phase.capacity == 0 {
+            phase = *self
+                .phases
+                .iter()
+                .find(|next| next.from > phase.from)
+                .unwrap();
+            self.store_free = self.store_free.max(Time::from_millis(phase.from));
+        }
         let cost = Duration::from_micros(1_000_000 / phase.capacity / STEPS.len() as u64);
         self.store_free = self.store_free.max(self.now).after(cost);
         let flush = phase.flush * u64::from(access == Access::Commit);

@@ -18,7 +18,7 @@ const fn near(from: u64, rate: u64, capacity: u64) -> Phase {
 #[track_caller]
 fn check(phases: &[Phase], patience: u64, holds: impl Fn(Counts) -> bool) {
     for servers in [1, 3] {
-        let counts = Site::run(servers, phases, patience, 1);
+        let counts = Site::run(servers, phases, &[patience], 1);
         assert!(
             counts.sent > 0 && holds(counts),
             "{servers} servers, {phases:?}: {counts:?}"
@@ -60,6 +60,36 @@ fn a_stall_refuses_nothing() {
         near(9_000, 200, 600),
     ];
     check(&phases, PATIENT, |counts| counts.served == counts.sent);
+}
+
+#[test]
+fn hang_ups_at_a_new_distance_refuse_nothing() {
+    for (rate, distance) in [(90, 170), (40, 400), (20, 690)] {
+        let far = Phase {
+            distance,
+            ..near(10_000, rate, 4 * rate)
+        };
+        for patience in [[PATIENT, 500], [PATIENT, 1_500], [2_000, 5_000]] {
+            let counts = Site::run(1, &[near(0, rate, 4 * rate), far], &patience, 1);
+            assert!(
+                counts.timed_out > 0 && counts.refused == 0,
+                "{far:?} {patience:?}: {counts:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_pause_refuses_nothing_of_a_new_load() {
+    for pause in [700, 1_500, 3_000] {
+        let phases = [
+            near(0, 150, 300),
+            near(BEGIN + 50, 150, 0),
+            near(BEGIN + pause, 150, 40),
+            near(BEGIN + pause + 1_500, 150, 300),
+        ];
+        check(&phases, PATIENT, |counts| counts.served == counts.sent);
+    }
 }
 
 #[test]
@@ -109,6 +139,21 @@ fn a_store_that_stays_small_is_no_stall() {
     check(&phases, PATIENT, |counts| {
         counts.refused > 0 && counts.timed_out == 0
     });
+    // The seats must grow before this store is late.
+    let phases = [near(0, 100, 400), near(15_000, 100, 60)];
+    check(&phases, 2_000, |counts| {
+        counts.timed_out <= counts.refused / 4
+    });
+}
+
+#[test]
+fn a_load_beyond_all_seats_is_no_stall() {
+    let far = Phase {
+        distance: 400,
+        ..near(10_000, 180, 4_000)
+    };
+    let counts = Site::run(1, &[near(0, 180, 4_000), far], &[5_000], 1);
+    assert!(counts.timed_out <= counts.sent * 3 / 100, "{counts:?}");
 }
 
 #[test]

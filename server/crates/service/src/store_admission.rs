@@ -4,6 +4,7 @@ use super::{Error, Overload, Service};
 use doyen_auth::caller::Caller;
 use doyen_core::config::Times;
 use doyen_core::load::{Access, Admission, Class, Decision, EntryId, Refusal, Status};
+use doyen_core::records::singleton::Epoch;
 use doyen_core::time::Time;
 use doyen_support::lock::lock;
 use std::collections::BTreeMap;
@@ -65,6 +66,10 @@ impl StoreAdmission {
             sent,
             has_responded: false,
         }
+    }
+
+    pub fn see_epoch(&self, epoch: Epoch) {
+        self.change(|state, now| state.admission.see_epoch(now, epoch));
     }
 
     async fn enter(self: &Arc<Self>, user: &str, class: Class) -> Result<Seat, Refusal> {

@@ -2,34 +2,28 @@
 //!
 //! | check | assumes also |
 //! | --- | --- |
-//! | no request is refused by a server's admission | no client has hung up lately: servers then stop waiting for their limits to open |
+//! | no request is refused by a server's admission | nothing |
 //! | every request is served | its client waits for twelve round trips and 5 s, and 12 s more if the distance grows; a job's context has slots for eight round trips of its jobs |
 //!
 //! Assumes that no fault has begun, and that the site has room: no context floods it, and all loads
 //! together ask for at most half of what the store carries, and for at most 16 requests in a round
-//! trip. The distance may change at any time. Rules A1, A4, A6, A8, A9.
+//! trip. The distance may change at any time. Rules A1, A4, A6, A8, A9, A10.
 
 use super::fair_goodput::TIMEOUT_MIN;
 use crate::oracle::support::facts::Facts;
-use crate::oracle::support::load::{LEARNING, LoadHistory, has_had_fault, has_slots};
+use crate::oracle::support::load::{LoadHistory, has_had_fault, has_slots};
 use crate::oracle::support::report::violation;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::distance;
 use crate::schedule::load::Load;
 use crate::trace::seen::{LoadOutcome, Seen, TaskSeen};
 use doyen_core::time::Time;
-use std::time::Duration;
 
 const NAME: &str = "harmless_distance";
-/// A server remembers a hang-up or a refusal for 10 s after its queue has emptied.
-const REMEMBERED: Duration = LEARNING.saturating_add(Duration::from_secs(10));
 
 /// The oracle `harmless_distance`.
 #[derive(Debug, Default)]
-pub(crate) struct HarmlessDistance {
-    /// Until when refusals may follow from a hang-up.
-    excused_until: Time,
-}
+pub(crate) struct HarmlessDistance;
 
 impl Oracle for HarmlessDistance {
     fn name(&self) -> &'static str {
@@ -60,16 +54,10 @@ impl Oracle for HarmlessDistance {
         }
         let load = &history.loads[load];
         let is_promised = history.patience(load) >= TIMEOUT_MIN && has_slots(load, facts);
-        let has_hung_up = at.since(sent) >= load.timeout.duration();
         let check = match outcome {
-            LoadOutcome::Served => return Ok(()),
-            LoadOutcome::Refused if at >= self.excused_until => "refused",
+            LoadOutcome::Refused => "refused",
             LoadOutcome::Failed if is_promised => "not served",
-            LoadOutcome::Failed if !has_hung_up => return Ok(()),
-            LoadOutcome::Failed | LoadOutcome::Refused => {
-                self.excused_until = at.after(REMEMBERED);
-                return Ok(());
-            }
+            LoadOutcome::Served | LoadOutcome::Failed => return Ok(()),
         };
         let what = format!(
             "a request of {} was {check} after {:.3?}, though the store has room and is at most {:?} away",

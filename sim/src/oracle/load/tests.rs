@@ -133,14 +133,14 @@ fn distant(oracle: impl Oracle + 'static, rate: u32, round_trip_ms: u64) -> Hist
 #[test]
 fn a_distant_store_with_room_causes_no_refusal() {
     for (rate, round_trip_ms) in [(50, 170), (32, 500)] {
-        let mut history = distant(HarmlessDistance::default(), rate, round_trip_ms);
+        let mut history = distant(HarmlessDistance, rate, round_trip_ms);
         answer(&mut history, LoadOutcome::Served);
         assert_eq!(history.verdict(), Ok(()));
         answer(&mut history, LoadOutcome::Refused);
         assert_eq!(history.fails(), "harmless_distance/refused");
         answer(history.fault(0, true, &[1, 2, 3]), LoadOutcome::Refused);
         assert_eq!(history.verdict(), Ok(()));
-        let mut full = distant(HarmlessDistance::default(), rate + 1, round_trip_ms);
+        let mut full = distant(HarmlessDistance, rate + 1, round_trip_ms);
         answer(&mut full, LoadOutcome::Refused);
         assert_eq!(full.verdict(), Ok(()));
     }
@@ -149,7 +149,7 @@ fn a_distant_store_with_room_causes_no_refusal() {
 #[test]
 fn a_job_at_a_distance_needs_time_and_a_slot() {
     for (round_trip_ms, slots, may_fail) in [(400, 32, false), (400, 31, true), (420, 128, true)] {
-        let mut history = distant(HarmlessDistance::default(), 10, round_trip_ms);
+        let mut history = distant(HarmlessDistance, 10, round_trip_ms);
         history.facts.limits.jobs_per_context = slots;
         answer(&mut history, LoadOutcome::Failed);
         assert_eq!(
@@ -170,12 +170,10 @@ fn goodput_is_promised_at_a_distance() {
 }
 
 #[test]
-fn a_hang_up_excuses_refusals_only_for_a_while() {
-    for (later_ms, is_excused) in [(21_000, true), (22_000, false)] {
-        let mut history = distant(HarmlessDistance::default(), 10, 170);
-        history.facts.load.loads[0].timeout = At(0);
-        answer(&mut history, LoadOutcome::Failed);
-        answer(history.wait(later_ms), LoadOutcome::Refused);
-        assert_eq!(history.verdict().is_ok(), is_excused, "{later_ms} ms");
-    }
+fn a_hang_up_excuses_no_refusal() {
+    let mut history = distant(HarmlessDistance, 10, 170);
+    history.facts.load.loads[0].timeout = At(0);
+    answer(&mut history, LoadOutcome::Failed);
+    answer(&mut history, LoadOutcome::Refused);
+    assert_eq!(history.fails(), "harmless_distance/refused");
 }

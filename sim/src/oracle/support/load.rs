@@ -20,7 +20,7 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// The store operations that a request may need, as in [`Capacity::promised_rate`].
 const OPERATIONS: u32 = 12;
 /// Requests may wait for so long while servers learn a new distance (A9).
-pub(crate) const LEARNING: Duration = Duration::from_secs(12);
+const LEARNING: Duration = Duration::from_secs(12);
 
 #[derive(Clone, Debug)]
 pub(crate) struct LoadHistory {

@@ -30,7 +30,8 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
     }
     make_room(schedule, At(LOAD_ENDS.0 + CLIENT_TIMEOUT.0));
     let max = schedule.round_trip_max().min(ROUND_TRIP_MAX);
-    let (capacity, users) = if stream.percent(75) {
+    let has_room = stream.percent(75);
+    let (capacity, users) = if has_room {
         set_section(schedule, DISTANCE, distances(max, stream));
         let capacity = capacity(At(stream.between(100, 500)));
         let room = promised_rate(schedule.longest_round_trip()).min(RATE_MAX);
@@ -45,11 +46,19 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
         let flood = promised * stream.between(3, 10);
         (capacity, [("flood", flood), ("modest", promised / 6)])
     };
-    let loads = users.map(|(user, rate)| Load {
+    let mut loads = users.map(|(user, rate)| Load {
         at: LOAD_BEGINS,
         timeout: CLIENT_TIMEOUT,
         ..load(schedule, user, rate, LOAD_ENDS, stream)
     });
+    if has_room && stream.percent(50) {
+        // One user sends both loads, and the clients of the smaller one hang up early.
+        loads[1] = Load {
+            rate: loads[1].rate,
+            timeout: At::from_millis(stream.between(100, 4_000)),
+            ..loads[0].clone()
+        };
+    }
     set_section(schedule, CAPACITY, capacity);
     set_section(schedule, LOAD, loads);
 }
