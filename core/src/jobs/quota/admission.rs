@@ -58,7 +58,7 @@ struct Guard {
 #[derive(Clone, Debug)]
 enum Stage {
     Bounds,
-    Counting(Census),
+    Counting(Box<Census>),
     /// Confirming a refusal, with the contexts whose end may make room.
     Confirming(Exceeded, Vec<(Departure, ContextId)>),
     /// The demand of this operation is unknown, so the transaction is never admitted.
@@ -362,7 +362,7 @@ impl Admission {
         if let Some(indexes) = indexes {
             census.start_from(indexes.into_iter().flat_map(|index| &index.paths));
         }
-        self.stage = Stage::Counting(census);
+        self.stage = Stage::Counting(Box::new(census));
         None
     }
 

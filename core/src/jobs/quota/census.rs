@@ -38,6 +38,8 @@ pub(super) struct Census {
     /// The users to count; `None` for all users.
     users: Option<BTreeSet<String>>,
     reads: VecDeque<(Source, Query)>,
+    /// The only job folders to read; `None` for those of all contexts.
+    pub(super) job_folders: Option<BTreeSet<Key>>,
     /// By user and resource, the amount of each item.
     holdings: BTreeMap<(String, Resource), BTreeMap<String, u64>>,
     /// By user and resource, the records from which the next count can start.
@@ -140,6 +142,7 @@ impl Census {
             resources,
             users,
             reads: needed.map(|(_, source, query)| (source, query)).collect(),
+            job_folders: None,
             holdings: BTreeMap::new(),
             paths: BTreeMap::new(),
             leads: None,
@@ -220,6 +223,9 @@ impl Census {
             {
                 job_folders.push(self.layout.jobs(&ContextId::new(key.name())));
             }
+        }
+        if let Some(used) = &self.job_folders {
+            job_folders.retain(|folder| used.contains(folder));
         }
         for folders in job_folders.chunks(PARTS_PER_READ) {
             let query = pages(folders.iter().cloned());

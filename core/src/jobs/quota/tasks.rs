@@ -205,6 +205,12 @@ impl UsageSurvey {
             },
         }
     }
+
+    /// Reads only these job folders, which the store has just listed. A job that reaches another
+    /// folder meanwhile may be missed.
+    pub fn restrict_jobs_to(&mut self, folders: &[Key]) {
+        self.usage.census.job_folders = Some(folders.iter().cloned().collect());
+    }
 }
 
 impl Task for UsageSurvey {
@@ -225,7 +231,11 @@ impl Task for UsageSurvey {
                 (ReadOutcome::Failed { reason }, _) => return Step::Done(Err(reason)),
             }
         }
-        Step::Read(usage.census.query().unwrap_or_else(|| self.roles.clone()))
+        match usage.census.query() {
+            Some(query) => Step::Read(query),
+            None if self.roles.keys.is_empty() => Step::Done(Ok(usage.clone())),
+            None => Step::Read(self.roles.clone()),
+        }
     }
 }
 

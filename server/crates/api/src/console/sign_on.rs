@@ -25,6 +25,23 @@ const PENDING_SECONDS: u64 = 1_800;
 const PENDING: [&str; 4] = ["pending-1", "pending-2", "pending-3", "pending-4"];
 const RETURN_BYTES_MAX: usize = 600;
 
+#[derive(Clone, Copy)]
+pub(crate) enum Route {
+    Login,
+    Callback,
+    Renewal,
+    Logout,
+    LoggedOut,
+}
+
+pub(crate) const ROUTES: [(Route, &str, &str); 5] = [
+    (Route::Login, "GET", "/console/login"),
+    (Route::Callback, "GET", CALLBACK_PATH),
+    (Route::Renewal, "POST", "/console/login/renew"),
+    (Route::Logout, "POST", "/console/logout"),
+    (Route::LoggedOut, "GET", LOGGED_OUT_PATH),
+];
+
 /// A login that has begun, in a cookie of the browser that began it.
 #[derive(Serialize, Deserialize)]
 struct Pending {
@@ -50,31 +67,31 @@ pub(crate) async fn route(
     connection: &Connection,
 ) -> Option<Outcome> {
     let cookies = access.cookies()?;
+    let (route, ..) = ROUTES
+        .into_iter()
+        .find(|(_, method, path)| request.method == *method && request.uri.path() == *path)?;
     let flow = Flow {
         access,
         cookies,
         request,
         connection,
     };
-    Some(
-        match (flow.request.method.as_str(), flow.request.uri.path()) {
-            ("GET", "/console/login") => flow.begin().await,
-            ("GET", CALLBACK_PATH) => flow.finish().await,
-            ("POST", "/console/login/renew") => flow.renew().await,
-            ("POST", "/console/logout") => flow.log_out().await,
-            ("GET", LOGGED_OUT_PATH) => Ok(notice::page(
-                StatusCode::OK,
-                &html! {
-                    h1 { "Logged out" }
-                    @if flow.request.query.get("provider") == Some("open") {
-                        p { "You may still be logged in at the provider. On a shared computer, log out there too." }
-                    }
-                    p { a id="login" href="/console/login" { "Log in again" } }
-                },
-            )),
-            _ => return None,
-        },
-    )
+    Some(match route {
+        Route::Login => flow.begin().await,
+        Route::Callback => flow.finish().await,
+        Route::Renewal => flow.renew().await,
+        Route::Logout => flow.log_out().await,
+        Route::LoggedOut => Ok(notice::page(
+            StatusCode::OK,
+            &html! {
+                h1 { "Logged out" }
+                @if flow.request.query.get("provider") == Some("open") {
+                    p { "You may still be logged in at the provider. On a shared computer, log out there too." }
+                }
+                p { a id="login" href="/console/login" { "Log in again" } }
+            },
+        )),
+    })
 }
 
 impl Flow<'_> {

@@ -1,8 +1,10 @@
 //! How much of their quotas users and roles use.
 
+use crate::reads::Listing;
 use crate::{Error, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
+use doyen_core::identity::ContextId;
 use doyen_core::jobs::quota::UsageSurvey;
 use doyen_core::records::quota::{Quota, Resource, Subject};
 use doyen_support::task_runner::run_task;
@@ -26,7 +28,12 @@ pub async fn list(service: &Service, caller: &Caller) -> Result<Vec<Entry>, Erro
     caller.require(Permission::JobsRead)?;
     let (quotas, sees_all) = (&service.extras.quotas, caller.has(Permission::AllUsers));
     let roles = super::of_roles(service, Some(caller)).await?;
-    let mut survey = UsageSurvey::new(&service.layout()?, &roles);
+    let layout = service.layout()?;
+    let mut survey = UsageSurvey::new(&layout, &roles);
+    let mut used = Listing::beside(service, &layout.jobs(&ContextId::new("any")));
+    if let Some(folders) = used.folders().await {
+        survey.restrict_jobs_to(&folders);
+    }
     let usage = run_task(&mut survey, service, ready).await;
     let usage = usage.map_err(Error::StoreUnavailable)?;
     let settings = quotas.settings.get();

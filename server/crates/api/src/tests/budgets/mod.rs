@@ -3,6 +3,7 @@
 //! The doors, the service and core are the program's. Network, store, engines and time are simulated.
 
 mod engine;
+mod provider;
 mod relay;
 mod script;
 mod seams;

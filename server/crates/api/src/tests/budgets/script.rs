@@ -1,5 +1,6 @@
 //! Runs the blocks of `requests.txt` against a site.
 
+use super::provider;
 use super::seams::Seams;
 use super::site::{Cause, NodeId, SERVERS, Site, TICK};
 use super::table::{Measurement, routes};
@@ -10,9 +11,9 @@ use crate::tests::support::parse;
 use crate::{Extras, Http, HttpSettings, Peer, router_with};
 use axum::Router;
 use axum::body::Body;
-use axum::http::Request;
+use axum::http::{HeaderMap, Request};
 use doyen_auth::Logins;
-use doyen_auth::settings::LoginSettings;
+use doyen_auth::settings::{KeyTimes, LoginSettings, OidcSettings};
 use doyen_auth::tokens::{self, Entry};
 use doyen_config::features::livy::LivySettings;
 use doyen_runtime::store::memory::MemoryBinaries;
@@ -26,6 +27,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
 use tower::ServiceExt;
+use url::Url;
 
 /// The server that gets the requests. It never holds the singleton.
 const ASKED: NodeId = SERVERS - 1;
@@ -42,6 +44,10 @@ pub(super) struct Script {
     connection: (TcpStream, TcpListener),
     /// Once there is one, the servers have logins.
     token: Option<String>,
+    /// While there is one, requests are a browser's.
+    provider: Option<OidcSettings>,
+    /// Each as `name=value`, by name.
+    cookies: BTreeMap<String, String>,
     variables: BTreeMap<String, String>,
     last_response: Value,
     pub(super) measurements: Vec<Measurement>,
@@ -60,6 +66,8 @@ impl Script {
                 listener,
             ),
             token: None,
+            provider: None,
+            cookies: BTreeMap::new(),
             variables: BTreeMap::new(),
             last_response: Value::Null,
             measurements: Vec::new(),
@@ -69,15 +77,20 @@ impl Script {
     /// Runs some lines with new services, since some of their caches expire by the real clock.
     pub(super) fn run(&mut self, block: &[&str]) {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+        let runtime = runtime.enable_all().start_paused(true).build().unwrap();
         runtime.block_on(async {
+            let of_browser = block.strip_prefix(&["browser"]);
+            self.provider = match of_browser {
+                Some(_) => Some(provider::start().await),
+                None => None,
+            };
             // Servers' periodic timers ring together, and would hide a request's timer.
             self.until(|site| site.now.before(TICK).next(site.config.times().beat) == site.now)
                 .await;
             lock(&self.site).refresh_views();
             let routers: Vec<_> = (0..SERVERS).map(|server| self.router(server)).collect();
             self.pass(TICK).await;
-            for line in block {
+            for line in of_browser.unwrap_or(block) {
                 let replace =
                     |line: String, (name, value): (&String, &String)| line.replace(name, value);
                 let line = self.variables.iter().fold(line.trim().to_owned(), replace);
@@ -159,7 +172,12 @@ impl Script {
         request = request
             .header("host", "localhost")
             .header("content-type", media);
-        if let Some(token) = &self.token {
+        if self.provider.is_some() {
+            for cookie in self.cookies.values() {
+                request = request.header("cookie", cookie);
+            }
+            request = request.header("origin", "http://localhost");
+        } else if let Some(token) = &self.token {
             request = request.header("authorization", format!("Bearer {token}"));
         }
         let response = router
@@ -173,13 +191,31 @@ impl Script {
             } else {
                 body
             };
-            (head.status, body.collect().await.unwrap().to_bytes())
+            (head, body.collect().await.unwrap().to_bytes())
         });
         self.until(|_| response.is_finished()).await;
-        let (found, body) = response.await.unwrap();
-        assert_eq!(found.as_str(), status, "{line}: {body:?}");
+        let (head, body) = response.await.unwrap();
+        assert_eq!(head.status.as_str(), status, "{line}: {body:?}");
         self.last_response = serde_json::from_slice(&body).unwrap_or_default();
+        self.keep_headers(&head.headers);
         format!("`{method} {route}`")
+    }
+
+    /// Keeps the cookies, and the query of a redirect in place of a body.
+    fn keep_headers(&mut self, headers: &HeaderMap) {
+        for line in headers.get_all("set-cookie") {
+            let (cookie, _) = line.to_str().unwrap().split_once(';').unwrap();
+            match cookie.split_once('=').unwrap() {
+                (name, "") => self.cookies.remove(name),
+                (name, _) => self.cookies.insert(name.to_owned(), cookie.to_owned()),
+            };
+        }
+        if self.last_response.is_null()
+            && let Some(location) = headers.get("location")
+            && let Ok(url) = Url::parse(location.to_str().unwrap())
+        {
+            self.last_response = url.query_pairs().into_owned().collect();
+        }
     }
 
     /// Ends a measurement: that of round trips now, and the others after `time`.
@@ -220,6 +256,11 @@ impl Script {
         let logins = self.token.as_ref().map(|_| {
             let settings = LoginSettings {
                 token_file: Some(self.folder.path().join("tokens")),
+                oidc: self.provider.clone(),
+                signing_keys: KeyTimes {
+                    refresh_interval: HOUR,
+                    max_age: HOUR,
+                },
                 timeout: HOUR,
                 ..LoginSettings::default()
             };

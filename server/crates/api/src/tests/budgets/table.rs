@@ -1,6 +1,6 @@
 //! The book's table of budgets, and the routes that it must have.
 
-use crate::console::PAGES;
+use crate::console::{PAGES, sign_on};
 use crate::http::operation::OPERATIONS;
 use std::fmt;
 use std::fs::{self, File};
@@ -48,6 +48,7 @@ pub(super) fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
     let pages = PAGES.iter().map(|(_, path)| ("GET", *path));
     operations
         .chain(pages)
+        .chain(sign_on::ROUTES.map(|(_, method, path)| (method, path)))
         .chain([("GET", "/console/spark/{id}")])
 }
 
