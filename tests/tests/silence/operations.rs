@@ -54,8 +54,12 @@ pub(super) struct Records {
 
 impl Records {
     pub(super) fn new(store: impl MetaDataDao, subject: &str) -> Self {
+        Self::shared(Arc::new(store), subject)
+    }
+
+    pub(super) fn shared(store: Arc<dyn MetaDataDao>, subject: &str) -> Self {
         Self {
-            store: Arc::new(store),
+            store,
             folders: None,
             key: Key::new(format!("c/{subject}/record")),
             value: "{}".to_owned(),

@@ -4,7 +4,6 @@ use super::gate::{Cut, Gate};
 use super::harness::{Role, Site, check};
 use super::operations::{Attempt, ObjectOperation, Objects, RecordOperation, Records};
 use super::protocol::Protocol;
-use doyen::store::folders::PostgresFolders;
 use doyen::store::postgres::{PostgresOptions, PostgresStore};
 use doyen_stores::binaries::postgres::PostgresBinaries;
 use doyen_tests::services::postgres::Postgres;
@@ -80,10 +79,10 @@ impl Site for ForRecords<'_> {
     type Client = Records;
 
     fn open(&self, gate: &mut Gate, _: Role, subject: &str) -> Records {
-        let options = self.0.options(gate);
+        let store = Arc::new(PostgresStore::open(self.0.options(gate)));
         Records {
-            folders: Some(Arc::new(PostgresFolders::new(options.clone()))),
-            ..Records::new(PostgresStore::open(options), subject)
+            folders: Some(store.clone()),
+            ..Records::shared(store, subject)
         }
     }
 
