@@ -26,7 +26,7 @@ const REQUESTS: u32 = 200;
 const HISTORY_HOURS: u32 = 24;
 /// During a failover contexts come and go, and the limit of 1,000 counts those too.
 const KEPT_FREE: u32 = 2;
-/// Drivers dial a server that is back within a second.
+/// Idle drivers dial a server that is back with their next heartbeat.
 const RECONNECT_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Args, Clone, Debug)]
