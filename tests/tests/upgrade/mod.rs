@@ -31,7 +31,11 @@ struct Site {
 }
 
 impl Site {
-    async fn start(released: &Path, options: Options, program_of: fn(usize) -> String) -> Self {
+    async fn start(released: &Path, mut options: Options, program_of: fn(usize) -> String) -> Self {
+        // Released servers count the compilation of their JVM part against this timeout.
+        options
+            .extra
+            .push_str("\nspark.context-settings.context-init-timeout = 300s\n");
         let has_embedded_store = !options.extra.contains("store = ");
         let cluster = operator::start(released, options, program_of).await;
         let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
