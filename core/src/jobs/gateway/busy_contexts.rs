@@ -22,6 +22,10 @@ const SLOTS_COUNTED_MAX: usize = 16;
 const BACKLOG_ROUNDS: u32 = 2;
 /// A driver with this many acknowledgements in those rounds is steady enough for single rounds.
 const RECENT_MAX: usize = 64;
+/// A fault's backlog may grow by this many jobs: a driver that has just returned works unevenly.
+const DRAIN_SURPLUS_MAX: usize = 32;
+/// A backlog that lasts longer is a standing queue.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The contexts to which this gateway has recently submitted jobs, by name.
 #[derive(Clone, Debug, Default)]
@@ -43,9 +47,26 @@ pub(super) struct Context {
     last_answered: Time,
     /// Until when its last heartbeat shows that the driver is alive.
     alive_until: Time,
+    drain: Option<Drain>,
+}
+
+/// The driver works off the jobs that have waited through its silence. That backlog is no sign of
+/// too much demand, so it sets no limit while it does not grow and its clients wait.
+#[derive(Clone, Copy, Debug)]
+struct Drain {
+    until: Time,
+    /// How many more jobs may arrive than are acknowledged.
+    allowance: usize,
 }
 
 impl BusyContexts {
+    /// A client has gone before its job was acknowledged.
+    pub(super) fn client_hung_up(&mut self, name: &str) {
+        if let Some(context) = self.contexts.get_mut(name) {
+            context.drain = None;
+        }
+    }
+
     /// `name` is from a heartbeat, so it stands for all long names that begin with it.
     pub(super) fn driver_is_alive(&mut self, name: &str, until: Time) {
         let from_name = self
@@ -80,6 +101,7 @@ impl Context {
     pub(super) fn mark_busy(&mut self, now: Time, slots: usize) {
         self.limit = Some((first_limit(slots), now));
         self.last_answered = now;
+        self.drain = None;
     }
 
     /// The driver has acknowledged a job. `waiting_since` counts the unacknowledged jobs that
@@ -94,10 +116,18 @@ impl Context {
         self.last_answered = now;
         if now.since(self.last_acknowledged) >= round * BACKLOG_ROUNDS {
             self.recent.clear();
+            let has_backlog = waiting_since(now.before(round * BACKLOG_ROUNDS)) > 0;
+            self.drain = (has_backlog && self.limit(now).is_none()).then(|| Drain {
+                until: now.after(DRAIN_TIME_MAX),
+                allowance: DRAIN_SURPLUS_MAX,
+            });
         } else if self.recent.len() == RECENT_MAX {
             self.recent.pop_front();
         }
         self.recent.push_back(now);
+        if let Some(drain) = &mut self.drain {
+            drain.allowance += 1;
+        }
         // A silent driver had a fault or was idle, which says nothing about its rate.
         if now.since(std::mem::replace(&mut self.last_acknowledged, now)) >= round {
             self.round = (now, 0);
@@ -108,8 +138,9 @@ impl Context {
         }
         let (began, acknowledged) = std::mem::replace(&mut self.round, (now, 0));
         let left = waiting_since(began);
-        if is_behind(left, acknowledged, slots) {
-            // A backlog from a fault drains by itself while few jobs arrive. Refusing them would gain little.
+        self.drain.take_if(|_| left == 0);
+        if self.drain.is_none() && is_behind(left, acknowledged, slots) {
+            // A backlog drains by itself while few jobs arrive. Refusing them would gain little.
             let arrived = waiting_since(now).saturating_sub(left);
             if 2 * arrived > acknowledged || self.limit(now).is_some() {
                 self.mark_busy(now, slots);
@@ -134,10 +165,14 @@ impl Context {
         slots: usize,
         arrivals: impl Iterator<Item = Time> + Clone,
     ) {
+        self.drain = self.drain.and_then(|drain| {
+            let allowance = drain.allowance.checked_sub(1)?;
+            (now < drain.until).then_some(Drain { allowance, ..drain })
+        });
         let is_old = |at: &Time| now.since(*at) >= round * BACKLOG_ROUNDS;
         let has_worked =
             self.recent.front().is_some_and(is_old) && !is_old(&self.last_acknowledged);
-        if !has_worked || self.limit(now).is_some() {
+        if !has_worked || self.drain.is_some() || self.limit(now).is_some() {
             return;
         }
         let acknowledged = self.recent.len() - self.recent.partition_point(is_old);
@@ -263,13 +298,56 @@ mod tests {
         ] {
             let mut context = Context::default();
             for at in acknowledgements {
-                context.acknowledged(ms(at), round, 12, |_| left);
+                let waiting = |before| if before < ms(3_000) { 0 } else { left };
+                context.acknowledged(ms(at), round, 12, waiting);
             }
             let arrivals = [vec![ms(3_000); left], vec![ms(4_900); new]].concat();
             context.check_backlog(ms(5_000), round, 12, arrivals.into_iter());
             let refusal = context.refuse(ms(5_000), || left + new);
             assert_eq!(refusal, limit, "{acknowledgements:?} {left} {new}");
         }
+    }
+
+    /// A job arrives every 200 ms while the driver is silent for 20 s. Returns the second of the first
+    /// refusal after that, with these times between arrivals and between acknowledgements.
+    fn first_refusal(arrival_ms: u64, driver_ms: u64, hang_up_ms: Option<u64>) -> Option<u64> {
+        let round = Duration::from_millis(800);
+        let mut busy = BusyContexts::default();
+        let mut waiting: VecDeque<_> = (0..20_000).step_by(200).map(ms).collect();
+        for at in (0..100_000_u64).step_by(10) {
+            let now = ms(20_000 + at);
+            if hang_up_ms == Some(at) {
+                busy.client_hung_up("etl");
+            }
+            let context = busy.entry(now, "etl");
+            if at.is_multiple_of(driver_ms) && waiting.pop_front().is_some() {
+                let older = |time| waiting.partition_point(|arrived| *arrived < time);
+                context.acknowledged(now, round, 2_000, older);
+            }
+            if at.is_multiple_of(arrival_ms) {
+                context.check_backlog(now, round, 2_000, waiting.iter().copied());
+                if context.refuse(now, || waiting.len()).is_some() {
+                    return Some(at / 1_000);
+                }
+                waiting.push_back(now);
+            }
+        }
+        None
+    }
+
+    #[test]
+    fn a_faults_backlog_may_drain_slowly() {
+        for driver_ms in [20, 100, 130, 150] {
+            assert_eq!(first_refusal(200, driver_ms, None), None, "{driver_ms}");
+        }
+    }
+
+    #[test]
+    fn a_faults_backlog_hides_no_overload() {
+        assert_eq!(first_refusal(10, 100, None), Some(0), "a flood");
+        assert_eq!(first_refusal(100, 200, None), Some(6), "it grows");
+        assert_eq!(first_refusal(200, 200, None), Some(60), "it stands");
+        assert_eq!(first_refusal(200, 150, Some(3_000)), Some(3), "a hang-up");
     }
 
     #[test]

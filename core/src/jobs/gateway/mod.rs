@@ -225,6 +225,9 @@ impl Gateway {
         let Some(held) = self.held.remove(&request) else {
             return;
         };
+        if let Some(name) = held.unacknowledged_since.and(held.asked.shared_context()) {
+            self.busy_contexts.client_hung_up(name);
+        }
         let call = match held.asked {
             Request::Call(call) => Some(call),
             Request::Job(job) => job.into_creation().map(Creation::into_call),
