@@ -1,6 +1,6 @@
 //! Races of starting servers. The corpus has more of them, as schedules named `seed-join-*`.
 //!
-//! There is no Welcome message that could be lost or late (J24): the roster in the store admits a
+//! There is no Welcome message that could be lost or late (F2): the roster in the store admits a
 //! joiner, as one incarnation. So that case is tested with a roster that admits a joiner after it
 //! gave up.
 
@@ -33,10 +33,10 @@ fn joins(world: &World) -> Vec<(Identity, u64)> {
     all.collect()
 }
 
-/// J11: all start, the first seed node twenty seconds later. The others wait, and join the cluster
+/// F3: all start, the first seed node twenty seconds later. The others wait, and join the cluster
 /// that it bootstraps.
 #[test]
-fn j11_the_other_seeds_wait_for_a_first_seed_that_is_slower_by_twenty_seconds() {
+fn f3_the_other_seeds_wait_for_a_first_seed_that_is_slower_by_twenty_seconds() {
     for me in [2, 3] {
         let mut world = World::without_cluster(&s(me));
         world.pass(secs(20));
@@ -51,9 +51,9 @@ fn j11_the_other_seeds_wait_for_a_first_seed_that_is_slower_by_twenty_seconds() 
     }
 }
 
-/// J11, for a cluster that was there before: bootstrap again by the first seed, in its turn.
+/// F4, for a cluster that was there before: bootstrap again by the first seed, in its turn.
 #[test]
-fn j11_after_a_restart_of_all_the_others_wait_for_the_first_seed_to_found_again() {
+fn f4_after_a_restart_of_all_the_others_wait_for_the_first_seed_to_found_again() {
     for me in [2, 3] {
         let mut world = World::newcomer(&reborn(me), &[1, 2, 3], 1);
         world.pass(secs(29));
@@ -68,10 +68,10 @@ fn j11_after_a_restart_of_all_the_others_wait_for_the_first_seed_to_found_again(
     }
 }
 
-/// J18: it is only joining, so its Nack does not keep another server from bootstrapping again.
+/// F2, F5: it is only joining, so its Nack does not keep another server from bootstrapping again.
 /// After that it joins as a new incarnation.
 #[test]
-fn j18_a_joiner_whose_member_restarts_says_that_it_is_only_joining_and_comes_again() {
+fn f5_a_joiner_whose_member_restarts_says_that_it_is_only_joining_and_comes_again() {
     let mut world = World::newcomer(&s(2), &[1], 1);
     answers(&mut world, &s(1));
     assert_eq!(joins(&world), [(s(1), 3)]);
@@ -94,9 +94,9 @@ fn j18_a_joiner_whose_member_restarts_says_that_it_is_only_joining_and_comes_aga
     assert_eq!(joins(&again), [(reborn(1), 4)]);
 }
 
-/// J18, from the other side: the Nack of a joining server is ignored.
+/// F5, from the other side: the Nack of a joining server is ignored.
 #[test]
-fn j18_a_restarted_member_founds_its_own_roster_again_whatever_a_joiner_says() {
+fn f5_a_restarted_member_founds_its_own_roster_again_whatever_a_joiner_says() {
     let mut world = World::newcomer(&reborn(1), &[1], 1);
     assert_eq!(world.listed(), [reborn(1)]);
     asks_to_join(&mut world, &s(2), 3);
@@ -109,10 +109,10 @@ fn j18_a_restarted_member_founds_its_own_roster_again_whatever_a_joiner_says() {
     assert_eq!(world.listed(), [reborn(1), reborn(2)]);
 }
 
-/// J24: a roster admits a joiner after it gave up. That does not admit its next incarnation, which
+/// F2: a roster admits a joiner after it gave up. That does not admit its next incarnation, which
 /// joins in the successor of that roster.
 #[test]
-fn j24_a_listing_that_comes_after_the_joiner_gave_up_is_not_taken_for_its_next_life() {
+fn f2_a_listing_that_comes_after_the_joiner_gave_up_is_not_taken_for_its_next_life() {
     let mut world = World::newcomer(&reborn(3), &[1, 2], 1);
     world.lists(&[s(1), s(2), s(3)]);
     let listed = |event: &ClusterEvent| matches!(event, ClusterEvent::Listed { .. });
@@ -123,10 +123,10 @@ fn j24_a_listing_that_comes_after_the_joiner_gave_up_is_not_taken_for_its_next_l
     assert!(world.events.iter().any(listed) && world.server.view(world.now).ready);
 }
 
-/// J24, when the next incarnation has already sent its Join: that Join is void, and another
+/// F2, when the next incarnation has already sent its Join: that Join is void, and another
 /// incarnation retries.
 #[test]
-fn j24_a_late_listing_of_the_former_life_voids_the_join_of_the_next_one() {
+fn f2_a_late_listing_of_the_former_life_voids_the_join_of_the_next_one() {
     let mut world = World::newcomer(&reborn(3), &[1, 2], 1);
     answers(&mut world, &s(1));
     world.lists(&[s(1), s(2), s(3)]);
@@ -146,10 +146,10 @@ pub(super) fn warnings(world: &World) -> Vec<&str> {
     all.collect()
 }
 
-/// J26: of two servers at one address (misconfigured), at most one is a member, and a warning is
+/// F2: of two servers at one address (misconfigured), at most one is a member, and a warning is
 /// logged.
 #[test]
-fn j26_of_two_servers_with_one_address_at_most_one_is_listed_and_it_is_said_aloud() {
+fn f2_of_two_servers_with_one_address_at_most_one_is_listed_and_it_is_said_aloud() {
     let mut world = World::member(1, &[1, 2], 1);
     for joiner in [s(3), reborn(3)] {
         world.meets(&joiner);
@@ -176,7 +176,7 @@ fn j26_of_two_servers_with_one_address_at_most_one_is_listed_and_it_is_said_alou
 
 /// A restart is not a second server: the old incarnation sends no heartbeat after the new one.
 #[test]
-fn j26_a_restarted_server_is_not_taken_for_a_second_one() {
+fn f2_a_restarted_server_is_not_taken_for_a_second_one() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.silence(&s(3));
     world.meets(&reborn(3));
@@ -191,10 +191,10 @@ fn j26_a_restarted_server_is_not_taken_for_a_second_one() {
     assert_eq!(warnings(&world), [""; 0]);
 }
 
-/// J30: the leader leaves while a server joins. The next leader admits it, in the successor of the
+/// F2: the leader leaves while a server joins. The next leader admits it, in the successor of the
 /// roster without the old leader.
 #[test]
-fn j30_when_the_leader_leaves_the_next_one_lists_the_joiner() {
+fn f2_when_the_leader_leaves_the_next_one_lists_the_joiner() {
     let mut world = World::member(2, &[1, 2], 2);
     world.meets(&s(3));
     asks_to_join(&mut world, &s(3), 3);
@@ -215,9 +215,9 @@ fn j30_when_the_leader_leaves_the_next_one_lists_the_joiner() {
     assert_eq!(world.listed(), [s(2), reborn(3)]);
 }
 
-/// J30, as the joiner sees it.
+/// F2, as the joiner sees it.
 #[test]
-fn j30_a_joiner_whose_leader_left_joins_through_the_next_one() {
+fn f2_a_joiner_whose_leader_left_joins_through_the_next_one() {
     let mut world = World::newcomer(&s(3), &[1, 2], 2);
     answers(&mut world, &s(1));
     answers(&mut world, &s(2));

@@ -5,7 +5,7 @@
 //! downs the whole cluster, the survivors only wait. Every side counts the members of the same roster
 //! in the store, so no side has to allow for members that only another one knows.
 //!
-//! K1 to K10 are the cases in `core/tests/testdata/keep_oldest.txt`.
+//! The numbered cases are those of `core/tests/testdata/keep_oldest.txt`.
 
 use crate::identity::Identity;
 use crate::planted::planted;
@@ -25,9 +25,9 @@ pub fn is_preferred(roster: &Roster, connected: &BTreeSet<Identity>, down_if_alo
     if connected.contains(oldest) {
         let alone = here == 1 && elsewhere >= 2;
         planted!(AloneOffByOne => let alone = here == 1 && elsewhere >= 1);
-        !(down_if_alone && alone) // K1, K2, K4, K5, K10; alone: K3
+        !(down_if_alone && alone) // Cases 1, 2, 4, 5, 10; alone: 3
     } else {
-        down_if_alone && elsewhere == 1 && here >= 2 // K3, K6; else K1, K2, K4, K7, K8, K9
+        down_if_alone && elsewhere == 1 && here >= 2 // Cases 3, 6; else 1, 2, 4, 7, 8, 9
     }
 }
 
