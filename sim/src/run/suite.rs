@@ -157,9 +157,14 @@ impl Suite {
 /// # Errors
 /// The file cannot be read, or is invalid; the error names file, line, key and what was expected.
 pub fn read_schedule(file: &Path) -> Result<Schedule, String> {
-    let name = file.display().to_string();
     let text = read_text(file).map_err(|error| format!("{error:#}"))?;
-    let mut schedule = format::read(&name, &text).map_err(|error| error.to_string())?;
+    parse_schedule(file, &text)
+}
+
+/// The same for the text of that file.
+pub(crate) fn parse_schedule(file: &Path, text: &str) -> Result<Schedule, String> {
+    let name = file.display().to_string();
+    let mut schedule = format::read(&name, text).map_err(|error| error.to_string())?;
     if schedule.name.is_empty() {
         schedule.name = file.file_stem().unwrap_or_default().display().to_string();
     }
