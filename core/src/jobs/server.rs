@@ -138,7 +138,7 @@ impl JobService {
                 let answer = Answer::NotReady { reason };
                 node.emit(Output::Answer { request, answer });
             }
-            _ => self.gateway.take(node, command, None),
+            _ => self.gateway.accept(node, command, None),
         }
     }
 }

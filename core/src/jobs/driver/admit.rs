@@ -2,7 +2,7 @@
 
 use super::attempt::Engine;
 use super::ending::Reason;
-use super::env::{Env, look};
+use super::env::{Env, read_record};
 use super::listing::{Rest, Scope};
 use super::moving::holds_jobs;
 use super::queue::{Queue, queue_of};
@@ -28,7 +28,7 @@ impl Jobs {
         let mut places = places.saturating_sub(self.waiting());
         let mut has_all = true;
         for (key, stored) in found.in_folder(&folder) {
-            let record = match look::<JobRecord>(found, key, "a job") {
+            let record = match read_record::<JobRecord>(found, key, "a job") {
                 Ok(Some(record)) => record,
                 Ok(None) => continue,
                 Err(error) => {
@@ -49,11 +49,11 @@ impl Jobs {
                 continue;
             }
             present.insert(record.value.id.clone());
-            has_all &= self.found(record, &mut places, env);
+            has_all &= self.on_job_found(record, &mut places, env);
         }
-        let looked_for: Vec<JobId> = match scope {
+        let expected: Vec<JobId> = match scope {
             Scope::Page(page) => {
-                let next = behind(page, &folder, found);
+                let next = next_page(page, &folder, found);
                 let last = next.as_ref().map(|next| next.after.clone());
                 env.listing.turn(match next {
                     _ if !has_all => Rest::OfPage,
@@ -67,9 +67,9 @@ impl Jobs {
                 named.union(&self.asked).cloned().collect()
             }
         };
-        for id in looked_for.iter().filter(|id| !present.contains(*id)) {
+        for id in expected.iter().filter(|id| !present.contains(*id)) {
             let done = found.records.contains_key(&env.layout.done(id));
-            self.absent(id, done, env);
+            self.on_job_missing(id, done, env);
         }
         if matches!(scope, Scope::Named(_)) {
             for (id, job) in &mut self.table {
@@ -91,9 +91,9 @@ impl Jobs {
     }
 
     /// Adds or updates a job that was read; `false` if there is no room for it.
-    fn found(&mut self, found: Versioned<JobRecord>, places: &mut usize, env: &Env) -> bool {
+    fn on_job_found(&mut self, found: Versioned<JobRecord>, places: &mut usize, env: &Env) -> bool {
         let id = found.value.id.clone();
-        if self.is_over(&id) {
+        if self.has_ended(&id) {
             return true;
         }
         self.seen = true;
@@ -131,7 +131,7 @@ impl Jobs {
     }
 
     /// Handles a job whose record is gone: its end was stored, or another process removed it.
-    fn absent(&mut self, id: &JobId, done: bool, env: &mut Env) {
+    fn on_job_missing(&mut self, id: &JobId, done: bool, env: &mut Env) {
         let asked = self.asked.contains(id);
         let Some(job) = self.table.get_mut(id) else {
             return;
@@ -175,7 +175,7 @@ impl Jobs {
     /// The waiting jobs that get the free slots, out of `slots` in total.
     fn next_to_start(&mut self, slots: usize) -> BTreeSet<JobId> {
         planted!(SlotTooMany if slots > 0 => let slots = slots.saturating_add(1));
-        let free = slots.saturating_sub(self.engaged());
+        let free = slots.saturating_sub(self.slots_in_use());
         let waits = |job: &&Job| {
             let is_killed = job.record.kill;
             planted!(KillForgotten => let is_killed = false);
@@ -243,7 +243,7 @@ impl Jobs {
         }
         self.queue = queue;
         if self.waiting() < queue_of(env).saturating_add(WAITING_MAX / 2) {
-            env.listing.go_on();
+            env.listing.resume();
             if std::mem::take(&mut self.more) {
                 env.listing.mark();
             }
@@ -274,14 +274,14 @@ impl Job {
 }
 
 /// The next page, if there is one.
-fn behind(page: &Page, folder: &Key, found: &Snapshot) -> Option<Page> {
+fn next_page(page: &Page, folder: &Key, found: &Snapshot) -> Option<Page> {
     let mut asked = Query::default();
     asked.pages.insert(folder.clone(), page.clone());
     asked.next_pages(found)?.pages.remove(folder)
 }
 
 /// The error of a job whose context ended unexpectedly.
-pub(super) fn unexpected(env: &Env, cause: Option<&JobError>) -> JobError {
+pub(super) fn termination_error(env: &Env, cause: Option<&JobError>) -> JobError {
     let cause = cause.cloned().unwrap_or_default();
     if cause.error_class == MOVE_ERROR_CLASS {
         return cause;

@@ -3,7 +3,7 @@
 
 use super::broken_host::engine_failure;
 use super::ending::{Reason, stops_on_job_error};
-use super::env::{Env, look};
+use super::env::{Env, read_record};
 use super::expiry::Expiry;
 use super::life::{DriverStatus, WriteResult};
 use super::listing::Scope;
@@ -136,13 +136,13 @@ impl Attempt {
         if read < self.reads_from {
             return None;
         }
-        let fate = self.fence(found, env).or_else(|| context_over(found, env));
-        planted!(DriverIgnoresFence if fate.is_some() => return None);
-        if fate.is_some() {
-            return self.soften(fate);
+        let end = self.fence(found, env).or_else(|| context_over(found, env));
+        planted!(DriverIgnoresFence if end.is_some() => return None);
+        if end.is_some() {
+            return self.unless_ending(end);
         }
         let key = env.keys.life.clone();
-        match look::<LifeRecord>(found, &key, "a driver's status") {
+        match read_record::<LifeRecord>(found, &key, "a driver's status") {
             Ok(Some(life)) => end_of(self.life.observe(life, read, env)),
             Ok(None) => Some(AttemptEnd::Lost(format!("`{key}` is gone"))),
             Err(error) => {
@@ -160,18 +160,18 @@ impl Attempt {
         scope: &Scope,
         env: &mut Env,
     ) -> Option<AttemptEnd> {
-        let fate = self
+        let end = self
             .fence(found, env)
-            .or_else(|| self.went_back(found, env));
-        if fate.is_none() {
+            .or_else(|| self.check_rollback(found, env));
+        if end.is_none() {
             self.jobs.observe(found, read, scope, env);
         }
-        self.soften(fate)
+        self.unless_ending(end)
     }
 
     /// F9: in a store that went back, jobs that have ended are open again, and must not start. The
     /// servers may all have been stopped, so this driver tells them by deleting `singleton` (F10).
-    fn went_back(&self, found: &Snapshot, env: &mut Env) -> Option<AttemptEnd> {
+    fn check_rollback(&self, found: &Snapshot, env: &mut Env) -> Option<AttemptEnd> {
         let key = &env.keys.life;
         let version = found.records.get(key)?.version;
         if version >= self.life_floor {
@@ -189,12 +189,12 @@ impl Attempt {
 
     /// Treats a lost fence as a normal end if the driver is reporting its own end. The holder ends
     /// an attempt once it has read that status, so nothing is left to write.
-    fn soften(&self, fate: Option<AttemptEnd>) -> Option<AttemptEnd> {
-        fate.map(|fate| {
+    fn unless_ending(&self, end: Option<AttemptEnd>) -> Option<AttemptEnd> {
+        end.map(|end| {
             if self.life.says_ended() {
                 AttemptEnd::Done
             } else {
-                fate
+                end
             }
         })
     }
@@ -266,7 +266,7 @@ impl Attempt {
     }
 
     /// Decides and writes. Returns how the attempt ended, once it has.
-    pub(super) fn pump(
+    pub(super) fn advance(
         &mut self,
         heard: Option<Time>,
         is_quiet: bool,
@@ -305,7 +305,8 @@ impl Attempt {
         let takes_jobs =
             self.engine.is_ready() && self.reason.is_none() && !self.expiry.is_due(env.now);
         let queue = takes_jobs.then_some(self.jobs.queue);
-        self.life.pump(self.fence, queue, &mut self.jobs.room, env);
+        self.life
+            .advance(self.fence, queue, &mut self.jobs.room, env);
         if !is_settled {
             self.jobs.write(self.fence, env);
         }

@@ -80,7 +80,10 @@ impl Attempt {
         }
         let server = env.context().and_then(ContextRecord::server);
         let server = server.map_or_else(|| env.launch.identity.address.to_string(), str::to_owned);
-        *error = super::slots::cut(name_hosts(error.clone(), &[FailedHost { server, fault }]));
+        *error = super::slots::truncate_error(name_hosts(
+            error.clone(),
+            &[FailedHost { server, fault }],
+        ));
         true
     }
 }

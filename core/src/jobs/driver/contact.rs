@@ -145,7 +145,7 @@ impl Contact {
     }
 
     /// Dials if the set of servers changed. Sends a heartbeat if one is due or ownership changed.
-    pub(super) fn pump(&mut self, owns: bool, env: &mut Env) {
+    pub(super) fn advance(&mut self, owns: bool, env: &mut Env) {
         let news = std::mem::replace(&mut self.owned, owns) != owns;
         let is_due = news || env.now >= self.cadence.due(env.config.times());
         if is_due || !self.may_postpone() {

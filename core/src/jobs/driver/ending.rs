@@ -1,8 +1,8 @@
 //! Why a context ends, and the errors that report it.
 
-use super::admit::unexpected;
+use super::admit::termination_error;
 use super::env::Env;
-use super::slots::{Job, Jobs, Outcome, Stage, cut};
+use super::slots::{Job, Jobs, Outcome, Stage, truncate_error};
 use crate::config::switch;
 use crate::identity::JobId;
 use crate::planted::planted;
@@ -39,7 +39,7 @@ impl Reason {
             | Self::Terminated(error)
             | Self::EngineDied(error)
             | Self::HostFailed(error)
-            | Self::ApplicationFailed(error) => Some(cut(error.clone())),
+            | Self::ApplicationFailed(error) => Some(truncate_error(error.clone())),
         };
         planted!(ExpiryIsFailure if *self == Self::Expired =>
             let error = Some(JobError::new("", "Context expired")));
@@ -69,7 +69,7 @@ impl Reason {
             Self::Terminated(error)
             | Self::EngineDied(error)
             | Self::HostFailed(error)
-            | Self::ApplicationFailed(error) => unexpected(env, Some(error)),
+            | Self::ApplicationFailed(error) => termination_error(env, Some(error)),
         }
     }
 

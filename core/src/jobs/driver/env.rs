@@ -169,7 +169,7 @@ impl Env {
 ///
 /// # Errors
 /// The record exists but cannot be decoded.
-pub(super) fn look<T: Record>(
+pub(super) fn read_record<T: Record>(
     found: &Snapshot,
     key: &Key,
     what: &'static str,

@@ -72,7 +72,7 @@ impl Jobs {
         match outcome {
             CommitOutcome::Committed { .. } => {
                 let id = id.clone();
-                self.carried_out(&id, write);
+                self.apply_write(&id, write);
             }
             CommitOutcome::Refused { operation } => {
                 job.index_missing |= write.step == Step::End && *operation == INDEX_OPERATION;
@@ -100,7 +100,7 @@ impl Jobs {
         true
     }
 
-    fn carried_out(&mut self, id: &JobId, write: JobWrite) {
+    fn apply_write(&mut self, id: &JobId, write: JobWrite) {
         match (write.step, self.table.get_mut(id)) {
             (Step::Queue | Step::Number | Step::Run, Some(job)) => {
                 if write.step == Step::Queue {
@@ -158,11 +158,11 @@ fn end(id: &JobId, job: &Job, fence: Version, env: &mut Env) -> Transaction {
         Stage::Ending(outcome) => outcome.clone(),
         Stage::Refusing(refusal) => Outcome::failed(job.record.refused(refusal), env.stamp()),
         Stage::Waiting | Stage::Numbering | Stage::Started | Stage::Running | Stage::Vanished => {
-            unfit(id, env)
+            too_large(id, env)
         }
     };
-    let mut record = ended(job, outcome, env);
-    let transaction = moved(&record, job, fence, env);
+    let mut record = terminal_record(job, outcome, env);
+    let transaction = move_to_done(&record, job, fence, env);
     if over_bounds(&transaction).is_none() {
         return transaction;
     }
@@ -170,16 +170,16 @@ fn end(id: &JobId, job: &Job, fence: Version, env: &mut Env) -> Transaction {
         "what is to be stored of job {id} is over the bound of a transaction: its result or error \
          is replaced by a note"
     ));
-    record = ended(job, unfit(id, env), env);
-    let transaction = moved(&record, job, fence, env);
+    record = terminal_record(job, too_large(id, env), env);
+    let transaction = move_to_done(&record, job, fence, env);
     if over_bounds(&transaction).is_none() {
         return transaction;
     }
     record.config = Payload::Inline("{}".to_owned());
-    moved(&record, job, fence, env)
+    move_to_done(&record, job, fence, env)
 }
 
-fn unfit(id: &JobId, env: &Env) -> Outcome {
+fn too_large(id: &JobId, env: &Env) -> Outcome {
     let text = format!(
         "the record of job {id} is over the bound of a transaction of the store: return less, or \
          write large results to files"
@@ -187,7 +187,7 @@ fn unfit(id: &JobId, env: &Env) -> Outcome {
     Outcome::failed(JobError::new("doyen.RecordTooLarge", text), env.stamp())
 }
 
-fn ended(job: &Job, outcome: Outcome, env: &Env) -> JobRecord {
+fn terminal_record(job: &Job, outcome: Outcome, env: &Env) -> JobRecord {
     let ran = job.ran;
     planted!(RanByRecord => let ran = job.record.state == JobState::Running);
     let mut record = JobRecord {
@@ -208,18 +208,18 @@ fn ended(job: &Job, outcome: Outcome, env: &Env) -> JobRecord {
     record
 }
 
-fn moved(record: &JobRecord, job: &Job, fence: Version, env: &mut Env) -> Transaction {
+fn move_to_done(record: &JobRecord, job: &Job, fence: Version, env: &mut Env) -> Transaction {
     let (context, layout, owner) = (&env.launch.context, &env.layout, &env.keys.owner);
-    let moved = env
+    let transaction = env
         .outbox
         .transaction()
         .check(owner.clone(), fence)
         .delete(layout.job(context, &record.id), job.version);
-    let moved = if job.index_missing || record.rewritten {
-        moved
+    let transaction = if job.index_missing || record.rewritten {
+        transaction
     } else {
-        moved.delete_any(layout.job_context(&record.id))
+        transaction.delete_any(layout.job_context(&record.id))
     };
     let done = layout.done(&record.id);
-    create_final(moved, layout, done, record, record.ended)
+    create_final(transaction, layout, done, record, record.ended)
 }

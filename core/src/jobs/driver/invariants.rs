@@ -41,12 +41,15 @@ impl Attempt {
         let slots = env.config.limits().jobs_per_context as usize;
         assert!(jobs.busy() <= slots, "J2: a job runs only in a slot");
         if self.engine.is_ready() && jobs.waiting() > 0 && !jobs.is_blocked() && !holds_jobs(env) {
-            assert!(jobs.engaged() >= slots, "J2: no job waits for a free slot");
+            assert!(
+                jobs.slots_in_use() >= slots,
+                "J2: no job waits for a free slot"
+            );
         }
         let writes = jobs.table.values().filter(|job| job.write.is_some());
         assert_eq!(writes.count(), env.window.in_flight(), "A6");
         for (id, job) in &jobs.table {
-            assert!(!jobs.is_over(id), "an ended job does not come back");
+            assert!(!jobs.has_ended(id), "an ended job does not come back");
             self.check_job(job, env);
         }
     }

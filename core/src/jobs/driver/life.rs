@@ -133,7 +133,7 @@ impl DriverStatus {
     /// Writes if the status changed, a store heartbeat is due, or the queue credits should be
     /// redistributed. A context that accepts no jobs has no `queue`, and its credits are revoked:
     /// servers queue jobs by themselves for as long as the record offers credits.
-    pub(super) fn pump(
+    pub(super) fn advance(
         &mut self,
         fence: Version,
         queue: Option<Queue>,

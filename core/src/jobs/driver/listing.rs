@@ -53,7 +53,7 @@ struct Round {
     is_begun: bool,
     /// The read that began it.
     began: Option<Answered>,
-    /// Whether its next read waits for [`Listing::go_on`].
+    /// Whether its next read waits for [`Listing::resume`].
     pauses: bool,
 }
 
@@ -108,7 +108,7 @@ impl Listing {
     }
 
     /// There is room again for the page's remaining jobs.
-    pub(super) fn go_on(&mut self) {
+    pub(super) fn resume(&mut self) {
         if let Some(round) = &mut self.round {
             round.pauses = false;
         }
@@ -291,7 +291,7 @@ mod tests {
         read(&mut listing, 2, true);
         listing.turn(Rest::OfPage);
         assert!(!listing.is_wanted() && listing.answered().is_none());
-        listing.go_on();
+        listing.resume();
         assert_eq!(read(&mut listing, 3, true).1, Scope::Page(page("m")));
         listing.turn(Rest::OfPage);
         listing.mark();

@@ -112,7 +112,7 @@ impl DriverProcess {
             secret: None,
         };
         driver.env.records.mark();
-        driver.pump(false);
+        driver.advance(false);
         driver
     }
 
@@ -144,7 +144,7 @@ impl DriverProcess {
             // Heartbeats are for servers; timeouts are handled below.
             Input::Beat(_) | Input::Timeout => {}
         }
-        self.pump(is_quiet);
+        self.advance(is_quiet);
     }
 
     /// See [`crate::process::Process::poll_output`].
@@ -258,8 +258,8 @@ impl DriverProcess {
                 self.taken(taken);
             }
             Phase::Owning(attempt) => {
-                let fate = attempt.committed(ticket, outcome, &mut self.env);
-                self.meet(fate);
+                let end = attempt.committed(ticket, outcome, &mut self.env);
+                self.end_attempt(end);
             }
             Phase::Fenced { .. } | Phase::Stopped => {}
         }
@@ -289,8 +289,8 @@ impl DriverProcess {
         }
     }
 
-    fn meet(&mut self, fate: Option<AttemptEnd>) {
-        match fate {
+    fn end_attempt(&mut self, end: Option<AttemptEnd>) {
+        match end {
             None => {}
             Some(AttemptEnd::Done) => self.stop(StopReason::DriverDone),
             Some(AttemptEnd::Lost(why)) => self.lose(why),
@@ -332,7 +332,7 @@ impl DriverProcess {
 
     /// Does whatever is due. `is_quiet` means that the input changed nothing about jobs, the engine
     /// or store operations.
-    fn pump(&mut self, is_quiet: bool) {
+    fn advance(&mut self, is_quiet: bool) {
         let is_quiet = !self.env.store.tick(self.env.now) && is_quiet;
         match &mut self.phase {
             Phase::Stopped => return,
@@ -344,8 +344,8 @@ impl DriverProcess {
                 }
             }
             Phase::Owning(attempt) => {
-                let fate = attempt.pump(self.contact.confirmed(), is_quiet, &mut self.env);
-                self.meet(fate);
+                let end = attempt.advance(self.contact.confirmed(), is_quiet, &mut self.env);
+                self.end_attempt(end);
             }
             Phase::Fenced { what, until } => {
                 if self.env.now >= *until {
@@ -361,7 +361,7 @@ impl DriverProcess {
             self.contact.cadence.note_work(self.env.now);
         }
         let owns = self.owns();
-        self.contact.pump(owns, &mut self.env);
+        self.contact.advance(owns, &mut self.env);
         self.send_reads();
         #[cfg(debug_assertions)]
         self.check_invariants();

@@ -22,7 +22,7 @@ impl Attempt {
         let Some(request) = env.context().and_then(ContextRecord::current_move) else {
             return;
         };
-        let is_idle = self.jobs.engaged() == 0 && !self.has_clients;
+        let is_idle = self.jobs.slots_in_use() == 0 && !self.has_clients;
         planted!(MovesWhileBusy => let is_idle = true);
         let is_late = request
             .deadline

@@ -76,8 +76,8 @@ impl DriverProcess {
             self.observe(&found, read);
         }
         if let (Some((read, scope)), Phase::Owning(attempt)) = (listing, &mut self.phase) {
-            let fate = attempt.list(&found, read, &scope, &mut self.env);
-            self.meet(fate);
+            let end = attempt.list(&found, read, &scope, &mut self.env);
+            self.end_attempt(end);
         }
     }
 
@@ -93,8 +93,8 @@ impl DriverProcess {
                 self.taken(taken);
             }
             Phase::Owning(attempt) => {
-                let fate = attempt.observe(found, read, &mut self.env);
-                self.meet(fate);
+                let end = attempt.observe(found, read, &mut self.env);
+                self.end_attempt(end);
             }
             Phase::Fenced { .. } | Phase::Stopped => {}
         }

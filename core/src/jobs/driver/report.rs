@@ -4,7 +4,7 @@ use super::attempt::{Attempt, Engine};
 use super::ending::{Reason, stopped_by};
 use super::env::Env;
 use super::restart::ENGINE_ENDED;
-use super::slots::{Outcome, Stage, cut};
+use super::slots::{Outcome, Stage, truncate_error};
 use crate::identity::JobId;
 use crate::input::EffectReport;
 use crate::records::host_fault::HostFault;
@@ -33,7 +33,7 @@ impl Attempt {
             }
             EffectReport::JobRefused { job, refusal } => self.refused(&job, refusal, env),
             EffectReport::JobFinished { job, result } => {
-                self.over(&job, Outcome::finished(result, env.stamp()));
+                self.end_job(&job, Outcome::finished(result, env.stamp()));
             }
             EffectReport::JobFailed { job, error } => self.failed(&job, error, None, env),
             EffectReport::JobExited { job, code, error } => {
@@ -49,7 +49,7 @@ impl Attempt {
                     Some(reason) if !asked => Outcome::failed(reason.job_error(env), env.stamp()),
                     Some(_) | None => Outcome::killed(&job, &rung, env.stamp()),
                 };
-                self.over(&job, outcome);
+                self.end_job(&job, outcome);
             }
             // These reports are for servers.
             EffectReport::Launched { .. }
@@ -60,10 +60,12 @@ impl Attempt {
 
     fn refused(&mut self, id: &JobId, refusal: JobRefusal, env: &mut Env) {
         let mut refusal = match refusal {
-            JobRefusal::ValidationFailed { error } => {
-                JobRefusal::ValidationFailed { error: cut(error) }
-            }
-            JobRefusal::LoadingFailed { error } => JobRefusal::LoadingFailed { error: cut(error) },
+            JobRefusal::ValidationFailed { error } => JobRefusal::ValidationFailed {
+                error: truncate_error(error),
+            },
+            JobRefusal::LoadingFailed { error } => JobRefusal::LoadingFailed {
+                error: truncate_error(error),
+            },
             other @ (JobRefusal::NoSlots { .. }
             | JobRefusal::ClassNotFound
             | JobRefusal::WrongType
@@ -135,11 +137,11 @@ impl Attempt {
             exit_code,
             ..Outcome::failed(error, env.stamp())
         };
-        self.over(id, outcome);
+        self.end_job(id, outcome);
     }
 
     /// A job that the engine had has ended.
-    fn over(&mut self, id: &JobId, outcome: Outcome) {
+    fn end_job(&mut self, id: &JobId, outcome: Outcome) {
         let Some(job) = self.jobs.table.get_mut(id) else {
             return;
         };

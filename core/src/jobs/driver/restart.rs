@@ -1,7 +1,7 @@
 //! A driver's part of a restart policy: it keeps its lease, and leaves interrupted jobs to the
 //! next attempt (rules E7, J6).
 
-use super::admit::unexpected;
+use super::admit::termination_error;
 use super::attempt::{Attempt, Engine, STOP_TIMEOUT};
 use super::ending::Reason;
 use super::env::Env;
@@ -127,6 +127,6 @@ pub(super) fn first_stage(job: &JobRecord, env: &Env) -> Stage {
     if attempts_of(job) == 0 || (env.policy.is_some() && !job.sync) {
         Stage::Waiting
     } else {
-        Stage::Ending(Outcome::failed(unexpected(env, None), env.stamp()))
+        Stage::Ending(Outcome::failed(termination_error(env, None), env.stamp()))
     }
 }

@@ -62,7 +62,7 @@ impl Outcome {
         Self {
             state: JobState::Error,
             result: None,
-            error: Some(cut(error)),
+            error: Some(truncate_error(error)),
             exit_code: None,
             ended,
         }
@@ -80,7 +80,7 @@ impl Outcome {
 
 /// Truncates an error's texts to their limits: keeps the head of the message and the tail of the
 /// stack.
-pub(super) fn cut(mut error: JobError) -> JobError {
+pub(super) fn truncate_error(mut error: JobError) -> JobError {
     for text in [&mut error.message, &mut error.error_class] {
         let end = text.floor_char_boundary(MESSAGE_BYTES_MAX.min(text.len()));
         text.truncate(end);
@@ -212,8 +212,8 @@ impl Job {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Jobs {
     pub(super) table: BTreeMap<JobId, Job>,
-    over: BTreeSet<JobId>,
-    over_order: VecDeque<JobId>,
+    ended: BTreeSet<JobId>,
+    ended_order: VecDeque<JobId>,
     /// The jobs whose `done` records the outstanding read asks for.
     pub(super) asked: BTreeSet<JobId>,
     /// There was no room for jobs that events named.
@@ -241,7 +241,7 @@ impl Jobs {
     }
 
     /// Jobs that hold a slot: those in the engine, and those whose end is not stored yet.
-    pub(super) fn engaged(&self) -> usize {
+    pub(super) fn slots_in_use(&self) -> usize {
         let holds =
             |job: &&Job| job.is_busy() || matches!(job.stage, Stage::Numbering | Stage::Ending(_));
         self.table.values().filter(holds).count()
@@ -263,29 +263,29 @@ impl Jobs {
     pub(super) fn settle(&mut self, id: &JobId) {
         self.table.remove(id);
         self.settled = true;
-        if self.over.insert(id.clone()) {
-            self.over_order.push_back(id.clone());
+        if self.ended.insert(id.clone()) {
+            self.ended_order.push_back(id.clone());
         }
-        if self.over_order.len() > ENDED_MAX
-            && let Some(oldest) = self.over_order.pop_front()
+        if self.ended_order.len() > ENDED_MAX
+            && let Some(oldest) = self.ended_order.pop_front()
         {
-            self.over.remove(&oldest);
+            self.ended.remove(&oldest);
         }
     }
 
     /// Whether this driver saw the job's end.
-    pub(super) fn is_over(&self, id: &JobId) -> bool {
-        self.over.contains(id)
+    pub(super) fn has_ended(&self, id: &JobId) -> bool {
+        self.ended.contains(id)
     }
 
     /// Whether changes of its record can be ignored.
     pub(super) fn is_settled(&self, id: &JobId) -> bool {
-        self.is_over(id) && !self.table.contains_key(id)
+        self.has_ended(id) && !self.table.contains_key(id)
     }
 
     /// The next job whose postponed read is due.
     pub(super) fn next_echo(&mut self, now: Time) -> Option<JobId> {
-        (self.echoes).pop(now, |id| self.over.contains(id))
+        (self.echoes).pop(now, |id| self.ended.contains(id))
     }
 
     /// The jobs whose outcome must be looked up.
@@ -302,9 +302,9 @@ impl Jobs {
 #[cfg(debug_assertions)]
 impl Jobs {
     pub(super) fn check_invariants(&self) {
-        assert_eq!(self.over.len(), self.over_order.len());
-        assert!(self.over.len() <= ENDED_MAX);
-        assert_eq!(self.settled, !self.over.is_empty());
+        assert_eq!(self.ended.len(), self.ended_order.len());
+        assert!(self.ended.len() <= ENDED_MAX);
+        assert_eq!(self.settled, !self.ended.is_empty());
         assert!(self.seen || self.table.is_empty());
         assert!(self.asked.len() <= IN_DOUBT_MAX, "V2");
         self.echoes.check_invariants();

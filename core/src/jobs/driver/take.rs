@@ -8,7 +8,7 @@
 //! | nobody owns it, the intent is ours | take |
 
 use super::DriverLaunch;
-use super::env::{Env, Keys, look};
+use super::env::{Env, Keys, read_record};
 use super::life::DriverStatus;
 use crate::input::Ticket;
 use crate::planted::planted;
@@ -41,7 +41,7 @@ pub(super) fn standing(
     key: &Key,
     found: &Snapshot,
 ) -> Result<Ownership, RecordError> {
-    let Some(owner) = look::<OwnerRecord>(found, key, "an owner")? else {
+    let Some(owner) = read_record::<OwnerRecord>(found, key, "an owner")? else {
         return Ok(Ownership::Lost(format!("`{key}` is gone")));
     };
     let lost = |why: String| {
@@ -97,7 +97,7 @@ enum Decision {
 /// A record that the decision depends on cannot be decoded.
 fn decide(launch: &DriverLaunch, keys: &Keys, found: &Snapshot) -> Result<Decision, RecordError> {
     let key = &keys.context;
-    let Some(context) = look::<ContextRecord>(found, key, "a context")? else {
+    let Some(context) = read_record::<ContextRecord>(found, key, "a context")? else {
         return Ok(Decision::Lost(format!("`{key}` is not there")));
     };
     if context.value.state.is_final() {
@@ -105,7 +105,7 @@ fn decide(launch: &DriverLaunch, keys: &Keys, found: &Snapshot) -> Result<Decisi
         return Ok(Decision::Lost(format!("`{key}` is {state} already")));
     }
     let standing = standing(launch, &keys.owner, found)?;
-    let life = look::<LifeRecord>(found, &keys.life, "a driver's status");
+    let life = read_record::<LifeRecord>(found, &keys.life, "a driver's status");
     Ok(match (standing, life) {
         (Ownership::Lost(why), _) => Decision::Lost(why),
         (_, Err(error)) => return Err(error),

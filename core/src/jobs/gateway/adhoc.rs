@@ -61,7 +61,7 @@ impl Creation {
     }
 
     /// Whether another request created this context.
-    pub(super) fn is_anothers(&self, context: &ContextId) -> bool {
+    pub(super) fn is_foreign(&self, context: &ContextId) -> bool {
         self.new.id.as_str() != context.as_str() && self.own.as_ref() != Some(context)
     }
 
@@ -75,28 +75,28 @@ impl Creation {
         may
     }
 
-    pub(super) fn go_on(&mut self, node: &mut NodeHandle<'_>) -> CreationStep {
-        let next = self.call.go_on(node);
+    pub(super) fn advance(&mut self, node: &mut NodeHandle<'_>) -> CreationStep {
+        let next = self.call.advance(node);
         self.step(next)
     }
 
-    pub(super) fn looked(&mut self, node: &mut NodeHandle<'_>, found: &Snapshot) -> CreationStep {
-        let next = self.call.looked(node, found);
+    pub(super) fn on_read(&mut self, node: &mut NodeHandle<'_>, found: &Snapshot) -> CreationStep {
+        let next = self.call.on_read(node, found);
         self.step(next)
     }
 
-    pub(super) fn committed(
+    pub(super) fn on_commit(
         &mut self,
         node: &mut NodeHandle<'_>,
         withdrawn: bool,
         outcome: &CommitOutcome,
     ) -> CreationStep {
-        let next = self.call.committed(node, withdrawn, outcome);
+        let next = self.call.on_commit(node, withdrawn, outcome);
         self.step(next)
     }
 
-    pub(super) fn expired(&mut self, node: &mut NodeHandle<'_>) -> CreationStep {
-        let next = self.call.expired(node);
+    pub(super) fn on_deadline(&mut self, node: &mut NodeHandle<'_>) -> CreationStep {
+        let next = self.call.on_deadline(node);
         self.step(next)
     }
 

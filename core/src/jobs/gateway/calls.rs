@@ -1,6 +1,6 @@
 //! Writes a context operation (a call), watches its record, and answers from it (rules C).
 
-use super::{KeyAnswer, LOOK_AGAIN, Next, RETRY_FIRST, create_key, read_key, watch};
+use super::{KeyAnswer, Next, POLL_INTERVAL, RETRY_FIRST, create_key, read_key, watch};
 use crate::identity::{CallId, ContextId};
 use crate::input::{NewCall, RequestKey};
 use crate::jobs::purpose::NodeHandle;
@@ -71,7 +71,7 @@ impl CallRequest {
     }
 
     /// A call that is written only while another request's idempotency key is free. The caller must
-    /// check that key itself, in the snapshot that it passes to `looked`.
+    /// check that key itself, in the snapshot that it passes to `on_read`.
     pub(super) fn unless(call: NewCall, deadline: Time, taken: Option<RequestKey>) -> Self {
         Self {
             unless: taken,
@@ -98,9 +98,9 @@ impl CallRequest {
         self.watched == self.call.id
     }
 
-    pub(super) fn go_on(&mut self, node: &mut NodeHandle<'_>) -> Next {
+    pub(super) fn advance(&mut self, node: &mut NodeHandle<'_>) -> Next {
         let Some(layout) = node.layout() else {
-            return Next::Again;
+            return Next::Retry;
         };
         match self.stage {
             Stage::Writing => Next::WriteWatched {
@@ -108,11 +108,11 @@ impl CallRequest {
                 live: layout.call(&self.call.id),
                 ended: layout.settled(&self.call.id),
             },
-            Stage::Waiting | Stage::Expiring => Next::Look(self.records(&layout)),
+            Stage::Waiting | Stage::Expiring => Next::Read(self.records(&layout)),
         }
     }
 
-    pub(super) fn committed(
+    pub(super) fn on_commit(
         &mut self,
         node: &mut NodeHandle<'_>,
         withdrawn: bool,
@@ -121,11 +121,11 @@ impl CallRequest {
         // A key that was not freed is found again by the next write.
         match self.release.take() {
             Some(Release::ToAnswer(failure)) => return Next::Answer(Answer::Call(failure)),
-            Some(Release::ToWrite) => return Next::Again,
+            Some(Release::ToWrite) => return Next::Retry,
             None => {}
         }
         let Some(layout) = node.layout() else {
-            return Next::Again;
+            return Next::Retry;
         };
         if withdrawn {
             planted!(UnknownIsExpired if *outcome == CommitOutcome::Unknown =>
@@ -133,7 +133,7 @@ impl CallRequest {
             return match outcome {
                 CommitOutcome::Committed { .. } => self.answer(CallOutcome::Expired),
                 // The record changed meanwhile: read it once more, then answer from its state.
-                CommitOutcome::Refused { .. } => Next::Look(self.records(&layout)),
+                CommitOutcome::Refused { .. } => Next::Read(self.records(&layout)),
                 CommitOutcome::Unknown | CommitOutcome::NotSent { .. } => {
                     Next::Answer(Answer::Unknown)
                 }
@@ -151,15 +151,15 @@ impl CallRequest {
             }
             // An attempt whose response was lost may have committed it, or its key is taken.
             CommitOutcome::Refused { .. } | CommitOutcome::Unknown => {
-                Next::Look(self.records_and_keys(&layout))
+                Next::Read(self.records_and_keys(&layout))
             }
-            CommitOutcome::NotSent { .. } => Next::Again,
+            CommitOutcome::NotSent { .. } => Next::Retry,
         }
     }
 
-    pub(super) fn looked(&mut self, node: &mut NodeHandle<'_>, found: &Snapshot) -> Next {
+    pub(super) fn on_read(&mut self, node: &mut NodeHandle<'_>, found: &Snapshot) -> Next {
         let Some(layout) = node.layout() else {
-            return Next::Again;
+            return Next::Retry;
         };
         if self.stage == Stage::Writing
             && let Some(key) = self.call.key.clone()
@@ -168,7 +168,7 @@ impl CallRequest {
         {
             match read_key(&record.value, &key.request) {
                 KeyAnswer::Mismatch => {
-                    return self.taken(node, &layout, found, record.value.object);
+                    return self.on_key_taken(node, &layout, found, record.value.object);
                 }
                 KeyAnswer::Object(KeyObject::Job(job)) => {
                     return Next::Answer(Answer::JobWaiting { job });
@@ -176,7 +176,7 @@ impl CallRequest {
                 KeyAnswer::Object(KeyObject::Call(call)) if call != self.watched => {
                     self.watched = call;
                     self.stage = Stage::Waiting;
-                    return Next::Look(self.records(&layout));
+                    return Next::Read(self.records(&layout));
                 }
                 KeyAnswer::Object(KeyObject::Call(_)) => {}
             }
@@ -195,7 +195,7 @@ impl CallRequest {
             }
             // Not committed. A retry is safe: the write is guarded by the absence of a settled
             // record.
-            (None, Stage::Writing) => Next::Again,
+            (None, Stage::Writing) => Next::Retry,
             // The call was cleaned up, and its idempotency key outlived it.
             (None, Stage::Waiting | Stage::Expiring) => Next::Answer(Answer::Unknown),
         }
@@ -241,7 +241,7 @@ impl CallRequest {
     /// Handles an idempotency key that belongs to another request. An ad-hoc context holds its key
     /// until it ends, even if its job was refused and the job's key, which our caller checks, is
     /// free. In that case we wait for the context to end (C5). A failed creation yields its key (C12).
-    fn taken(
+    fn on_key_taken(
         &mut self,
         node: &mut NodeHandle<'_>,
         layout: &Layout,
@@ -260,19 +260,19 @@ impl CallRequest {
             }
             Some(_) if self.unless.is_none() => self.refuse_for_key(Answer::KeyMismatch),
             // This is the last read before the deadline, and the context has not ended in time.
-            Some(_) if node.now().after(LOOK_AGAIN) >= self.deadline => {
+            Some(_) if node.now().after(POLL_INTERVAL) >= self.deadline => {
                 Next::Answer(Answer::KeyMismatch)
             }
             Some(_) => Next::Watch(self.records_and_keys(layout)),
             None if was_asked_for => self.refuse_for_key(Answer::KeyMismatch),
-            None => Next::Look(self.records_and_keys(layout)),
+            None => Next::Read(self.records_and_keys(layout)),
         }
     }
 
     /// Handles the local deadline. A call that was seen accepted is answered as in progress. An
     /// open call is read once more; if it cannot be settled then, it stays open for others to
     /// settle (C4).
-    pub(super) fn expired(&mut self, node: &NodeHandle<'_>) -> Next {
+    pub(super) fn on_deadline(&mut self, node: &NodeHandle<'_>) -> Next {
         if let Some(CallState::Accepted { context, .. }) = &self.progress {
             let context = context.clone();
             return Next::Answer(Answer::CallInProgress { context });
@@ -280,7 +280,7 @@ impl CallRequest {
         match (&self.stage, node.layout()) {
             (Stage::Waiting, Some(layout)) => {
                 self.stage = Stage::Expiring;
-                Next::Look(self.records(&layout))
+                Next::Read(self.records(&layout))
             }
             // We do not know whether the call is in the store, or what its outcome is.
             _ => Next::Answer(Answer::Unknown),
@@ -303,7 +303,7 @@ impl CallRequest {
             }
             CallState::Settled { outcome } => self.answer(outcome.clone()),
             CallState::Open => match known.remaining(node.store_time_reached()) {
-                Some(remaining) => Next::AgainAfter(remaining.max(RETRY_FIRST)),
+                Some(remaining) => Next::RetryAfter(remaining.max(RETRY_FIRST)),
                 None => {
                     let mut record = known.value.clone();
                     // A key that is already deleted must not keep its call from being settled.

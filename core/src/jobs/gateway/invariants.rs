@@ -49,11 +49,11 @@ impl HeldRequest {
             assert!(!self.dirty, "B1: a change of a watched record is read");
         }
         if self.abandoned {
-            assert!(matches!(self.asked, Request::Call(_)));
+            assert!(matches!(self.kind, Request::Call(_)));
             assert!(self.wrote, "C6: only a stored creation outlives its client");
             assert!(self.settings_bytes > 0);
         }
-        if let Request::Job(job) = &self.asked {
+        if let Request::Job(job) = &self.kind {
             job.check_invariants(self.wrote);
             let is_counted = job.shared_context().is_some() && !job.is_acknowledged();
             assert_eq!(self.unacknowledged_since.is_some(), is_counted, "A8");

@@ -26,7 +26,7 @@ pub(super) fn submission(
 ) -> (Transaction, Option<Box<JobRecord>>) {
     let context = known.context.clone();
     // A synchronous or ad-hoc job is never queued here: its answer comes from the driver's writes.
-    let queued = !job.sync && job.adhoc.is_none() && known.take_room();
+    let queued = !job.sync && job.adhoc.is_none() && known.take_credit();
     let value = JobRecord {
         class_path: job.class_path.clone(),
         config: job.config.clone(),
@@ -60,19 +60,19 @@ pub(super) fn submission(
 
 /// Removes a refused job, so that it is in no job list and its idempotency key is free (J3, C5).
 /// Its `job-context` record stays until the cleanup, so that a submission whose response was lost
-/// cannot create the job again. If `comes_again`, that record is deleted too, because the request
-/// itself rewrites the job in another context.
+/// cannot create the job again. If `should_resubmit`, that record is deleted too, because the
+/// request itself rewrites the job in another context.
 pub(super) fn withdraw(
     node: &mut NodeHandle<'_>,
     layout: &Layout,
     job: &JobRecord,
     version: Version,
-    comes_again: bool,
+    should_resubmit: bool,
 ) -> Transaction {
     let mut transaction = node
         .transaction()
         .delete(layout.job(&job.context, &job.id), version);
-    if comes_again {
+    if should_resubmit {
         transaction = transaction.delete(layout.job_context(&job.id), Version(0));
     }
     match &job.key {
@@ -97,7 +97,7 @@ pub(super) fn free_id(
 /// The answer for a job in a terminal state. A job is acknowledged only if its validation has
 /// passed (J2). One that failed or was killed before is answered with its outcome, even to an
 /// asynchronous client.
-pub(super) fn over(job: &NewJob, record: JobRecord) -> Answer {
+pub(super) fn final_answer(job: &NewJob, record: JobRecord) -> Answer {
     if job.sync || record.never_ran {
         Answer::JobDone(Box::new(record))
     } else {
@@ -105,7 +105,7 @@ pub(super) fn over(job: &NewJob, record: JobRecord) -> Answer {
     }
 }
 
-pub(super) fn hint(
+pub(super) fn notify_driver(
     node: &mut NodeHandle<'_>,
     drivers: &Contacts,
     context: &ContextId,

@@ -2,7 +2,7 @@
 //! and answers from it (rules J1 to J3, J7).
 
 use super::adhoc::{Creation, CreationStep};
-use super::job_writes::{free_id, hint, over, submission, withdraw};
+use super::job_writes::{final_answer, free_id, notify_driver, submission, withdraw};
 use super::known_contexts::{KnownContext, KnownContexts};
 use super::overdue::{self, Settlement};
 use super::{Contacts, KeyAnswer, Next, read_key, watch};
@@ -23,18 +23,18 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Stage {
     /// Looking up the context by its name, or the job by its idempotency key.
-    Naming,
+    ResolvingContext,
     /// Creating the job's ad-hoc context.
     Creating,
     /// Reading the context's records.
-    Placing(ContextId),
+    ReadingContext(ContextId),
     Writing(ContextId),
     /// The idempotency key belongs to another job: looking up that job's context.
-    Following,
+    FollowingKey,
     Waiting(ContextId),
     /// A write of the job may have been committed: looking for it once more before giving this
     /// answer.
-    Denied(Answer),
+    ConfirmingRefusal(Answer),
 }
 
 /// How far a request is past its deadline (J7).
@@ -56,13 +56,13 @@ pub(super) struct JobRequest {
     stage: Stage,
     refusal: Option<JobRefusal>,
     /// The record being written, if that write queues and so acknowledges the job (J2).
-    queues: Option<Box<JobRecord>>,
+    queued_record: Option<Box<JobRecord>>,
     /// A write of the job had an unknown outcome, and may still arrive.
     in_doubt: bool,
     /// The creation of its ad-hoc context, if it needs one.
     creation: Option<Creation>,
     /// Another request's context that accepts no more jobs. We wait for it to end.
-    spent: Option<ContextId>,
+    ending_context: Option<ContextId>,
     /// The answer at the deadline, if the context was not ready at the last read.
     not_ready: Option<Answer>,
     /// False once it is known that the job is acknowledged, or that its context has no restart
@@ -76,7 +76,7 @@ pub(super) struct JobRequest {
     /// The client's deadline: first for the ad-hoc context, then for the job.
     deadline: Time,
     /// The job's timeout, which starts once, when the ad-hoc context exists.
-    then_waits: Option<Duration>,
+    job_timeout: Option<Duration>,
 }
 
 impl JobRequest {
@@ -89,17 +89,17 @@ impl JobRequest {
             deadline,
             watched: job.id.clone(),
             creation: adhoc.map(|adhoc| Creation::new(&job, adhoc, deadline)),
-            then_waits: adhoc.map(|_| job.wait),
+            job_timeout: adhoc.map(|_| job.wait),
             may_await_restart: adhoc.is_none(),
             is_acknowledged: false,
             overdue: Overdue::No,
             job,
             pin,
-            stage: Stage::Naming,
+            stage: Stage::ResolvingContext,
             refusal: None,
-            queues: None,
+            queued_record: None,
             in_doubt: false,
-            spent: None,
+            ending_context: None,
             not_ready: None,
             missed: false,
         }
@@ -131,43 +131,46 @@ impl JobRequest {
     /// Starts the job's timeout and returns the new deadline, if the ad-hoc context was just found.
     pub(super) fn next_deadline(&mut self, now: Time) -> Option<Time> {
         match self.stage {
-            Stage::Naming | Stage::Creating => None,
-            Stage::Placing(_)
+            Stage::ResolvingContext | Stage::Creating => None,
+            Stage::ReadingContext(_)
             | Stage::Writing(_)
-            | Stage::Following
+            | Stage::FollowingKey
             | Stage::Waiting(_)
-            | Stage::Denied(_) => {
-                let waits = self.then_waits.take()?;
-                planted!(WaitsAnew => self.then_waits = Some(waits));
+            | Stage::ConfirmingRefusal(_) => {
+                let waits = self.job_timeout.take()?;
+                planted!(WaitsAnew => self.job_timeout = Some(waits));
                 self.deadline = now.after(waits);
                 Some(self.deadline)
             }
         }
     }
 
-    pub(super) fn go_on(
+    pub(super) fn advance(
         &mut self,
         node: &mut NodeHandle<'_>,
         contexts: &mut KnownContexts,
     ) -> Next {
         let Some(layout) = node.layout() else {
-            return Next::Again;
+            return Next::Retry;
         };
         if let Some(refusal) = self.refusal.clone() {
             return Next::Answer(Answer::JobRefused(refusal));
         }
-        if self.stage == Stage::Naming && self.job.key.is_none() && self.creation.is_some() {
+        if self.stage == Stage::ResolvingContext
+            && self.job.key.is_none()
+            && self.creation.is_some()
+        {
             self.stage = Stage::Creating;
         }
-        if self.stage == Stage::Naming
+        if self.stage == Stage::ResolvingContext
             && self.creation.is_none()
             && let Some(known) = contexts.get(&self.job.context_name)
             && self.may_reach(&known.context)
         {
             return self.write(node, &layout, known);
         }
-        self.go_on_creating(node, &layout)
-            .unwrap_or_else(|| Next::Look(self.records(&layout)))
+        self.advance_creation(node, &layout)
+            .unwrap_or_else(|| Next::Read(self.records(&layout)))
     }
 
     /// The creation of its ad-hoc context, if that is in progress.
@@ -175,9 +178,9 @@ impl JobRequest {
         self.creation.filter(|_| self.stage == Stage::Creating)
     }
 
-    fn go_on_creating(&mut self, node: &mut NodeHandle<'_>, layout: &Layout) -> Option<Next> {
-        let made = self.creating()?.go_on(node);
-        Some(self.made(layout, made))
+    fn advance_creation(&mut self, node: &mut NodeHandle<'_>, layout: &Layout) -> Option<Next> {
+        let step = self.creating()?.advance(node);
+        Some(self.on_creation_step(layout, step))
     }
 
     fn creating(&mut self) -> Option<&mut Creation> {
@@ -186,44 +189,46 @@ impl JobRequest {
     }
 
     /// Continues after a step of the ad-hoc context's creation.
-    fn made(&mut self, layout: &Layout, made: CreationStep) -> Next {
-        match made {
+    fn on_creation_step(&mut self, layout: &Layout, step: CreationStep) -> Next {
+        match step {
             CreationStep::Next(next) => next,
             CreationStep::Context(context) => {
-                self.stage = Stage::Placing(context);
-                Next::Look(self.records(layout))
+                self.stage = Stage::ReadingContext(context);
+                Next::Read(self.records(layout))
             }
         }
     }
 
-    pub(super) fn expired(&mut self, node: &mut NodeHandle<'_>) -> Next {
+    pub(super) fn on_deadline(&mut self, node: &mut NodeHandle<'_>) -> Next {
         if let Some(layout) = node.layout()
             && let Some(creation) = self.creating()
         {
-            let made = creation.expired(node);
-            return self.made(&layout, made);
+            let step = creation.on_deadline(node);
+            return self.on_creation_step(&layout, step);
         }
         let settles = self.may_await_restart && self.overdue == Overdue::No;
         planted!(TimesOutInRestart => let settles = false);
         if let (Stage::Waiting(_), Some(layout), true) = (&self.stage, node.layout(), settles) {
             self.overdue = Overdue::Settling;
-            return Next::Look(self.records(&layout));
+            return Next::Read(self.records(&layout));
         }
         planted!(UnwrittenAcknowledged if matches!(self.stage, Stage::Writing(_)) =>
             return Next::Answer(Answer::JobWaiting { job: self.watched.clone() }));
         Next::Answer(match &self.stage {
             // The job was not written, and the outcome of the context's creation is unknown.
-            Stage::Naming | Stage::Creating if self.creation.is_some() => Answer::Unknown,
-            Stage::Placing(context) if self.is_anothers(context) => Answer::Unknown,
+            Stage::ResolvingContext | Stage::Creating if self.creation.is_some() => Answer::Unknown,
+            Stage::ReadingContext(context) if self.is_foreign(context) => Answer::Unknown,
             // The context exists, but never became ready for jobs.
-            Stage::Placing(_) if !self.in_doubt => self.not_ready.take().unwrap_or(Answer::Unknown),
+            Stage::ReadingContext(_) if !self.in_doubt => {
+                self.not_ready.take().unwrap_or(Answer::Unknown)
+            }
             // A missing context is answered at once, so here the store did not respond.
-            Stage::Naming
+            Stage::ResolvingContext
             | Stage::Creating
-            | Stage::Placing(_)
+            | Stage::ReadingContext(_)
             | Stage::Writing(_)
-            | Stage::Denied(_) => Answer::Unknown,
-            Stage::Following | Stage::Waiting(_) => self.timed_out(),
+            | Stage::ConfirmingRefusal(_) => Answer::Unknown,
+            Stage::FollowingKey | Stage::Waiting(_) => self.timed_out(),
         })
     }
 
@@ -246,7 +251,7 @@ impl JobRequest {
     fn start_over(&mut self) -> Next {
         self.watched = self.job.id.clone();
         self.refusal = None;
-        self.stage = Stage::Naming;
+        self.stage = Stage::ResolvingContext;
         if self.overdue != Overdue::No {
             return Next::Answer(Answer::Unknown);
         }
@@ -261,7 +266,7 @@ impl JobRequest {
                 Answer::JobNotFound
             });
         }
-        Next::Again
+        Next::Retry
     }
 
     /// Handles a failed read: the context may have become ready meanwhile.
@@ -278,14 +283,14 @@ impl JobRequest {
     }
 
     /// Whether another request with our idempotency key created this ad-hoc context.
-    fn is_anothers(&self, context: &ContextId) -> bool {
+    fn is_foreign(&self, context: &ContextId) -> bool {
         let creation = self.creation.as_ref();
-        creation.is_some_and(|one| one.is_anothers(context))
+        creation.is_some_and(|one| one.is_foreign(context))
     }
 
     /// Whether a refused job is written again. It is if its context ended, and either that context
     /// or the job belongs to another request.
-    fn comes_again(&self, context: &ContextId) -> bool {
+    fn should_resubmit(&self, context: &ContextId) -> bool {
         // J3: that frees the job's id, so a delayed write could recreate it in the old context.
         if self.in_doubt && self.watched == self.job.id {
             return false;
@@ -293,65 +298,69 @@ impl JobRequest {
         let ended = [JobRefusal::ContextStopping, JobRefusal::ContextGone];
         let refusal = self.refusal.as_ref();
         let is_others = self.creation.is_some() && self.watched != self.job.id;
-        (self.is_anothers(context) || is_others) && refusal.is_some_and(|one| ended.contains(one))
+        (self.is_foreign(context) || is_others) && refusal.is_some_and(|one| ended.contains(one))
     }
 
-    pub(super) fn looked(
+    pub(super) fn on_read(
         &mut self,
         node: &mut NodeHandle<'_>,
         contexts: &mut KnownContexts,
         found: &Snapshot,
     ) -> Next {
         let Some(layout) = node.layout() else {
-            return Next::Again;
+            return Next::Retry;
         };
         match self.stage.clone() {
-            Stage::Naming => {
+            Stage::ResolvingContext => {
                 if let Some(next) = self.follow_key(node, &layout, found) {
                     return next;
                 }
                 if self.creation.is_some() {
                     self.stage = Stage::Creating;
-                    let next = self.go_on_creating(node, &layout);
-                    return next.unwrap_or(Next::Again);
+                    let next = self.advance_creation(node, &layout);
+                    return next.unwrap_or(Next::Retry);
                 }
                 let name = layout.context_name(&self.job.context_name);
                 let record = node.decode::<NameRecord>(found, &name, "a name");
                 let Some(record) = record.filter(|one| self.may_reach(&one.value.context)) else {
-                    return self.deny(&layout, Answer::ContextNotFound);
+                    return self.refuse(&layout, Answer::ContextNotFound);
                 };
-                self.stage = Stage::Placing(record.value.context);
-                Next::Look(self.records(&layout))
+                self.stage = Stage::ReadingContext(record.value.context);
+                Next::Read(self.records(&layout))
             }
             Stage::Creating => {
                 if let Some(next) = self.follow_key(node, &layout, found) {
                     return next;
                 }
-                let made = self.creating().map(|one| one.looked(node, found));
-                made.map_or(Next::Again, |made| self.made(&layout, made))
+                let step = self.creating().map(|one| one.on_read(node, found));
+                step.map_or(Next::Retry, |step| self.on_creation_step(&layout, step))
             }
-            Stage::Placing(context) => self.place(node, contexts, &layout, found, &context),
-            Stage::Writing(context) => self.after_lost_answer(node, &layout, found, &context),
-            Stage::Following => {
+            Stage::ReadingContext(context) => {
+                self.on_context_read(node, contexts, &layout, found, &context)
+            }
+            Stage::Writing(context) => self.resolve_write(node, &layout, found, &context),
+            Stage::FollowingKey => {
                 let key = layout.job_context(&self.watched);
                 let live = node.decode::<JobContextRecord>(found, &key, "a job's context");
-                match (self.done(node, &layout, found), live) {
+                match (self.answer_if_ended(node, &layout, found), live) {
                     (Some(answer), _) => Next::Answer(answer),
                     (None, Some(live)) => {
                         self.stage = Stage::Waiting(live.value.context);
                         self.missed = false;
-                        Next::Look(self.records(&layout))
+                        Next::Read(self.records(&layout))
                     }
                     // The job was refused and removed.
-                    (None, None) => self.missed(&layout).unwrap_or_else(|| self.start_over()),
+                    (None, None) => self
+                        .confirm_missing(&layout)
+                        .unwrap_or_else(|| self.start_over()),
                 }
             }
-            Stage::Waiting(context) => self.wait(node, &layout, found, &context),
-            Stage::Denied(answer) => self.looked_once_more(node, &layout, found, answer),
+            Stage::Waiting(context) => self.on_job_read(node, &layout, found, &context),
+            Stage::ConfirmingRefusal(answer) => self.confirm_refusal(node, &layout, found, answer),
         }
     }
 
-    pub(super) fn committed(
+    pub(super) fn on_commit(
         &mut self,
         node: &mut NodeHandle<'_>,
         contexts: &mut KnownContexts,
@@ -361,14 +370,14 @@ impl JobRequest {
         transaction: Option<&Transaction>,
     ) -> Next {
         let Some(layout) = node.layout() else {
-            return Next::Again;
+            return Next::Retry;
         };
         if let Some(creation) = self.creating() {
-            let made = creation.committed(node, withdrawn, outcome);
-            return self.made(&layout, made);
+            let step = creation.on_commit(node, withdrawn, outcome);
+            return self.on_creation_step(&layout, step);
         }
         if self.overdue != Overdue::No && self.refusal.is_none() {
-            return self.settled(&layout, withdrawn, outcome);
+            return self.on_settlement(&layout, withdrawn, outcome);
         }
         if withdrawn {
             if let Stage::Waiting(context) = self.stage.clone()
@@ -377,9 +386,10 @@ impl JobRequest {
                     outcome,
                     CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. }
                 )
-                && self.comes_again(&context)
+                && self.should_resubmit(&context)
             {
-                let is_first = self.spent.replace(context.clone()).as_ref() != Some(&context);
+                let is_first =
+                    self.ending_context.replace(context.clone()).as_ref() != Some(&context);
                 let is_refused = matches!(outcome, CommitOutcome::Refused { .. });
                 if is_first && is_refused && self.watched == self.job.id {
                     return Next::Withdraw(free_id(node, &layout, &context, &self.job.id));
@@ -393,19 +403,19 @@ impl JobRequest {
             }
             // Whether or not the refused record could be removed, the answer is the same.
             let refusal = self.refusal.clone();
-            return refusal.map_or(Next::Again, |r| Next::Answer(Answer::JobRefused(r)));
+            return refusal.map_or(Next::Retry, |r| Next::Answer(Answer::JobRefused(r)));
         }
         let Stage::Writing(context) = self.stage.clone() else {
-            return Next::Again;
+            return Next::Retry;
         };
-        let queued = self.queues.take();
+        let queued = self.queued_record.take();
         match outcome {
             CommitOutcome::Committed { .. } => {
                 if let Some(job) = queued {
                     return Next::Answer(Answer::JobAccepted(job));
                 }
                 self.stage = Stage::Waiting(context.clone());
-                hint(node, drivers, &context, &self.watched);
+                notify_driver(node, drivers, &context, &self.watched);
                 Next::AwaitChange
             }
             CommitOutcome::Refused { operation } => {
@@ -413,14 +423,14 @@ impl JobRequest {
                 if matches!(failed, Some(Operation::Check { .. })) {
                     // The context changed since it was read: decide again (W1).
                     contexts.forget(&self.job.context_name);
-                    self.stage = self.before_placing(context);
-                    return Next::Look(self.records(&layout));
+                    self.stage = self.lookup_stage(context);
+                    return Next::Read(self.records(&layout));
                 }
-                Next::Look(self.records(&layout))
+                Next::Read(self.records(&layout))
             }
             CommitOutcome::Unknown => {
                 self.in_doubt = true;
-                Next::Look(self.records(&layout))
+                Next::Read(self.records(&layout))
             }
             CommitOutcome::NotSent { .. } => {
                 // Make the retry read first: a store that rejects writes may still hold the key's
@@ -428,17 +438,17 @@ impl JobRequest {
                 if self.job.key.is_some() {
                     contexts.forget(&self.job.context_name);
                 }
-                self.stage = self.before_placing(context);
-                Next::Again
+                self.stage = self.lookup_stage(context);
+                Next::Retry
             }
         }
     }
 
     /// The stage in which the context is looked up again: by name, or by id if it is ad hoc.
-    fn before_placing(&self, context: ContextId) -> Stage {
+    fn lookup_stage(&self, context: ContextId) -> Stage {
         match self.creation {
-            Some(_) => Stage::Placing(context),
-            None => Stage::Naming,
+            Some(_) => Stage::ReadingContext(context),
+            None => Stage::ResolvingContext,
         }
     }
 
@@ -451,7 +461,7 @@ impl JobRequest {
     ) -> Next {
         self.stage = Stage::Writing(known.context.clone());
         let (transaction, queued) = submission(&self.job, self.in_doubt, node, layout, known);
-        self.queues = queued;
+        self.queued_record = queued;
         self.may_await_restart = known.has_restart_policy && self.creation.is_none();
         Next::WriteWatched {
             transaction,
@@ -460,7 +470,7 @@ impl JobRequest {
         }
     }
 
-    fn place(
+    fn on_context_read(
         &mut self,
         node: &mut NodeHandle<'_>,
         contexts: &mut KnownContexts,
@@ -475,18 +485,18 @@ impl JobRequest {
         let owner = node.decode::<OwnerRecord>(found, &layout.owner(context), "an owner");
         let (Some(record), Some(owner)) = (record, owner) else {
             // The context ended between the two reads.
-            return if self.is_anothers(context) {
+            return if self.is_foreign(context) {
                 self.start_over()
             } else {
-                self.deny(layout, Answer::ContextNotFound)
+                self.refuse(layout, Answer::ContextNotFound)
             };
         };
-        if record.value.state == ContextState::Stopping && self.is_anothers(context) {
-            self.spent = Some(context.clone());
+        if record.value.state == ContextState::Stopping && self.is_foreign(context) {
+            self.ending_context = Some(context.clone());
         }
         match record.value.state {
             // The context is ending, which will free its idempotency key.
-            _ if self.spent.as_ref() == Some(context) => Next::Watch(self.records(layout)),
+            _ if self.ending_context.as_ref() == Some(context) => Next::Watch(self.records(layout)),
             ContextState::Running if owner.value.owner.is_some() => {
                 let life =
                     node.decode::<LifeRecord>(found, &layout.life(context), "a driver's status");
@@ -506,10 +516,10 @@ impl JobRequest {
                 Next::Watch(self.records(layout))
             }
             ContextState::Stopping => {
-                self.deny(layout, Answer::JobRefused(JobRefusal::ContextStopping))
+                self.refuse(layout, Answer::JobRefused(JobRefusal::ContextStopping))
             }
             ContextState::Finished | ContextState::Killed | ContextState::Error => {
-                self.deny(layout, Answer::ContextNotFound)
+                self.refuse(layout, Answer::ContextNotFound)
             }
         }
     }
@@ -528,27 +538,27 @@ impl JobRequest {
             KeyAnswer::Mismatch => Some(Next::Answer(self.key_mismatch())),
             KeyAnswer::Object(KeyObject::Job(job)) if job != self.watched => {
                 self.watched = job;
-                self.stage = Stage::Following;
-                Some(Next::Look(self.records(layout)))
+                self.stage = Stage::FollowingKey;
+                Some(Next::Read(self.records(layout)))
             }
             KeyAnswer::Object(KeyObject::Call(_)) => Some(Next::Answer(Answer::Unknown)),
             KeyAnswer::Object(KeyObject::Job(_)) => None,
         }
     }
 
-    fn wait(
+    fn on_job_read(
         &mut self,
         node: &mut NodeHandle<'_>,
         layout: &Layout,
         found: &Snapshot,
         context: &ContextId,
     ) -> Next {
-        if let Some(answer) = self.done(node, layout, found) {
+        if let Some(answer) = self.answer_if_ended(node, layout, found) {
             return Next::Answer(answer);
         }
         let key = layout.job(context, &self.watched);
         let Some(live) = node.decode::<JobRecord>(found, &key, "a job") else {
-            if let Some(again) = self.missed(layout) {
+            if let Some(again) = self.confirm_missing(layout) {
                 return again;
             }
             // Neither live nor done: it was refused or overdue, and the first request to see that
@@ -577,20 +587,25 @@ impl JobRequest {
             JobState::Refused { refusal } => {
                 self.refusal = Some(refusal);
                 // Only a job's own request knows whether a write of it is in doubt.
-                let again = self.comes_again(context) && self.watched == self.job.id;
+                let again = self.should_resubmit(context) && self.watched == self.job.id;
                 let (job, version) = (&live.value, live.version);
                 Next::Withdraw(withdraw(node, layout, job, version, again))
             }
             JobState::Finished | JobState::Error | JobState::Killed => {
-                Next::Answer(over(&self.job, live.value))
+                Next::Answer(final_answer(&self.job, live.value))
             }
         }
     }
 
-    fn done(&self, node: &mut NodeHandle<'_>, layout: &Layout, found: &Snapshot) -> Option<Answer> {
+    fn answer_if_ended(
+        &self,
+        node: &mut NodeHandle<'_>,
+        layout: &Layout,
+        found: &Snapshot,
+    ) -> Option<Answer> {
         let key = layout.done(&self.watched);
         let record = node.decode::<JobRecord>(found, &key, "a final job")?;
-        Some(over(&self.job, record.value))
+        Some(final_answer(&self.job, record.value))
     }
 
     fn records(&self, layout: &Layout) -> Query {
@@ -598,12 +613,12 @@ impl JobRequest {
         let key = self.job.key.as_ref();
         let key = key.map(|key| layout.idempotency(&key.digest));
         match &self.stage {
-            Stage::Naming | Stage::Creating => {
+            Stage::ResolvingContext | Stage::Creating => {
                 let name = layout.context_name(&self.job.context_name);
                 let name = Some(name).filter(|_| self.creation.is_none());
                 watch(name.into_iter().chain(key))
             }
-            Stage::Placing(context) => {
+            Stage::ReadingContext(context) => {
                 let place = overdue::context_records(layout, context);
                 watch(place.into_iter().chain(key))
             }
@@ -612,7 +627,7 @@ impl JobRequest {
                 let job = live.into_iter().chain([layout.done(job)]);
                 watch(job.chain(key))
             }
-            Stage::Following | Stage::Denied(_) => {
+            Stage::FollowingKey | Stage::ConfirmingRefusal(_) => {
                 watch([layout.job_context(job), layout.done(job)])
             }
             Stage::Waiting(context) => {
@@ -660,18 +675,18 @@ impl JobRequest {
         }
     }
 
-    fn settled(&mut self, layout: &Layout, withdrawn: bool, outcome: &CommitOutcome) -> Next {
+    fn on_settlement(&mut self, layout: &Layout, withdrawn: bool, outcome: &CommitOutcome) -> Next {
         match (outcome, &self.stage) {
             (CommitOutcome::Committed { .. }, Stage::Waiting(context)) if withdrawn => {
                 Next::Answer(restarting(context))
             }
-            (CommitOutcome::Committed { .. }, _) => Next::Look(self.records(layout)),
+            (CommitOutcome::Committed { .. }, _) => Next::Read(self.records(layout)),
             // Retry after a pause, in which the request can reach its last deadline.
             _ => {
                 if withdrawn && *outcome == CommitOutcome::Unknown {
                     self.overdue = Overdue::InDoubt;
                 }
-                Next::Again
+                Next::Retry
             }
         }
     }
@@ -681,14 +696,14 @@ impl JobRequest {
 impl JobRequest {
     /// Refuses the job because its context accepts none. If an earlier write had an unknown
     /// outcome, first checks whether that write created the job.
-    fn deny(&mut self, layout: &Layout, answer: Answer) -> Next {
+    fn refuse(&mut self, layout: &Layout, answer: Answer) -> Next {
         planted!(RefusesInDoubt => return Next::Answer(answer));
         if !self.in_doubt {
             return Next::Answer(answer);
         }
         self.missed = false;
-        self.stage = Stage::Denied(answer);
-        Next::Look(self.records(layout))
+        self.stage = Stage::ConfirmingRefusal(answer);
+        Next::Read(self.records(layout))
     }
 
     /// The key belongs to a different request. A refusal of that one frees the key, and then a
@@ -704,14 +719,14 @@ impl JobRequest {
 
     /// Decides from the last read before a refusal. The context changed, so no write of the job can
     /// still commit: the job exists already, or never will.
-    fn looked_once_more(
+    fn confirm_refusal(
         &mut self,
         node: &mut NodeHandle<'_>,
         layout: &Layout,
         found: &Snapshot,
         answer: Answer,
     ) -> Next {
-        if let Some(done) = self.done(node, layout, found) {
+        if let Some(done) = self.answer_if_ended(node, layout, found) {
             return Next::Answer(done);
         }
         let key = layout.job_context(&self.watched);
@@ -720,15 +735,15 @@ impl JobRequest {
             Some(live) => {
                 self.stage = Stage::Waiting(live.value.context);
                 self.missed = false;
-                Next::Look(self.records(layout))
+                Next::Read(self.records(layout))
             }
-            None => self.missed(layout).unwrap_or(Next::Answer(answer)),
+            None => self.confirm_missing(layout).unwrap_or(Next::Answer(answer)),
         }
     }
 
     /// Decides from the read after a write that an existing record refused, or whose outcome is
     /// unknown.
-    fn after_lost_answer(
+    fn resolve_write(
         &mut self,
         node: &mut NodeHandle<'_>,
         layout: &Layout,
@@ -747,20 +762,20 @@ impl JobRequest {
         let written = place.map(|place| place.value.context);
         if let Some(written) = written.or_else(|| is_known.then(|| context.clone())) {
             self.stage = Stage::Waiting(written);
-            return Next::Look(self.records(layout));
+            return Next::Read(self.records(layout));
         }
         // Not committed so far: decide again.
-        self.stage = self.before_placing(context.clone());
-        Next::Again
+        self.stage = self.lookup_stage(context.clone());
+        Next::Retry
     }
 
     /// Reads once more if neither a live nor an ended record of the job was found. A read of
     /// several records is not a snapshot on every backend, and may miss both if the job ends
     /// meanwhile.
-    fn missed(&mut self, layout: &Layout) -> Option<Next> {
+    fn confirm_missing(&mut self, layout: &Layout) -> Option<Next> {
         planted!(MissedOnceIsGone => return None);
         self.missed = !self.missed;
-        self.missed.then(|| Next::Look(self.records(layout)))
+        self.missed.then(|| Next::Read(self.records(layout)))
     }
 }
 
@@ -771,12 +786,14 @@ impl JobRequest {
         assert!(self.job.key.is_some() || !self.is_repeat(), "C5");
         match self.stage {
             Stage::Creating => assert!(self.creation.is_some()),
-            Stage::Following => assert!(self.job.key.is_some()),
-            Stage::Denied(_) => assert!(self.in_doubt),
-            Stage::Naming | Stage::Placing(_) | Stage::Writing(_) => assert!(!self.is_repeat()),
+            Stage::FollowingKey => assert!(self.job.key.is_some()),
+            Stage::ConfirmingRefusal(_) => assert!(self.in_doubt),
+            Stage::ResolvingContext | Stage::ReadingContext(_) | Stage::Writing(_) => {
+                assert!(!self.is_repeat());
+            }
             Stage::Waiting(_) => {}
         }
-        if self.queues.is_some() {
+        if self.queued_record.is_some() {
             assert!(matches!(self.stage, Stage::Writing(_)));
             assert!(!self.job.sync && self.creation.is_none(), "J2");
         }

@@ -1,6 +1,6 @@
 //! Kills a job: writes the request into the job's record, and answers when the job has ended.
 
-use super::job_writes::hint;
+use super::job_writes::notify_driver;
 use super::{Contacts, Next, watch};
 use crate::identity::{ContextId, JobId};
 use crate::jobs::purpose::NodeHandle;
@@ -18,7 +18,7 @@ pub(super) struct KillRequest {
     job: JobId,
     user: Option<String>,
     context: Option<ContextId>,
-    asked: bool,
+    is_kill_stored: bool,
     /// The last read found neither a live nor an ended record of the job.
     missed: bool,
 }
@@ -29,14 +29,14 @@ impl KillRequest {
             job,
             user,
             context: None,
-            asked: false,
+            is_kill_stored: false,
             missed: false,
         }
     }
 
     /// The answer at the deadline. The kill is in progress only if it was written.
-    pub(super) fn expired(&self) -> Answer {
-        if self.asked {
+    pub(super) fn on_deadline(&self) -> Answer {
+        if self.is_kill_stored {
             let job = self.job.clone();
             Answer::JobWaiting { job }
         } else {
@@ -44,15 +44,15 @@ impl KillRequest {
         }
     }
 
-    pub(super) fn go_on(&mut self, node: &mut NodeHandle<'_>) -> Next {
-        node.layout().map_or(Next::Again, |layout| {
-            Next::Look(watch(self.records(&layout)))
+    pub(super) fn advance(&mut self, node: &mut NodeHandle<'_>) -> Next {
+        node.layout().map_or(Next::Retry, |layout| {
+            Next::Read(watch(self.records(&layout)))
         })
     }
 
-    pub(super) fn looked(&mut self, node: &mut NodeHandle<'_>, found: &Snapshot) -> Next {
+    pub(super) fn on_read(&mut self, node: &mut NodeHandle<'_>, found: &Snapshot) -> Next {
         let Some(layout) = node.layout() else {
-            return Next::Again;
+            return Next::Retry;
         };
         let done = node.decode::<JobRecord>(found, &layout.done(&self.job), "a final job");
         if let Some(done) = done {
@@ -62,15 +62,15 @@ impl KillRequest {
             let key = layout.job_context(&self.job);
             let live = node.decode::<JobContextRecord>(found, &key, "a job's context");
             let Some(live) = live else {
-                return self.missed(&layout);
+                return self.confirm_missing(&layout);
             };
             self.missed = false;
             self.context = Some(live.value.context);
-            return Next::Look(watch(self.records(&layout)));
+            return Next::Read(watch(self.records(&layout)));
         };
         let key = layout.job(&context, &self.job);
         let Some(live) = node.decode::<JobRecord>(found, &key, "a job") else {
-            return self.missed(&layout);
+            return self.confirm_missing(&layout);
         };
         self.missed = false;
         planted!(UnlistedNotFound if !live.value.is_listed() =>
@@ -78,8 +78,8 @@ impl KillRequest {
         if matches!(live.value.state, JobState::Refused { .. }) {
             return Next::Answer(Answer::JobNotFound);
         }
-        self.asked |= live.value.kill;
-        if self.asked {
+        self.is_kill_stored |= live.value.kill;
+        if self.is_kill_stored {
             return Next::Watch(watch(self.records(&layout)));
         }
         let mut record = live.value;
@@ -93,39 +93,39 @@ impl KillRequest {
         }
     }
 
-    pub(super) fn committed(
+    pub(super) fn on_commit(
         &mut self,
         node: &mut NodeHandle<'_>,
         drivers: &Contacts,
         outcome: &CommitOutcome,
     ) -> Next {
         let Some(layout) = node.layout() else {
-            return Next::Again;
+            return Next::Retry;
         };
         let is_written = matches!(outcome, CommitOutcome::Committed { .. });
         planted!(KillUnknownIsDone if *outcome == CommitOutcome::Unknown => let is_written = true);
         if is_written {
-            self.asked = true;
+            self.is_kill_stored = true;
             if let Some(context) = &self.context {
-                hint(node, drivers, context, &self.job);
+                notify_driver(node, drivers, context, &self.job);
             }
             return Next::AwaitChange;
         }
         match outcome {
             // The job's record changed since it was read.
-            CommitOutcome::Refused { .. } => Next::Look(watch(self.records(&layout))),
+            CommitOutcome::Refused { .. } => Next::Read(watch(self.records(&layout))),
             // Back off: the store may fail each retry at once.
-            _ => Next::Again,
+            _ => Next::Retry,
         }
     }
 
     /// Reads once more if neither a live nor an ended record of the job was found. A read of
     /// several records is not a snapshot on every backend, and may miss both if the job ends
     /// meanwhile.
-    fn missed(&mut self, layout: &Layout) -> Next {
+    fn confirm_missing(&mut self, layout: &Layout) -> Next {
         self.missed = !self.missed;
         if self.missed {
-            Next::Look(watch(self.records(layout)))
+            Next::Read(watch(self.records(layout)))
         } else {
             Next::Answer(Answer::JobNotFound)
         }

@@ -46,7 +46,7 @@ impl KnownContext {
     }
 
     /// Uses one queue credit, if any is left.
-    pub(super) const fn take_room(&mut self) -> bool {
+    pub(super) const fn take_credit(&mut self) -> bool {
         let is_there = self.room > 0;
         self.room = self.room.saturating_sub(1);
         is_there

@@ -34,11 +34,11 @@ impl Gateway {
         if !self.fits(new, limit, |held| usize::from(creates || !held.abandoned)) {
             return Some(format!("{max} requests held by this server"));
         }
-        if let Some(name) = new.asked.shared_context() {
+        if let Some(name) = new.kind.shared_context() {
             let competes = |held: &&HeldRequest| {
                 held.unacknowledged_since.is_some()
-                    && held.asked.shared_context() == Some(name)
-                    && held.asked.user() == new.asked.user()
+                    && held.kind.shared_context() == Some(name)
+                    && held.kind.user() == new.kind.user()
             };
             let count = || self.held.values().filter(competes).count();
             let context = self.busy_contexts.entry(node.now(), name);
@@ -71,7 +71,7 @@ impl Gateway {
         held: &mut HeldRequest,
         next: &Next,
     ) {
-        let (Some(_), Request::Job(job)) = (held.unacknowledged_since, &held.asked) else {
+        let (Some(_), Request::Job(job)) = (held.unacknowledged_since, &held.kind) else {
             return;
         };
         let is_taken = job.is_acknowledged()
@@ -98,7 +98,7 @@ impl Gateway {
         }
         context.acknowledged(node.now(), round(node), slots, |time| {
             let others = (self.held.values())
-                .filter(|other| other.wrote && other.asked.shared_context() == Some(name));
+                .filter(|other| other.wrote && other.kind.shared_context() == Some(name));
             let arrivals = others.filter_map(|other| other.unacknowledged_since);
             arrivals.filter(|arrived| *arrived < time).count()
         });
@@ -107,7 +107,7 @@ impl Gateway {
     fn fits(&self, new: &HeldRequest, limit: usize, size: impl Fn(&HeldRequest) -> usize) -> bool {
         let all = self.held.values().chain([new]);
         let total: usize = all.clone().map(&size).sum();
-        let own = all.filter(|held| held.asked.user() == new.asked.user());
+        let own = all.filter(|held| held.kind.user() == new.kind.user());
         total <= limit
             || (total - limit <= limit / RESERVE_DIVISOR
                 && own.map(&size).sum::<usize>() <= limit / SHARE_DIVISOR)

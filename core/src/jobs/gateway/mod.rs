@@ -3,7 +3,7 @@
 //!
 //! | a request is | until |
 //! |---|---|
-//! | looking (a job, for its context) | the records are read |
+//! | resolving (a job's context) | the records are read |
 //! | creating (a job's ad-hoc context) | the context runs, see `adhoc` |
 //! | being admitted (with an account) | its transaction fits the quotas, see `quotas` |
 //! | writing | the store responds to its transaction |
@@ -52,7 +52,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The poll interval of every request, so a lost change event delays it by at most this long.
-const LOOK_AGAIN: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const KILL_HOLD: Duration = Duration::from_secs(3);
 const RETRY_FIRST: Duration = Duration::from_millis(25);
 const RETRY_MAX: Duration = Duration::from_millis(500);
@@ -71,7 +71,7 @@ enum Next {
     /// meanwhile.
     Watch(Query),
     /// Read these records at once.
-    Look(Query),
+    Read(Query),
     /// Commit this.
     Write(Transaction),
     /// Commit this guarded write of the record `live`, and watch that from now on, with the key to
@@ -86,16 +86,16 @@ enum Next {
     /// Commit this removal.
     Withdraw(Transaction),
     /// Retry after a back-off.
-    Again,
+    Retry,
     /// Retry after this pause.
-    AgainAfter(Duration),
+    RetryAfter(Duration),
     /// Answer the client and finish.
     Answer(Answer),
 }
 
 #[derive(Clone, Debug)]
 struct HeldRequest {
-    asked: Request,
+    kind: Request,
     /// The size of the settings of the context that it creates, if any.
     settings_bytes: usize,
     deadline: Time,
@@ -114,7 +114,7 @@ struct HeldRequest {
     /// Whether its client is gone. Its call is then only tracked until it is settled or expired.
     abandoned: bool,
     dirty: bool,
-    look_at: Time,
+    poll_at: Time,
     pause: Duration,
 }
 
@@ -150,14 +150,14 @@ pub(crate) struct Gateway {
 
 impl Gateway {
     /// Accepts a request from the host, or refuses it at once (C6).
-    pub(crate) fn take(
+    pub(crate) fn accept(
         &mut self,
         node: &mut NodeHandle<'_>,
         command: Command,
         pin: Option<ContextId>,
     ) {
         let settings_bytes = settings_bytes(&command);
-        let (request, asked, wait) = match command {
+        let (request, kind, wait) = match command {
             Command::Call { request, call } => {
                 let hold = node.times().gateway_hold;
                 let wait = match call.wait {
@@ -187,17 +187,17 @@ impl Gateway {
             }
             Command::Leave | Command::KeepPools { .. } => return,
             Command::Pinned { context, command } => {
-                return self.take(node, *command, Some(context));
+                return self.accept(node, *command, Some(context));
             }
             Command::Charged { account, command } => {
                 let charge = command.request().map(|id| (id, Charge::new(*account)));
                 self.charges.extend(charge);
-                return self.take(node, *command, pin);
+                return self.accept(node, *command, pin);
             }
         };
         let held = HeldRequest {
-            unacknowledged_since: asked.shared_context().map(|_| node.now()),
-            asked,
+            unacknowledged_since: kind.shared_context().map(|_| node.now()),
+            kind,
             settings_bytes,
             deadline: node.now().after(wait),
             cutoff: cutoff_after(node, node.now().after(wait)),
@@ -207,7 +207,7 @@ impl Gateway {
             wrote: false,
             abandoned: false,
             dirty: false,
-            look_at: node.now(),
+            poll_at: node.now(),
             pause: RETRY_FIRST,
         };
         #[cfg(debug_assertions)]
@@ -216,7 +216,7 @@ impl Gateway {
             return answer(node, request, Answer::TooMany { limit });
         }
         self.held.insert(request, held);
-        self.go_on(node, request);
+        self.advance(node, request);
     }
 
     /// Handles a client that is gone. A call with settings that may be in the store stays held and
@@ -225,21 +225,21 @@ impl Gateway {
         let Some(held) = self.held.remove(&request) else {
             return;
         };
-        if let Some(name) = held.unacknowledged_since.and(held.asked.shared_context()) {
+        if let Some(name) = held.unacknowledged_since.and(held.kind.shared_context()) {
             self.busy_contexts.client_hung_up(name);
         }
-        let call = match held.asked {
+        let call = match held.kind {
             Request::Call(call) => Some(call),
             Request::Job(job) => job.into_creation().map(Creation::into_call),
             Request::Kill(_) => None,
         };
         if let Some(mut call) = call.filter(|_| held.wrote && held.settings_bytes > 0) {
             call.abandon();
-            let (asked, abandoned) = (Request::Call(call), true);
+            let (kind, abandoned) = (Request::Call(call), true);
             self.held.insert(
                 request,
                 HeldRequest {
-                    asked,
+                    kind,
                     abandoned,
                     ..held
                 },
@@ -277,7 +277,7 @@ impl Gateway {
             .filter_map(|(request, held)| held.is_woken_by(change).then_some(*request))
             .collect();
         for request in touched {
-            self.look(node, request);
+            self.read_watched(node, request);
         }
     }
 
@@ -286,18 +286,18 @@ impl Gateway {
         let due: Vec<_> = self
             .held
             .iter()
-            .filter(|(_, held)| !held.busy && (now >= held.look_at || now >= held.deadline))
+            .filter(|(_, held)| !held.busy && (now >= held.poll_at || now >= held.deadline))
             .map(|(request, _)| *request)
             .collect();
         for request in due {
-            let over = self
+            let is_overdue = self
                 .held
                 .get(&request)
                 .is_some_and(|held| now >= held.deadline);
-            if over {
+            if is_overdue {
                 self.expire(node, request);
             } else {
-                self.go_on(node, request);
+                self.advance(node, request);
             }
         }
         self.cut_off(node);
@@ -322,7 +322,7 @@ impl Gateway {
     pub(crate) fn deadline(&self) -> Option<Time> {
         let timer = |held: &HeldRequest| match held.busy {
             true => held.pending_cutoff(),
-            false => Some(held.look_at.min(held.deadline)),
+            false => Some(held.poll_at.min(held.deadline)),
         };
         self.held.values().filter_map(timer).min()
     }
@@ -344,9 +344,9 @@ impl Gateway {
             return;
         };
         held.busy = false;
-        let next = match &mut held.asked {
-            Request::Call(one) => one.committed(node, withdrawn, outcome),
-            Request::Job(one) => one.committed(
+        let next = match &mut held.kind {
+            Request::Call(call) => call.on_commit(node, withdrawn, outcome),
+            Request::Job(job) => job.on_commit(
                 node,
                 &mut self.contexts,
                 drivers,
@@ -354,7 +354,7 @@ impl Gateway {
                 outcome,
                 transaction,
             ),
-            Request::Kill(one) => one.committed(node, drivers, outcome),
+            Request::Kill(kill) => kill.on_commit(node, drivers, outcome),
         };
         self.carry_out(node, *request, held, next);
     }
@@ -371,21 +371,21 @@ impl Gateway {
         held.busy = false;
         let next = match outcome {
             ReadOutcome::Failed { .. } => {
-                if let Request::Job(one) = &mut held.asked {
-                    one.read_failed();
+                if let Request::Job(job) = &mut held.kind {
+                    job.read_failed();
                 }
-                Next::Again
+                Next::Retry
             }
-            ReadOutcome::Snapshot(found) => match &mut held.asked {
-                Request::Call(one) => one.looked(node, found),
-                Request::Job(one) => one.looked(node, &mut self.contexts, found),
-                Request::Kill(one) => one.looked(node, found),
+            ReadOutcome::Snapshot(found) => match &mut held.kind {
+                Request::Call(call) => call.on_read(node, found),
+                Request::Job(job) => job.on_read(node, &mut self.contexts, found),
+                Request::Kill(kill) => kill.on_read(node, found),
             },
         };
         self.carry_out(node, request, held, next);
     }
 
-    fn look(&mut self, node: &mut NodeHandle<'_>, request: RequestId) {
+    fn read_watched(&mut self, node: &mut NodeHandle<'_>, request: RequestId) {
         let Some(held) = self.held.get_mut(&request) else {
             return;
         };
@@ -397,14 +397,14 @@ impl Gateway {
     }
 
     /// Starts a request, or retries its failed step.
-    fn go_on(&mut self, node: &mut NodeHandle<'_>, request: RequestId) {
+    fn advance(&mut self, node: &mut NodeHandle<'_>, request: RequestId) {
         let Some(mut held) = self.held.remove(&request) else {
             return;
         };
-        let next = match &mut held.asked {
-            Request::Call(one) => one.go_on(node),
-            Request::Job(one) => one.go_on(node, &mut self.contexts),
-            Request::Kill(one) => one.go_on(node),
+        let next = match &mut held.kind {
+            Request::Call(call) => call.advance(node),
+            Request::Job(job) => job.advance(node, &mut self.contexts),
+            Request::Kill(kill) => kill.advance(node),
         };
         self.carry_out(node, request, held, next);
     }
@@ -413,14 +413,14 @@ impl Gateway {
         let Some(mut held) = self.held.remove(&request) else {
             return;
         };
-        let next = match &mut held.asked {
-            Request::Call(one) => one.expired(node),
-            Request::Job(one) => one.expired(node),
-            Request::Kill(one) => Next::Answer(one.expired()),
+        let next = match &mut held.kind {
+            Request::Call(call) => call.on_deadline(node),
+            Request::Job(job) => job.on_deadline(node),
+            Request::Kill(kill) => Next::Answer(kill.on_deadline()),
         };
         // The remaining work has a short timeout: enough for one read and one commit.
-        let bound = node.times().store_call.saturating_mul(2);
-        held.deadline = node.now().after(bound);
+        let timeout = node.times().store_call.saturating_mul(2);
+        held.deadline = node.now().after(timeout);
         if node.now() >= held.cutoff {
             // This process was paused, and the store may well give a definite answer.
             held.cutoff = cutoff_after(node, node.now());
@@ -436,8 +436,8 @@ impl Gateway {
         next: Next,
     ) {
         assert!(!held.busy, "a request has one store operation at a time");
-        held.look_at = node.now().after(LOOK_AGAIN);
-        if let Request::Job(job) = &mut held.asked
+        held.poll_at = node.now().after(POLL_INTERVAL);
+        if let Request::Job(job) = &mut held.kind
             && let Some(deadline) = job.next_deadline(node.now())
         {
             held.deadline = deadline;
@@ -458,7 +458,7 @@ impl Gateway {
                 held.dirty = false;
                 held.watches = query;
             }
-            Next::Look(query) => {
+            Next::Read(query) => {
                 reads = true;
                 held.dirty = false;
                 held.watches = query;
@@ -475,21 +475,21 @@ impl Gateway {
                 self.write(node, request, &mut held, transaction);
             }
             Next::AwaitChange => {
-                held.look_at = node.now().after(echo_delay(node));
-                reads = std::mem::take(&mut held.dirty) || held.look_at >= held.deadline;
+                held.poll_at = node.now().after(echo_delay(node));
+                reads = std::mem::take(&mut held.dirty) || held.poll_at >= held.deadline;
             }
             Next::Withdraw(transaction) => {
                 held.busy = true;
                 node.commit(transaction, Purpose::Gateway(GatewayOp::Withdraw(request)));
             }
-            Next::AgainAfter(pause) => {
+            Next::RetryAfter(pause) => {
                 held.watches = Query::default();
-                held.look_at = node.now().after(pause);
+                held.poll_at = node.now().after(pause);
             }
-            Next::Again => {
+            Next::Retry => {
                 // The watches belong to the failed step; the retry sets its own.
                 held.watches = Query::default();
-                held.look_at = node.now().after(held.pause);
+                held.poll_at = node.now().after(held.pause);
                 held.pause = held.pause.saturating_mul(2).min(RETRY_MAX);
             }
         }
@@ -511,7 +511,7 @@ impl Gateway {
             return;
         }
         held.wrote = true;
-        let purpose = match held.asked {
+        let purpose = match held.kind {
             Request::Kill(_) => Purpose::Kill(request),
             Request::Call(_) | Request::Job(_) => Purpose::Gateway(GatewayOp::Write(request)),
         };
@@ -522,7 +522,7 @@ impl Gateway {
 /// How long the read after an own write waits for an event other than its echo. Most drivers and
 /// holders have read the record and written their response by then.
 fn echo_delay(node: &NodeHandle<'_>) -> Duration {
-    LOOK_AGAIN.min(node.times().store_call / 2)
+    POLL_INTERVAL.min(node.times().store_call / 2)
 }
 
 /// Settling an overdue request takes four store timeouts at most, unless its operations queue (A6).

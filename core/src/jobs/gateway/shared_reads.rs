@@ -41,7 +41,7 @@ impl Gateway {
         };
         held.busy = true;
         held.echo = None;
-        if matches!(held.asked, Request::Kill(_)) {
+        if matches!(held.kind, Request::Kill(_)) {
             return node.read(held.watches.clone(), Purpose::Kill(request));
         }
         self.reads.waiting.push_back(request);

@@ -117,7 +117,7 @@ impl ReportCleanup {
         self.owner_reads_left = self.owner_reads_left.saturating_sub(1);
     }
 
-    fn go_on(&mut self) -> Next {
+    fn advance(&mut self) -> Next {
         if self.owner_reads_left > 0 && !self.orphans.is_empty() {
             let keys = self
                 .orphans
@@ -179,7 +179,7 @@ impl Task for ReportCleanup {
 
     fn next(&mut self, _: Time, reply: Reply<StorageResponse>) -> Next {
         match self.take(reply) {
-            Ok(()) => self.go_on(),
+            Ok(()) => self.advance(),
             Err(error) => Step::Done(Err(error.to_string())),
         }
     }

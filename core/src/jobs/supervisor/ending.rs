@@ -75,7 +75,7 @@ impl Supervisor {
         self.commit_context(node, id, transaction);
     }
 
-    pub(super) fn go_on_ending(
+    pub(super) fn advance_ending(
         &mut self,
         node: &mut NodeHandle<'_>,
         id: &ContextId,
