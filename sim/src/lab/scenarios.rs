@@ -6,9 +6,11 @@
 use crate::env::random::Random;
 use crate::schedule::fairness;
 use crate::schedule::model::{
-    At, Expect, FORMAT, Fault, FaultKind, Phases, RULES, Rest, Schedule, Server, StoreProfile,
-    Target, Topology,
+    At, Expect, FORMAT, Fault, FaultKind, Phases, RULES, Rest, Schedule, Server, Setting,
+    StoreProfile, Target, Topology,
 };
+use crate::schedule::settings::MEMBERS_MAX;
+use doyen_core::config::Limits;
 use doyen_core::splitmix::mix;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -70,6 +72,10 @@ pub(super) fn schedule(
         faults,
         rest: Rest::new(),
     };
+    if schedule.servers.len() > Limits::default().members_max {
+        let max = Setting::Number(schedule.servers.len() as u64);
+        schedule.settings.insert(MEMBERS_MAX.to_owned(), max);
+    }
     schedule.phases.end = fairness::end(&schedule);
     schedule
 }
@@ -168,6 +174,7 @@ mod tests {
             sizes.insert(schedule.servers.len());
             kinds.extend(schedule.faults.iter().map(|fault| fault.kind.name()));
         }
+        check(&generate(0, Some(64))).unwrap();
         assert_eq!(Vec::from_iter(sizes), [2, 3, 4, 5]);
         let expected = ["crash", "cut", "flap", "leave", "pause", "store-away"];
         assert_eq!(Vec::from_iter(kinds), expected);

@@ -6,12 +6,13 @@ use super::model::{
 };
 pub use super::path::{Path, Step};
 use super::settings;
+use doyen_core::config::Limits;
 use doyen_core::records::spare::is_slot_name;
 use std::collections::BTreeSet;
 use std::fmt;
 
 /// Servers of one schedule.
-pub const SERVERS_MAX: usize = 16;
+pub const SERVERS_MAX: usize = doyen_core::gossip::MEMBERS_MAX;
 /// Asks of one schedule.
 pub const WORKLOAD_MAX: usize = 10_000;
 /// Faults of one schedule.
@@ -64,6 +65,7 @@ pub fn check(schedule: &Schedule) -> Checked {
     head(schedule)?;
     super::measures::check(schedule)?;
     schedule.quotas()?;
+    size(schedule)?;
     servers(schedule)?;
     let names = Names::of(schedule);
     phases(schedule)?;
@@ -98,12 +100,23 @@ fn head(schedule: &Schedule) -> Checked {
     Ok(())
 }
 
-fn servers(schedule: &Schedule) -> Checked {
+fn size(schedule: &Schedule) -> Checked {
     let count = schedule.servers.len();
     if count == 0 || count > SERVERS_MAX {
         let what = format!("{count} servers: expected 1 to {SERVERS_MAX}");
         return wrong(Path::key("servers"), what);
     }
+    let default = Limits::default().members_max;
+    if count > default && !schedule.settings.contains_key(settings::MEMBERS_MAX) {
+        let what = format!(
+            "{count} servers, but a cluster admits {default}: add `settings.members-max = {count}`"
+        );
+        return wrong(Path::key("servers"), what);
+    }
+    Ok(())
+}
+
+fn servers(schedule: &Schedule) -> Checked {
     let mut names = BTreeSet::new();
     for (index, server) in schedule.servers.iter().enumerate() {
         let at = |key: &str| Path::element("servers", index, key);

@@ -16,6 +16,8 @@ pub const SETTING_NUMBER_MAX: u64 = 1_000_000;
 pub const PORT: u16 = 2552;
 /// The setting that names the split-brain strategy.
 pub(crate) const STRATEGY: &str = "strategy";
+/// The setting that a cluster of more than 16 servers needs.
+pub(crate) const MEMBERS_MAX: &str = "members-max";
 /// The setting that static-quorum needs.
 pub(crate) const QUORUM_SIZE: &str = "quorum-size";
 

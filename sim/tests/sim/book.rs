@@ -11,13 +11,13 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-fn page(name: &str) -> String {
+pub(crate) fn page(name: &str) -> String {
     let file = root().join("docs/src/simulation").join(name);
     fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
 
 /// The fenced blocks of this language.
-fn blocks(page: &str, language: &str) -> Vec<String> {
+pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
     let fence = format!("```{language}\n");
     let parts = page.split(&fence).skip(1);
     parts
@@ -108,7 +108,7 @@ fn every_suite_that_ships_can_be_run_and_the_book_shows_the_example_as_it_is() {
         assert!(!Work::new(&suite, 0..1).unwrap().is_empty());
         seen += 1;
     }
-    assert_eq!(seen, 24, "suites in {}", folder.display());
+    assert_eq!(seen, 26, "suites in {}", folder.display());
     let own = fs::read_to_string(folder.join("own.toml")).unwrap();
     let shown = blocks(&page("ci.md"), "toml");
     assert!(

@@ -350,8 +350,11 @@ fn too_much_is_refused_with_its_limit() {
         .collect();
     assert_eq!(
         write(&schedule).unwrap_err().what,
-        "17 servers: expected 1 to 16"
+        "17 servers, but a cluster admits 16: add `settings.members-max = 17`"
     );
+    schedule.servers.resize(65, schedule.servers[0].clone());
+    let error = write(&schedule).unwrap_err();
+    assert_eq!(error.what, "65 servers: expected 1 to 64");
     let mut schedule = everything();
     schedule.seed = u64::MAX;
     assert!(

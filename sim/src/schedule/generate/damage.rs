@@ -1,5 +1,7 @@
 //! Adds a store that goes back or loses a record of the cluster, and work for the repaired site.
 
+use super::only::{RECORD_LOST, STORE_ROLLBACK};
+use super::profile::Profile;
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{
@@ -8,14 +10,15 @@ use crate::schedule::model::{
 use std::time::Duration;
 
 /// Postpones the heal until after the repair.
-pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
+pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Stream) {
     let at = stream.time(FORMED, schedule.phases.heal.max(FORMED));
     let repair = at.after(
         stream
             .time(At::from_millis(1), At::from_secs(25))
             .duration(),
     );
-    let kind = if stream.percent(65) {
+    let goes_back = stream.percent(65) || profile.excludes(RECORD_LOST);
+    let kind = if goes_back && !profile.excludes(STORE_ROLLBACK) {
         let by = match stream.percent(30) {
             true => stream.span(At::from_millis(10), at),
             false => stream.time(At::from_millis(10), at),

@@ -11,6 +11,7 @@ mod features;
 mod lasting;
 mod livy;
 mod lost_drivers;
+mod only;
 mod options;
 mod overload;
 pub mod profile;
@@ -140,7 +141,11 @@ fn postpone_heal(schedule: &mut Schedule, run: Selection<'_>) {
         lasting::add(schedule, &mut Stream::of(run.seed, "lasting faults"));
     }
     if run.has(selection::DAMAGE, 0) {
-        damage::add(schedule, &mut Stream::of(run.seed, "lost writes"));
+        damage::add(
+            schedule,
+            run.profile,
+            &mut Stream::of(run.seed, "lost writes"),
+        );
     }
 }
 
@@ -313,7 +318,6 @@ fn faults(
 
 /// Whether the profile gives it no weight. A leap at one commit is a step of the store's clock, too.
 fn is_unwanted(kind: &FaultKind, profile: &Profile) -> bool {
-    let never = |name| profile.weights.get(name) == Some(&0);
     let leaps = matches!(kind, FaultKind::AtAct { what, .. } if *what == Accident::StampLeaps);
-    never(kind.name()) || (leaps && never("stamp-step"))
+    profile.excludes(kind.name()) || (leaps && profile.excludes("stamp-step"))
 }

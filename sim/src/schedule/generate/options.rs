@@ -17,7 +17,8 @@ pub(super) fn draw(workload: &mut [Ask], run: Selection<'_>) {
     if run.has_part(CALLBACKS, 20) {
         draw_callbacks(workload, seed);
     }
-    if !profile.weights.contains_key(RESTARTS) && !Stream::of(seed, "options").percent(40) {
+    let is_wanted = profile.weights.contains_key(RESTARTS) && !profile.excludes(RESTARTS);
+    if !is_wanted && !Stream::of(seed, "options").percent(40) {
         return;
     }
     for ask in workload {

@@ -1,6 +1,7 @@
 //! What a suite may say about the schedules that are drawn for it: who takes part, which settings
 //! are fixed, how often each kind of fault comes, how long runs are.
 
+use super::only::{RECORD_LOST, STORE_ROLLBACK};
 use super::selection::FEATURES;
 use super::{strategies, swarm};
 use crate::schedule::check::{FAULTS_MAX, NAME_MAX, SERVERS_MAX, TIME_MAX};
@@ -43,14 +44,13 @@ impl Between {
 
 /// How schedules are drawn. Everything has a default.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[serde(try_from = "ProfileFile", rename_all = "kebab-case")]
 pub struct Profile {
     /// How many servers; three mostly, where it is left open.
     pub servers: Between,
     /// How many contexts, and so drivers; two mostly.
     pub contexts: Between,
     /// How many asks of clients beside the creation of the contexts.
-    #[serde(alias = "requests")]
     pub asks: Between,
     /// How many faults; a combination counts as one.
     pub faults: Between,
@@ -59,7 +59,6 @@ pub struct Profile {
     /// The seed list of every server; empty for all servers, and for lists that differ at times.
     pub seed_list: Vec<String>,
     /// Settings of every run; `strategy = "random"` draws a strategy for each.
-    #[serde(deserialize_with = "names::settings")]
     pub settings: BTreeMap<String, Setting>,
     /// Whether other settings than the defaults are drawn for what `settings` leaves open.
     pub vary_settings: bool,
@@ -67,7 +66,6 @@ pub struct Profile {
     pub store: Option<StoreProfile>,
     /// Weights that differ from the generator's, by the name of a kind of fault, of a combination
     /// or of a topology; 0 for never.
-    #[serde(deserialize_with = "names::weights")]
     pub weights: BTreeMap<String, u32>,
     /// Whether each run has its own random subset and weights of them.
     pub swarm: bool,
@@ -90,6 +88,59 @@ impl Default for Profile {
             weights: BTreeMap::new(),
             swarm: true,
             heal: None,
+        }
+    }
+}
+
+/// The keys of a profile in a file: those of [`Profile`], and `only`.
+#[derive(Default, Deserialize)]
+#[serde(
+    default,
+    deny_unknown_fields,
+    rename_all = "kebab-case",
+    expecting = "a table"
+)]
+struct ProfileFile {
+    servers: Option<Between>,
+    contexts: Option<Between>,
+    #[serde(alias = "requests")]
+    asks: Option<Between>,
+    faults: Option<Between>,
+    names: Vec<String>,
+    seed_list: Vec<String>,
+    #[serde(deserialize_with = "names::settings")]
+    settings: BTreeMap<String, Setting>,
+    vary_settings: Option<bool>,
+    store: Option<StoreProfile>,
+    #[serde(deserialize_with = "names::weights")]
+    weights: BTreeMap<String, u32>,
+    swarm: Option<bool>,
+    heal: Option<At>,
+    only: Option<Vec<String>>,
+}
+
+impl TryFrom<ProfileFile> for Profile {
+    type Error = ProfileError;
+
+    fn try_from(file: ProfileFile) -> Result<Self, ProfileError> {
+        let default = Self::default();
+        let profile = Self {
+            servers: file.servers.unwrap_or(default.servers),
+            contexts: file.contexts.unwrap_or(default.contexts),
+            asks: file.asks.unwrap_or(default.asks),
+            faults: file.faults.unwrap_or(default.faults),
+            names: file.names,
+            seed_list: file.seed_list,
+            settings: file.settings,
+            vary_settings: file.vary_settings.unwrap_or(default.vary_settings),
+            store: file.store,
+            weights: file.weights,
+            swarm: file.swarm.unwrap_or(default.swarm),
+            heal: file.heal,
+        };
+        match file.only {
+            Some(kinds) => profile.only(&kinds.iter().map(String::as_str).collect::<Vec<_>>()),
+            None => Ok(profile),
         }
     }
 }
@@ -155,7 +206,8 @@ impl Profile {
                 let most = config.limits.members_max;
                 if self.servers.most as usize > most {
                     let what = format!(
-                        "members-max is {most}, and up to {} servers take part",
+                        "members-max is {most}, and up to {} servers take part: use fewer, or \
+                         raise `settings.members-max` in a suite",
                         self.servers.most
                     );
                     return Err(settings::SettingError::Rule(what));
@@ -204,6 +256,13 @@ impl Profile {
         let known = swarm::names();
         for (name, weight) in &self.weights {
             let key = format!("weights.{name}");
+            if [STORE_ROLLBACK, RECORD_LOST].contains(&name.as_str()) {
+                if *weight == 0 {
+                    continue;
+                }
+                let what = format!("`{weight}`: expected 0; `weights.damage` sets its frequency");
+                return Err(wrong(&key, what));
+            }
             if !known.contains(&name.as_str()) {
                 let what = format!(
                     "unknown fault: expected one of {}",
@@ -220,6 +279,11 @@ impl Profile {
             }
         }
         Ok(())
+    }
+
+    /// Whether this kind of fault has the weight 0.
+    pub(super) fn excludes(&self, kind: &str) -> bool {
+        self.weights.get(kind) == Some(&0)
     }
 
     /// Whether the generator may choose this setting.
@@ -243,7 +307,7 @@ impl Profile {
     }
 }
 
-fn wrong(key: &str, what: String) -> ProfileError {
+pub(super) fn wrong(key: &str, what: String) -> ProfileError {
     ProfileError {
         key: key.to_owned(),
         what,
@@ -277,7 +341,7 @@ mod tests {
             (
                 "servers = { least = 0, most = 3 }",
                 "servers",
-                "within 1 to 16",
+                "within 1 to 64",
             ),
             ("faults = { least = 3, most = 2 }", "faults", "from 3 to 2"),
             ("heal = \"1s\"", "heal", "expected 10s to 1800s"),

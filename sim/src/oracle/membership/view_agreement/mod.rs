@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const NAME: &str = "view_agreement";
 /// How many states of one generation are remembered.
-const STATES_MAX: usize = 1_024;
+const STATES_MAX: usize = 65_536;
 
 /// The oracle `view_agreement`.
 #[derive(Debug, Default)]

@@ -14,7 +14,7 @@ use doyen_core::time::Time;
 use std::collections::BTreeSet;
 
 /// How many senders of states are remembered for one generation. The check stops beyond that.
-const SENDERS_MAX: usize = 16_384;
+const SENDERS_MAX: usize = 1 << 20;
 
 /// Which server has sent which state of the current generation.
 #[derive(Debug, Default)]

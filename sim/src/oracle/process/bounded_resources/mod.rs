@@ -36,6 +36,8 @@ const QUIET: Counts = Counts {
     reads: 120,
     effects: 40,
 };
+/// The limits of messages are for so many peers: a round of gossip goes to each.
+const PEERS: u32 = 15;
 /// What each request of a load adds to each limit.
 const PER_REQUEST: u64 = 8;
 
@@ -56,6 +58,13 @@ struct Counts {
 }
 
 impl Counts {
+    /// The limits in a cluster of this size: the same for each peer beyond [`PEERS`].
+    fn among(self, servers: usize) -> Self {
+        let peers = u32::try_from(servers.saturating_sub(1)).unwrap_or(PEERS);
+        let sends = self.sends * peers.max(PEERS) / PEERS;
+        Self { sends, ..self }
+    }
+
     /// The limits while clients send so many more requests a second.
     fn with_load(self, rate: u64) -> Self {
         let more = u32::try_from(rate * PER_REQUEST).unwrap_or(u32::MAX);
@@ -157,7 +166,9 @@ impl BoundedResources {
         self.since = at;
         let quiet = facts.calm_for(liveness::membership_bound(facts));
         let bound = if quiet { QUIET } else { BUSY };
-        let bound = bound.with_load(facts.load.total_rate());
+        let bound = bound
+            .among(facts.seeds.len())
+            .with_load(facts.load.total_rate());
         for (node, counts) in std::mem::take(&mut self.nodes) {
             let each = Counts {
                 sends: counts.sends / seconds,

@@ -48,7 +48,7 @@ pub(super) const RARE: [(&str, u32); 3] = [
     ("store-lost-at-a-launch", 4),
     (RESTARTS, 6),
 ];
-/// A suite that names this one gets restart policies in every run.
+/// A suite that gives this one a weight gets restart policies in every run.
 pub(super) const RESTARTS: &str = "driver-fails-repeatedly";
 
 const MOMENT: At = At::from_millis(1);
