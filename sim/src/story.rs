@@ -64,7 +64,7 @@ fn ask_text(ask: &Ask) -> String {
 
 pub(crate) fn fault_text(fault: &Fault) -> String {
     let mut what = kind_text(&fault.kind);
-    if fault.is_in_background() == Ok(true) {
+    if fault.options().is_in_background() {
         what.insert_str(0, "for background tasks ");
     }
     match fault.until {

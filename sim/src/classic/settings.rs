@@ -3,7 +3,6 @@
 use crate::env::HarnessFault;
 use crate::schedule::model::{Ask, FaultKind, Request, Schedule};
 use crate::schedule::names::{FAULTS, SETTINGS};
-use crate::schedule::options::RESTART;
 use doyen_core::config::Config;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -88,8 +87,8 @@ pub(crate) fn ignored(schedule: &Schedule) -> BTreeSet<String> {
         .filter(|name| !COUNTERPARTS.contains(&name.as_str()))
         .map(|name| format!("setting `{}`", SETTINGS.clear(name)));
     let mut requests = schedule.workload.iter();
-    let restart = requests.find(|ask| ask.rest.contains_key(RESTART));
-    let restart = restart.map(|_| format!("option `{RESTART}`"));
+    let restart = requests.find(|ask| ask.options().restart.is_some());
+    let restart = restart.map(|_| "option `restart`".to_owned());
     faults.chain(settings).chain(restart).collect()
 }
 

@@ -6,7 +6,7 @@ use crate::schedule::distance::DISTANCE;
 use crate::schedule::load::{CAPACITY, LOAD};
 use crate::schedule::measures::{BASELINE, MEASURES};
 use crate::schedule::model::{FaultKind, Rest, Schedule};
-use crate::schedule::options::SERVER_OPTIONS;
+use crate::schedule::options::TypedSchedule;
 use crate::schedule::quotas::QUOTAS;
 
 /// The keys that have no effect, as `faults[3].untill`.
@@ -21,23 +21,23 @@ pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
     look("phases.".to_owned(), &schedule.phases.rest);
     for (index, server) in schedule.servers.iter().enumerate() {
         let mut rest = server.rest.clone();
-        rest.retain(|key, _| !SERVER_OPTIONS.contains(&key));
+        rest.retain(|key, _| !server.takes(key));
         look(format!("servers[{index}]."), &rest);
     }
     for (index, ask) in schedule.workload.iter().enumerate() {
         let mut rest = ask.rest.clone();
-        rest.retain(|key, _| !ask.option_names().contains(&key));
+        rest.retain(|key, _| !ask.takes(key));
         look(format!("workload[{index}]."), &rest);
     }
     for (index, fault) in schedule.faults.iter().enumerate() {
         let mut rest = fault.rest.clone();
-        rest.retain(|key, _| !fault.option_names().contains(&key));
+        rest.retain(|key, _| !fault.takes(key));
         look(format!("faults[{index}]."), &rest);
     }
+    let uses_manager = TypedSchedule::new(schedule).uses_manager();
     let faults = schedule.faults.iter().enumerate();
-    let idle = faults.filter(|(_, fault)| {
-        matches!(fault.kind, FaultKind::Manager { .. }) && !schedule.uses_manager()
-    });
+    let idle = faults
+        .filter(|(_, fault)| matches!(fault.kind, FaultKind::Manager { .. }) && !uses_manager);
     found.extend(
         idle.map(|(index, _)| format!("faults[{index}].how (no context has a `spark.master`)")),
     );

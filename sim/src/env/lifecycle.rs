@@ -173,7 +173,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     fn plan_pools(&mut self, id: NodeId) {
         let node = &mut self.nodes[id];
         let server = self.schedule.server(&node.name);
-        if let Some(pool) = server.and_then(|server| server.pool().ok()?) {
+        if let Some(pool) = server.and_then(|server| server.pool()) {
             let at = self.now.after(node.random.host.micros(10_000, 1_000_000));
             let command = Box::new(Command::KeepPools { pools: vec![pool] });
             self.queue.push(at, Event::Request(node.life, command));

@@ -6,7 +6,6 @@ use super::executor::Executor;
 use super::random::Random;
 use crate::schedule::load::{Load, LoadRequest};
 use crate::schedule::model::{Ask, At, Target};
-use crate::schedule::options::USER;
 use crate::trace::seen::{LoadOutcome, NodeId, Sink, TaskSeen};
 use doyen_core::identity::Role;
 use doyen_core::input::{Input, RequestId};
@@ -265,8 +264,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let load = &self.load.loads[self.load.attempts[&number].load];
         let server = Target::Named(self.nodes[life.node].name.clone());
         let mut ask = Ask::new(At::default(), server, load.request(number));
-        ask.rest.insert(USER.to_owned(), load.user.clone().into());
-        if let Some(request) = self.ask_of(life.node, &ask) {
+        ask.set_options(|options| options.user = Some(load.user.clone()));
+        if let Some(request) = self.ask_of(life.node, &ask, &ask.options()) {
             self.load.admitted.insert(request, (number, life, id));
         }
     }

@@ -51,6 +51,7 @@ mod teardown;
 pub(crate) mod topology;
 
 use crate::schedule::model::{LaunchFault, Schedule};
+use crate::schedule::options::TypedSchedule;
 use crate::schedule::settings::{address_of, config_of};
 use crate::trace::seen::{NodeId, Phase, Seen, Sink};
 use clients::Clients;
@@ -98,7 +99,7 @@ pub(crate) struct Env<X: Executor, S> {
     pub(crate) random_fault: Random,
     /// Whether a service manager restarts a server that exits with 75 or panics.
     pub(crate) is_supervised: bool,
-    schedule: Rc<Schedule>,
+    schedule: Rc<TypedSchedule>,
     streams: Streams,
     random_ids: Random,
     /// Commits waiting in the socket buffers of processes that cannot reach the store.
@@ -147,11 +148,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 None => HarnessFault(format!("settings of `{}`: {error}", server.name)),
             })?;
             let id = env.add_server(&server.name, address_of(&server.name), config)?;
-            if let Ok(Some(container)) = server.container() {
+            if let Some(container) = env.schedule.server_options[usize::from(id.0)].container() {
                 env.hosts.make_container(env.nodes[id].host, container);
             }
         }
-        if schedule.uses_manager() {
+        if env.schedule.uses_manager() {
             let random = env.streams.stream(Purpose::Launch, u64::MAX, 0);
             env.manager = Some(Manager::new(&mut env.hosts, random));
         }
@@ -161,6 +162,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// An environment with the schedule's seeds and store, but no nodes and no planned events.
     pub(crate) fn empty(schedule: &Schedule, executor: X, sink: S) -> Self {
+        let typed = Rc::new(TypedSchedule::new(schedule));
         let streams = Streams::new(schedule.seed, &schedule.seeds);
         Self {
             executor,
@@ -175,7 +177,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             clients: Clients::default(),
             random_fault: streams.stream(Purpose::Fault, 0, 0),
             is_supervised: true,
-            schedule: Rc::new(schedule.clone()),
+            schedule: typed.clone(),
             random_ids: streams.stream(Purpose::Identity, u64::MAX, 0),
             store_queue: schedule.capacity().map(StoreQueue::new),
             store_distance: StoreDistance::new(schedule),
@@ -189,11 +191,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             links: relay::Links::default(),
             hosts: Hosts::default(),
             manager: None,
-            objects: schedule.uses_objects().then(Objects::default),
+            objects: typed.uses_objects().then(Objects::default),
             livy: (schedule.workload.iter().any(|ask| ask.what.is_of_livy()))
                 .then(Default::default),
-            has_callbacks: (schedule.workload.iter())
-                .any(|ask| matches!(ask.callback(), Ok(Some(_)))),
+            has_callbacks: typed.has_callbacks(),
             receivers: BTreeMap::new(),
             queries: BTreeMap::new(),
             launch_faults: Vec::new(),

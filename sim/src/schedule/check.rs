@@ -136,16 +136,10 @@ fn servers(schedule: &Schedule) -> Checked {
             return wrong(at("name"), format!("`{}` appears twice", server.name));
         }
         time(at("start"), server.start)?;
-        let options = server
-            .container()
-            .and(server.pool())
-            .and(server.contexts())
-            .and(server.search_interval())
-            .and(server.budget());
-        if let Err((option, expected)) = options.and(server.relays_drivers()) {
+        if let Err((option, expected)) = server.check_options() {
             return wrong(at(option), expected);
         }
-        for context in server.contexts().unwrap_or_default() {
+        for context in server.options().contexts.unwrap_or_default() {
             name(at("contexts"), &context)?;
         }
     }
@@ -302,7 +296,7 @@ fn one_ask(index: usize, ask: &Ask, end: At, names: &Names<'_>) -> Checked {
     if let Err((option, expected)) = ask.check_options() {
         return wrong(at(option), expected);
     }
-    if let Ok(Some(binary)) = ask.binary()
+    if let Some(binary) = ask.options().binary
         && !names.binaries.contains(binary.as_str())
     {
         return wrong(
@@ -433,7 +427,7 @@ fn faults(schedule: &Schedule, names: &Names<'_>) -> Checked {
             let what = "a schedule has at most one `store-rollback` or `record-lost`";
             return wrong(at("kind"), what);
         }
-        if let Err((option, expected)) = fault.is_in_background() {
+        if let Err((option, expected)) = fault.check_options() {
             return wrong(at(option), expected);
         }
     }

@@ -1,7 +1,7 @@
 //! How long a cluster may take to come together after the last fault: derived from its settings,
 //! term by term, so that the bound is neither too short for what is legal nor without end.
 
-use super::model::{Ask, At, FaultKind, Request, Schedule};
+use super::model::{At, FaultKind, Request, Schedule};
 use super::settings;
 use doyen_core::config::{Config, Times};
 use doyen_core::records::restart::Lease;
@@ -75,8 +75,11 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
         ("driver-lost-after", t.driver_lost_after),
         ("slack", SLACK),
     ];
-    let policies = schedule.workload.iter().map(Ask::restart_policy);
-    let lease = policies.flatten().flatten().map(|one| one.lease()).max();
+    let policies = schedule
+        .workload
+        .iter()
+        .filter_map(|ask| ask.options().restart_policy());
+    let lease = policies.map(|one| one.lease()).max();
     let lease = lease.map(|lease| ("lease + margin", lease.saturating_add(Lease::MARGIN)));
     let is_repaired = schedule.faults.iter().any(|fault| fault.kind.is_damage());
     let repair = lease
@@ -134,14 +137,14 @@ fn jobs(schedule: &Schedule) -> Duration {
         .workload
         .iter()
         .filter_map(|ask| match &ask.what {
-            Request::Submit { lasts, .. } => Some(match ask.supervision() {
-                Ok(Some(policy)) => {
+            Request::Submit { lasts, .. } => Some(match ask.options().supervision() {
+                Some(policy) => {
                     let restarts = policy.max_restarts.unwrap_or_default();
                     // The longest back-off has room for the launch of a driver.
                     let round = lasts.duration().saturating_add(policy.backoff(u32::MAX));
                     round.saturating_mul(restarts.saturating_add(1))
                 }
-                Ok(None) | Err(_) => lasts.duration(),
+                None => lasts.duration(),
             }),
             _ => None,
         })

@@ -12,6 +12,7 @@ use super::store::EPOCH_MS;
 use super::tasks::TaskEvent;
 use crate::fnv::fnv;
 use crate::schedule::model::{Ask, Request};
+use crate::schedule::options::AskOptions;
 use crate::trace::seen::{LoadOutcome, NodeId, Seen, Sink};
 use doyen_core::identity::{CallId, ContextId, JobId};
 use doyen_core::input::{Command, Input, NewAdhoc, NewCall, NewJob, RequestId, RequestKey};
@@ -112,20 +113,15 @@ fn uuid_v7(millis: u64, random: &mut Random) -> String {
 }
 
 /// The context that a job of this id gets for itself (server/crates/service/src/jobs/submit.rs).
-fn own_context(job: &str, ask: &Ask) -> NewAdhoc {
+fn own_context(job: &str, options: &AskOptions) -> NewAdhoc {
     // As fresh as the job's id, and another one.
     let (rest, last) = job.split_at(job.len().saturating_sub(1));
     let other = if last == "0" { "1" } else { "0" };
     NewAdhoc {
         call: CallId::new(format!("{rest}{other}")),
-        settings: settings_of(ask),
+        settings: options.context_settings(),
         wait: CREATION_TIMEOUT,
     }
-}
-
-/// A schedule with invalid options is refused before it runs.
-fn settings_of(ask: &Ask) -> String {
-    ask.context_settings().unwrap_or_else(|_| "{}".to_owned())
 }
 
 /// The name of the context that a job runs in.
@@ -151,13 +147,18 @@ fn key_of(key: &str, route: &str, content: &str) -> RequestKey {
 
 /// The command for a request, as the REST interface hands it to core under this fresh id; `None` when the
 /// client begins with a read.
-pub(super) fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command> {
+pub(super) fn command(
+    ask: &Ask,
+    options: &AskOptions,
+    id: &str,
+    request: RequestId,
+) -> Option<Command> {
     let call = |route: &str, content: &str, operation, wait| {
         let path = route.split('?').next().unwrap_or(route);
         let key = ask.key.as_ref().map(|key| key_of(key, path, content));
         let call = NewCall {
             id: CallId::new(id),
-            user: ask.user(),
+            user: options.user(),
             route: route.to_owned(),
             key,
             operation,
@@ -172,7 +173,7 @@ pub(super) fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command
         Request::CreateContext { context } => {
             let operation = CallOperation::CreateContext {
                 name: context.clone(),
-                settings: settings_of(ask),
+                settings: options.context_settings(),
                 adhoc: false,
             };
             call("POST /contexts", context, operation, CREATION_TIMEOUT)
@@ -180,9 +181,9 @@ pub(super) fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command
         Request::DeleteContext { context } => {
             let name = context.clone();
             let operation = CallOperation::DeleteContext { name };
-            let route = match ask.is_forced() {
-                Ok(true) => CallRecord::FORCED_DELETE,
-                Ok(false) | Err(_) => "DELETE /contexts",
+            let route = match options.force {
+                Some(true) => CallRecord::FORCED_DELETE,
+                Some(false) | None => "DELETE /contexts",
             };
             call(route, context, operation, DELETION_TIMEOUT)
         }
@@ -202,7 +203,7 @@ pub(super) fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command
             };
             let content = format!("{context}\u{0}{class}\u{0}{sync}\u{0}{job}");
             let key = ask.key.as_ref();
-            let adhoc = adhoc.then(|| own_context(id, ask));
+            let adhoc = adhoc.then(|| own_context(id, options));
             let job = Box::new(NewJob {
                 id: JobId::new(id),
                 context_name: name_of(context, adhoc.as_ref()),
@@ -211,7 +212,7 @@ pub(super) fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command
                 class_path: Vec::new(),
                 config: Payload::Inline("{}".to_owned()),
                 sync: *sync,
-                user: ask.user(),
+                user: options.user(),
                 key: key.map(|key| key_of(key, "POST /jobs", &content)),
                 wait: SYNC_TIMEOUT,
             });
@@ -232,12 +233,17 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let Some(node) = self.resolve(&ask.of).and_then(super::paths::Side::node) else {
             return;
         };
-        self.ask_of(node, ask);
+        self.ask_of(node, ask, &schedule.ask_options[number]);
     }
 
     /// Sends a request to this node; `None` if it names a job whose id the client never got, or is not
     /// for the server's core process.
-    pub(crate) fn ask_of(&mut self, node: NodeId, ask: &Ask) -> Option<RequestId> {
+    pub(crate) fn ask_of(
+        &mut self,
+        node: NodeId,
+        ask: &Ask,
+        options: &AskOptions,
+    ) -> Option<RequestId> {
         let reads = match &ask.what {
             Request::ReadJob { .. } | Request::Kill { .. } => Some(PendingRead::Job {
                 id: self.clients.jobs.asked_for(&ask.what)?.clone(),
@@ -253,15 +259,15 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 return None;
             }
             Request::ResetContexts { background } => {
-                self.request_reset(node, ask.user(), *background);
+                self.request_reset(node, options.user(), *background);
                 return None;
             }
             what if what.is_of_catalog() => {
-                self.request_change(node, what, ask.user());
+                self.request_change(node, what, options.user());
                 return None;
             }
             what if what.is_of_livy() => {
-                self.request_of_livy(node, what, ask.user(), settings_of(ask));
+                self.request_of_livy(node, what, options.user(), options.context_settings());
                 return None;
             }
             _ => None,
@@ -280,23 +286,23 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let way = self.nodes[node].random.client.micros(80, 500);
         let mut at = self.now.after(way);
         let life = self.nodes[node].life;
-        let mut command = command(ask, &id, request);
-        if let (Some(command), Ok(Some(binary))) = (&mut command, ask.binary()) {
-            at = at.after(self.use_binary(node, &binary, command));
+        let mut command = command(ask, options, &id, request);
+        if let (Some(command), Some(binary)) = (&mut command, &options.binary) {
+            at = at.after(self.use_binary(node, binary, command));
         }
-        if let (Some(Command::Submit { job, .. }), Ok(Some(pieces))) = (&mut command, ask.rows()) {
+        if let (Some(Command::Submit { job, .. }), Some(pieces)) = (&mut command, options.rows) {
             self.plan_query(job, pieces.into());
         }
-        if let (Some(Command::Submit { job, .. }), Ok(Some(policy))) =
-            (&mut command, ask.supervision())
+        if let (Some(Command::Submit { job, .. }), Some(policy)) =
+            (&mut command, options.supervision())
         {
             supervise(job, &policy);
         }
         let creates = !matches!(ask.what, Request::DeleteContext { .. });
-        let account = self.schedule.account(&ask.user()).filter(|_| creates);
-        let command = command.map(|one| one.charged(account).pinned(self.pin(node, ask)));
-        let errors = ask.callback().ok().flatten();
-        let needs_task = job.is_some() && (errors.is_some() || matches!(ask.binary(), Ok(Some(_))));
+        let account = self.schedule.account(&options.user()).filter(|_| creates);
+        let command = command.map(|one| one.charged(account).pinned(self.pin(node, ask, options)));
+        let errors = options.callback;
+        let needs_task = job.is_some() && (errors.is_some() || options.binary.is_some());
         let event = match command.map(Box::new) {
             Some(command) if needs_task => {
                 Event::Task(life, Box::new(TaskEvent::Submit(command, errors)))
@@ -309,13 +315,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// The context whose owner the server checks when the request arrives.
-    fn pin(&mut self, node: NodeId, ask: &Ask) -> Option<ContextId> {
+    fn pin(&mut self, node: NodeId, ask: &Ask, options: &AskOptions) -> Option<ContextId> {
         let (Request::Submit { context, .. } | Request::DeleteContext { context }) = &ask.what
         else {
             return None;
         };
         let cluster = self.nodes[node].process.cluster.clone();
-        let cluster = cluster.filter(|_| ask.is_pinned() == Ok(true))?;
+        let cluster = cluster.filter(|_| options.pinned == Some(true))?;
         let key = self.layout(cluster).context_name(context);
         let query = Query::keys([key.clone()]);
         let found = self.store.model.read(&query, self.store.stamp(self.now));

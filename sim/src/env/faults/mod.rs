@@ -154,9 +154,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     left: (*nth).max(1),
                     what: *what,
                 };
-                nodes.for_each(|id| match fault.is_in_background() {
-                    Ok(true) => self.nodes[id].task_crash_points.0.push(point),
-                    _ => self.nodes[id].crash_points.0.push(point),
+                let is_in_background = self.schedule.fault_options[number].is_in_background();
+                nodes.for_each(|id| match is_in_background {
+                    true => self.nodes[id].task_crash_points.0.push(point),
+                    false => self.nodes[id].crash_points.0.push(point),
                 });
             }
             FaultKind::ClockDrift { ppm, .. } => nodes.for_each(|id| {

@@ -38,8 +38,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return;
         };
         let launcher = &self.nodes[self.hosts[attempt].launcher].name;
-        let mut servers = self.schedule.servers.iter();
-        if !servers.any(|server| server.name == *launcher && server.relays_drivers() == Ok(true)) {
+        let server = self.schedule.server(launcher);
+        if !server.is_some_and(|server| server.relays_drivers()) {
             return;
         }
         let node = &mut self.nodes[id];

@@ -34,8 +34,8 @@ impl SystemResponse for BudgetResponse {
 
 impl<X: Executor, S: Sink> Env<X, S> {
     pub(super) fn start_accounting(&mut self, life: Life, layout: Layout) {
-        let server = self.schedule.servers.get(usize::from(life.node.0));
-        if let Some(budget) = server.and_then(|server| server.budget().ok()?) {
+        let server = self.schedule.server_options.get(usize::from(life.node.0));
+        if let Some(budget) = server.and_then(|server| server.budget()) {
             let task = BudgetTask {
                 layout,
                 budget,

@@ -82,7 +82,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let server = Target::Named(self.nodes[life.node].name.clone());
         let ask = Ask::new(At::default(), server, Request::CreateContext { context });
         let request = self.open(life.node, &ask.what, None, None, None);
-        let Some(command) = command(&ask, &self.new_id(), request) else {
+        let Some(command) = command(&ask, &ask.options(), &self.new_id(), request) else {
             unreachable!("a creation begins with a command");
         };
         self.ask_gateway(life, command);
@@ -91,6 +91,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     fn configured_contexts(&self, node: NodeId) -> Vec<String> {
         let server = self.schedule.server(&self.nodes[node].name);
-        (server.and_then(|server| server.contexts().ok())).unwrap_or_default()
+        server
+            .and_then(|server| server.contexts.clone())
+            .unwrap_or_default()
     }
 }

@@ -23,7 +23,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 timeout: timeout
                     .map(At::duration)
                     .map_or(DrainTimeout::Cordon, DrainTimeout::Stated),
-                user: ask.user(),
+                user: ask.options().user(),
                 reason: None,
             },
             _ => DrainRequest::Undo,

@@ -41,8 +41,8 @@ impl SystemResponse for Verdicts {
 impl<X: Executor, S: Sink> Env<X, S> {
     pub(in crate::env) fn plan_search(&mut self, life: Life) {
         let server = self.schedule.server(&self.nodes[life.node].name);
-        if let Some(interval) = server.and_then(|server| server.search_interval().ok()?) {
-            self.start_task(life, interval, Running::Search(SearchTask::Idle));
+        if let Some(interval) = server.and_then(|server| server.search_interval) {
+            self.start_task(life, interval.duration(), Running::Search(SearchTask::Idle));
         }
     }
 

@@ -4,7 +4,8 @@ use super::features::ask;
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{At, Fault, FaultKind, LaunchFault, Request, Schedule, Target};
-use crate::schedule::options::{LEASE, RESTART, SETTINGS};
+use crate::schedule::options::StatedLease;
+use doyen_core::records::restart::RestartWhen;
 
 const FAULTS: [(LaunchFault, u32); 4] = [
     (LaunchFault::NoRoom, 4),
@@ -46,13 +47,10 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
             continue;
         };
         let placement = ("doyen.placement".to_owned(), "spread".into());
-        ask.rest.insert(
-            SETTINGS.to_owned(),
-            toml::Table::from_iter([placement]).into(),
-        );
+        ask.set_options(|options| options.settings = Some(toml::Table::from_iter([placement])));
         if stream.percent(25) {
-            ask.rest.insert(RESTART.to_owned(), "on-failure".into());
-            ask.rest.insert(LEASE.to_owned(), "10s".into());
+            ask.set_options(|options| options.restart = Some(RestartWhen::OnFailure));
+            ask.set_options(|options| options.lease = Some(StatedLease::from_secs(10)));
         }
     }
 }

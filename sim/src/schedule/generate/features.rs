@@ -10,9 +10,6 @@ use crate::schedule::model::ManagerFault;
 use crate::schedule::model::{
     Ask, At, Fault, FaultKind, Request, Schedule, Setting, Target, Topology,
 };
-use crate::schedule::options::{
-    BINARY, BUDGET, MACHINE, MAIN_PROCESS, ROWS, SETTINGS, SHARES_DATA,
-};
 
 const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
 const OWN_BINARY: &str = "b4";
@@ -120,16 +117,12 @@ fn add_manager(schedule: &mut Schedule, stream: &mut Stream) {
     for ask in &mut schedule.workload {
         let Some(name) = creates(ask) else { continue };
         let is_cluster_mode = Stream::of(seed, &format!("mode {name}")).percent(75);
-        let settings = ask
-            .rest
-            .entry(SETTINGS)
-            .or_insert(toml::Table::new().into());
-        if let Some(settings) = settings.as_table_mut() {
-            settings.insert("spark.master".to_owned(), "spark://master".into());
-            if is_cluster_mode {
-                settings.insert("spark.submit.deployMode".to_owned(), "cluster".into());
-            }
+        let mut settings = ask.options().settings.unwrap_or_default();
+        settings.insert("spark.master".to_owned(), "spark://master".into());
+        if is_cluster_mode {
+            settings.insert("spark.submit.deployMode".to_owned(), "cluster".into());
         }
+        ask.set_options(|options| options.settings = Some(settings));
         launches.push(ask.at);
     }
     for _ in 0..stream.between(0, 3) {
@@ -176,12 +169,11 @@ fn add_containers(schedule: &mut Schedule, stream: &mut Stream) {
     let (shares_data, is_main) = (stream.percent(70), stream.percent(40));
     for server in &mut schedule.servers {
         let machine = if stream.percent(80) { "m1" } else { "m2" };
-        server.rest.insert(MACHINE.to_owned(), machine.into());
-        for (option, is_set) in [(SHARES_DATA, shares_data), (MAIN_PROCESS, is_main)] {
-            if is_set {
-                server.rest.insert(option.to_owned(), true.into());
-            }
-        }
+        server.set_options(|options| {
+            options.machine = Some(machine.to_owned());
+            options.shares_data = shares_data.then_some(true);
+            options.main_process = is_main.then_some(true);
+        });
     }
     crash_a_driver(schedule, stream);
 }
@@ -199,7 +191,7 @@ fn add_storage(schedule: &mut Schedule, stream: &mut Stream) {
         };
         let mut stream = Stream::of(seed, &format!("binary {name}"));
         if let Some(binary) = stream.pick(&BINARIES).filter(|_| stream.percent(80)) {
-            ask.rest.insert(BINARY.to_owned(), (*binary).into());
+            ask.set_options(|options| options.binary = Some((*binary).to_owned()));
             uses.push((ask.at, binary));
         }
     }
@@ -261,7 +253,7 @@ fn delete_under_a_long_job(schedule: &mut Schedule, stream: &mut Stream) {
     };
     for ask in &mut schedule.workload {
         if matches!(&ask.what, Request::Submit { job, .. } if *job == name) {
-            ask.rest.insert(BINARY.to_owned(), OWN_BINARY.into());
+            ask.set_options(|options| options.binary = Some(OWN_BINARY.to_owned()));
         }
     }
     upload_early(schedule, OWN_BINARY, 9, stream);
@@ -338,7 +330,7 @@ fn interrupt_a_job(schedule: &mut Schedule, stream: &mut Stream) {
 fn add_budget(schedule: &mut Schedule, stream: &mut Stream) {
     let bytes = stream.between_u32(20_000, 80_000);
     for server in &mut schedule.servers {
-        server.rest.insert(BUDGET.to_owned(), bytes.into());
+        server.set_options(|options| options.budget = Some(bytes.into()));
     }
 }
 
@@ -348,8 +340,7 @@ fn add_queries(schedule: &mut Schedule) {
         if let Request::Submit { job, .. } = &ask.what {
             let mut stream = Stream::of(schedule.seed, &format!("rows {job}"));
             if stream.percent(50) {
-                ask.rest
-                    .insert(ROWS.to_owned(), stream.between_u32(0, 2).into());
+                ask.set_options(|options| options.rows = stream.pick(&[0, 1, 2]).copied());
             }
         }
     }

@@ -5,7 +5,8 @@ use super::features::ask;
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{At, Fault, FaultKind, Request, Schedule, Target};
-use crate::schedule::options::{FORCE, LEASE, RESTART, SEARCH_INTERVAL};
+use crate::schedule::options::{AskOptions, StatedLease};
+use doyen_core::records::restart::RestartWhen;
 
 const CONTEXT: &str = "lost";
 /// The shortest lease, and the holder's margin (E7).
@@ -13,8 +14,8 @@ const LEASE_EXPIRY: At = At::from_secs(20);
 
 pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
     for server in &mut schedule.servers {
-        let interval = format!("{}s", stream.between(2, 4));
-        (server.rest).insert(SEARCH_INTERVAL.to_owned(), interval.into());
+        let interval = At::from_secs(stream.between(2, 4));
+        server.set_options(|options| options.search_interval = Some(interval));
     }
     let heal = schedule.phases.heal;
     let paused = stream.time(At::from_secs(4), At::from_secs(6));
@@ -39,8 +40,10 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
         stream,
     );
     if expires {
-        set_option(schedule, RESTART, "on-failure".into());
-        set_option(schedule, LEASE, "10s".into());
+        set_options(schedule, |options| {
+            options.restart = Some(RestartWhen::OnFailure);
+            options.lease = Some(StatedLease::from_secs(10));
+        });
     } else {
         ask(
             schedule,
@@ -48,7 +51,7 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
             Request::DeleteContext { context: context() },
             stream,
         );
-        set_option(schedule, FORCE, true.into());
+        set_options(schedule, |options| options.force = Some(true));
     }
     let target = Target::DriverOf(context());
     (schedule.faults).push(Fault::new(paused, FaultKind::Pause { target }));
@@ -60,9 +63,9 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
     }
 }
 
-/// Sets an option of the request that was added last.
-fn set_option(schedule: &mut Schedule, name: &str, value: toml::Value) {
+/// Sets options of the request that was added last.
+fn set_options(schedule: &mut Schedule, set: impl FnOnce(&mut AskOptions)) {
     if let Some(ask) = schedule.workload.last_mut() {
-        ask.rest.insert(name.to_owned(), value);
+        ask.set_options(set);
     }
 }

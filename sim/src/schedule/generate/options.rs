@@ -4,9 +4,8 @@ use super::combinations::RESTARTS;
 use super::selection::{CALLBACKS, Selection};
 use super::stream::Stream;
 use crate::schedule::model::{Ask, Request};
-use crate::schedule::options::{
-    CALLBACK, CALLBACK_ATTEMPTS, FORCE, LEASE, MAX_RESTARTS, PINNED, RESTART, SETTINGS,
-};
+use crate::schedule::options::{CALLBACK_ATTEMPTS, StatedLease};
+use doyen_core::records::restart::RestartWhen;
 
 /// In two runs of five, gives most contexts a policy and forces some deletions. It draws by name, so
 /// that a request that is repeated under its key stays the same.
@@ -36,7 +35,7 @@ pub(super) fn draw(workload: &mut [Ask], run: Selection<'_>) {
                 }
             }
             Request::DeleteContext { context } if stream("force", context).percent(40) => {
-                ask.rest.insert(FORCE.to_owned(), true.into());
+                ask.set_options(|options| options.force = Some(true));
             }
             _ => {}
         }
@@ -57,7 +56,7 @@ fn draw_callbacks(workload: &mut [Ask], seed: u64) {
         ];
         let errors = Stream::of(seed, &format!("callback {job}")).weighted(&choices);
         if let Some(errors) = errors.flatten() {
-            ask.rest.insert(CALLBACK.to_owned(), errors.into());
+            ask.set_options(|options| options.callback = Some(errors));
         }
     }
 }
@@ -68,9 +67,7 @@ fn draw_pins(workload: &mut [Ask], seed: u64) {
         return;
     }
     for ask in workload {
-        if ask.option_names().contains(&PINNED) {
-            ask.rest.insert(PINNED.to_owned(), true.into());
-        }
+        ask.set_options(|options| options.pinned = Some(true));
     }
 }
 
@@ -103,23 +100,23 @@ fn draw_settings(workload: &mut [Ask], seed: u64) {
         if stream.percent(10) {
             settings.insert("stop-context-on-job-error".to_owned(), true.into());
         }
-        ask.rest.insert(SETTINGS.to_owned(), settings.into());
+        ask.set_options(|options| options.settings = Some(settings));
     }
 }
 
 fn give_policy(ask: &mut Ask, stream: &mut Stream) {
     let when = if stream.percent(70) {
-        "on-failure"
+        RestartWhen::OnFailure
     } else {
-        "always"
+        RestartWhen::Always
     };
-    ask.rest.insert(RESTART.to_owned(), when.into());
+    ask.set_options(|options| options.restart = Some(when));
     // Mostly a lease that the faults of a run can outlast.
-    if let Some(lease) = stream.weighted(&[("10s", 7), ("20s", 2), ("60s", 1)]) {
-        ask.rest.insert(LEASE.to_owned(), lease.into());
+    if let Some(lease) = stream.weighted(&[(10, 7), (20, 2), (60, 1)]) {
+        ask.set_options(|options| options.lease = Some(StatedLease::from_secs(lease)));
     }
     if stream.percent(40) {
         let max = stream.between_u32(0, 2);
-        ask.rest.insert(MAX_RESTARTS.to_owned(), max.into());
+        ask.set_options(|options| options.max_restarts = Some(max));
     }
 }

@@ -8,8 +8,8 @@ use super::selection::{OVERLOAD, Selection};
 use super::stream::Stream;
 use crate::schedule::load::{CAPACITY, Capacity, LOAD, Load, LoadRequest};
 use crate::schedule::model::{Ask, At, Fault, FaultKind, Request, Schedule, Target};
-use crate::schedule::options::RESTART;
 use crate::schedule::settings::{QUORUM_SIZE, STRATEGY};
+use doyen_core::records::restart::RestartWhen;
 
 pub(super) const CONTEXTS_CREATED: At = At::from_secs(8);
 const LOAD_BEGINS: At = At::from_secs(12);
@@ -159,7 +159,7 @@ pub(super) fn load(
     let context = user.to_owned();
     let creation = Request::CreateContext { context };
     let mut creation = Ask::new(CONTEXTS_CREATED, Target::FirstSeed, creation);
-    creation.rest.insert(RESTART.to_owned(), "always".into());
+    creation.set_options(|options| options.restart = Some(RestartWhen::Always));
     schedule.workload.push(creation);
     let ask = stream.weighted(&REQUESTS).unwrap_or(LoadRequest::Submit);
     Load {

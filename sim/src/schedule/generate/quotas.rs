@@ -2,7 +2,6 @@
 
 use super::stream::Stream;
 use crate::schedule::model::{Ask, At, Request, Schedule, Target};
-use crate::schedule::options::{FIT, USER};
 use crate::schedule::quotas::{QUOTAS, ScheduledQuota};
 use doyen_core::records::quota::Resource;
 
@@ -34,8 +33,8 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
             Some(key) => Stream::of(seed, key).pick(&USERS),
             None => stream.pick(&USERS),
         };
-        if let Some(user) = user.filter(|_| ask.option_names().contains(&USER)) {
-            ask.rest.entry(USER).or_insert((*user).into());
+        if let Some(user) = user.filter(|_| ask.options().user.is_none()) {
+            ask.set_options(|options| options.user = Some((*user).to_owned()));
         }
     }
 }
@@ -54,8 +53,6 @@ fn rival(schedule: &Schedule, ask: &Ask, number: usize, stream: &mut Stream) -> 
     let at = At(ask.at.0 + stream.time(At(0), At::from_millis(3)).0);
     let at = at.min(schedule.phases.heal);
     let mut rival = Ask::new(at, of, what);
-    rival
-        .rest
-        .extend(ask.rest.get(FIT).map(|fit| (FIT.to_owned(), fit.clone())));
+    rival.set_options(|options| options.fit = ask.options().fit);
     stream.percent(60).then_some(rival)
 }

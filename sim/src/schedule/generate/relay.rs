@@ -5,7 +5,7 @@ use super::stream::Stream;
 use crate::schedule::distance::DISTANCE;
 use crate::schedule::load::LOAD;
 use crate::schedule::model::{Ask, Request, Schedule, Target};
-use crate::schedule::options::{ABUSE, DRIVER_ACCESS};
+use crate::schedule::options::{Abuse, DriverAccess};
 
 /// With `is_mixed`, every second server launches direct drivers.
 pub(super) fn add(schedule: &mut Schedule, is_mixed: bool, stream: &mut Stream) {
@@ -17,14 +17,14 @@ pub(super) fn add(schedule: &mut Schedule, is_mixed: bool, stream: &mut Stream) 
             stream.percent(share)
         };
         if relays {
-            (server.rest).insert(DRIVER_ACCESS.to_owned(), "servers".into());
+            server.set_options(|options| options.driver_access = Some(DriverAccess::Servers));
         }
     }
     let needs_room = schedule.rest.contains_key(DISTANCE);
     let Some(loads) = (schedule.rest.get_mut(LOAD)).and_then(toml::Value::as_array_mut) else {
         for ask in &mut schedule.workload {
             if matches!(ask.what, Request::CreateContext { .. }) && stream.percent(25) {
-                ask.rest.insert(ABUSE.to_owned(), "trespass".into());
+                ask.set_options(|options| options.abuse = Some(Abuse::Trespass));
             }
         }
         return;
@@ -42,7 +42,7 @@ pub(super) fn add(schedule: &mut Schedule, is_mixed: bool, stream: &mut Stream) 
             Target::FirstSeed,
             creation,
         );
-        creation.rest.insert(ABUSE.to_owned(), "flood".into());
+        creation.set_options(|options| options.abuse = Some(Abuse::Flood));
         schedule.workload.push(creation);
     }
 }

@@ -4,9 +4,8 @@ use super::features::{around, ask};
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{
-    Accident, Act, Ask, At, Family, Fault, FaultKind, Request, Schedule, Target,
+    Accident, Act, At, Family, Fault, FaultKind, Request, Schedule, Target,
 };
-use crate::schedule::options::{CONTEXTS, USER};
 use crate::schedule::users::ADMINISTRATOR;
 
 pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
@@ -14,7 +13,7 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
     let name = if stream.percent(30) { "c1" } else { "site" };
     for server in &mut schedule.servers {
         if stream.percent(80) {
-            server.rest.insert(CONTEXTS.to_owned(), vec![name].into());
+            server.set_options(|options| options.contexts = Some(vec![name.to_owned()]));
             if server.start.0 + 1_000 < schedule.phases.heal.0 && stream.percent(5) {
                 let target = Target::Named(server.name.clone());
                 schedule
@@ -25,7 +24,11 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
     }
     let faults: Vec<At> = schedule.faults.iter().map(|fault| fault.at).collect();
     let requests: Vec<At> = schedule.workload.iter().map(|ask| ask.at).collect();
-    let users: Vec<String> = schedule.workload.iter().map(Ask::user).collect();
+    let users: Vec<String> = schedule
+        .workload
+        .iter()
+        .map(|ask| ask.options().user())
+        .collect();
     for _ in 0..stream.between(1, 2) {
         let moments = if stream.percent(70) {
             &faults
@@ -42,7 +45,7 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
         let background = stream.percent(25);
         ask(schedule, at, Request::ResetContexts { background }, stream);
         if let (Some(reset), Some(user)) = (schedule.workload.last_mut(), user) {
-            reset.rest.insert(USER.to_owned(), user.into());
+            reset.set_options(|options| options.user = Some(user));
             if stream.percent(10) {
                 schedule.faults.push(lose_operations(reset.of.clone(), at));
             }

@@ -5,7 +5,7 @@ use super::features::{around, ask};
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{At, Fault, FaultKind, Request, Schedule, Target};
-use crate::schedule::options::{FIT, POOL_NAME, SETTINGS, SPARES};
+use crate::schedule::options::{POOL_NAME, PoolOption};
 use doyen_core::records::spare::slot_names;
 
 pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
@@ -38,17 +38,16 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
         else {
             continue;
         };
-        let settings = ask.rest.get(SETTINGS);
-        let has_master = settings.is_some_and(|settings| settings.get("spark.master").is_some());
+        let has_master = ask.options().uses_manager();
         let fits = !has_master && Stream::of(seed, &format!("fit {name}")).percent(85);
-        (ask.rest).insert(FIT.to_owned(), if fits { "a" } else { "c" }.into());
+        ask.set_options(|options| options.fit = Some(if fits { "a" } else { "c" }.to_owned()));
     }
 }
 
 /// In some runs a server has another template, another size or no pool, as during a rolling change.
 fn add_pools(schedule: &mut Schedule, size: u32, stream: &mut Stream) {
     let (disagree, is_placed) = (stream.percent(50), stream.percent(60));
-    let max_age = stream.percent(25).then_some("20s");
+    let max_age = stream.percent(25).then_some(At::from_secs(20));
     for server in &mut schedule.servers {
         let (size, fit) = match stream.below(6) {
             0 if disagree => continue,
@@ -56,16 +55,14 @@ fn add_pools(schedule: &mut Schedule, size: u32, stream: &mut Stream) {
             2 if disagree => (size % 3 + 1, "a"),
             _ => (size, "a"),
         };
-        let mut pool = toml::Table::new();
-        pool.insert("size".to_owned(), size.into());
-        pool.insert(FIT.to_owned(), fit.into());
-        pool.extend(max_age.map(|age| ("max-age".to_owned(), age.into())));
-        if is_placed {
-            let placement = ("doyen.placement".to_owned(), "spread".into());
-            let settings = toml::Table::from_iter([placement]);
-            pool.insert(SETTINGS.to_owned(), settings.into());
-        }
-        server.rest.insert(SPARES.to_owned(), pool.into());
+        let placement = ("doyen.placement".to_owned(), "spread".into());
+        let pool = PoolOption {
+            size,
+            fit: fit.to_owned(),
+            max_age,
+            settings: is_placed.then(|| toml::Table::from_iter([placement])),
+        };
+        server.set_options(|options| options.spares = Some(pool));
     }
 }
 

@@ -4,7 +4,6 @@ use super::stream::Stream;
 use crate::schedule::model::{
     Accident, Act, Ask, At, Family, Fault, FaultKind, ObjectKind, Request, Schedule, Target,
 };
-use crate::schedule::options::{BACKGROUND, BINARY, CALLBACK, SETTINGS};
 use crate::schedule::quotas::QUOTAS;
 
 /// The last three are for commits only.
@@ -60,7 +59,7 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
                 writes,
             };
             let mut fault = Fault::new(aim.at, kind).until(until);
-            fault.rest.insert(BACKGROUND.to_owned(), true.into());
+            fault.set_options(|options| options.background = Some(true));
             schedule.faults.push(fault);
         }
     }
@@ -77,20 +76,20 @@ fn aims(ask: &Ask, schedule: &Schedule) -> Vec<Aim> {
         target: None,
         writes,
     };
+    let options = ask.options();
     let holder = Target::SingletonHost;
     let mut aims = Vec::new();
     aims.extend(written_by(ask).map(|family| aim(&ask.of, Some(family))));
     match &ask.what {
         Request::Submit { context, lasts, .. } => {
-            if ask.rest.contains_key(CALLBACK) {
+            if options.callback.is_some() {
                 let delivery = [Some(Family::Callback), None, Some(Family::Done)];
                 aims.extend(delivery.map(|writes| anywhere(*lasts, writes)));
             }
             let creation = Request::CreateContext {
                 context: context.clone(),
             };
-            if ask.rest.contains_key(BINARY)
-                && schedule.workload.iter().any(|ask| ask.what == creation)
+            if options.binary.is_some() && schedule.workload.iter().any(|ask| ask.what == creation)
             {
                 aims.push(aim(
                     &Target::DriverOf(context.clone()),
@@ -113,7 +112,7 @@ fn aims(ask: &Ask, schedule: &Schedule) -> Vec<Aim> {
         }
         _ => {}
     }
-    if (ask.rest.get(SETTINGS)).is_some_and(|settings| settings.get("spark.master").is_some()) {
+    if options.uses_manager() {
         aims.push(anywhere(At(0), None));
     }
     aims
@@ -122,7 +121,7 @@ fn aims(ask: &Ask, schedule: &Schedule) -> Vec<Aim> {
 /// What a task of the server that receives this request writes.
 fn written_by(ask: &Ask) -> Option<Family> {
     Some(match &ask.what {
-        Request::Submit { .. } if ask.rest.contains_key(CALLBACK) => Family::Callback,
+        Request::Submit { .. } if ask.options().callback.is_some() => Family::Callback,
         Request::UploadBinary { .. } | Request::DeleteBinary { .. } => Family::Binary,
         Request::UploadData { .. }
         | Request::DeleteData { .. }

@@ -5,7 +5,6 @@ use super::profile::Profile;
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{At, ObjectKind, Request, Schedule, Setting};
-use crate::schedule::options::USER;
 use crate::schedule::users::ADMINISTRATOR;
 
 const USERS: [(&str, u32); 4] = [
@@ -55,7 +54,7 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
 fn ask_as_user(schedule: &mut Schedule, at: At, what: Request, stream: &mut Stream) {
     ask(schedule, at, what, stream);
     if let (Some(ask), Some(user)) = (schedule.workload.last_mut(), stream.weighted(&USERS)) {
-        ask.rest.insert(USER.to_owned(), user.into());
+        ask.set_options(|options| options.user = Some(user.to_owned()));
     }
 }
 

@@ -165,24 +165,24 @@ fn every_number_of_servers_and_contexts_that_a_suite_allows_comes() {
 fn parts(schedule: &Schedule) -> [(&'static str, bool); 9] {
     let asks = |is_it: fn(&Ask) -> bool| schedule.workload.iter().any(is_it);
     let runs = |is_it: fn(&Server) -> bool| schedule.servers.iter().any(is_it);
-    let is_mixed = runs(|server| server.relays_drivers().unwrap())
-        && runs(|server| !server.relays_drivers().unwrap());
+    let is_mixed = runs(|server| server.options().relays_drivers())
+        && runs(|server| !server.options().relays_drivers());
     let mut faults = schedule.faults.iter();
     [
         ("quotas", !schedule.quotas().unwrap().is_empty()),
-        ("spares", runs(|server| server.pool().unwrap().is_some())),
+        ("spares", runs(|server| server.options().pool().is_some())),
         (
             "grants",
             asks(|ask| matches!(ask.what, Request::Grant { .. })),
         ),
-        ("rows", asks(|ask| ask.rows().unwrap().is_some())),
-        ("callbacks", asks(|ask| ask.callback().unwrap().is_some())),
+        ("rows", asks(|ask| ask.options().rows.is_some())),
+        ("callbacks", asks(|ask| ask.options().callback.is_some())),
         ("livy", asks(|ask| ask.what.is_of_livy())),
         ("overload", !schedule.loads().is_empty()),
         ("both kinds of driver", is_mixed),
         (
             "task crash points",
-            faults.any(|fault| fault.is_in_background().unwrap()),
+            faults.any(|fault| fault.options().is_in_background()),
         ),
     ]
 }
@@ -204,7 +204,7 @@ fn the_default_suite_has_every_feature_and_all_of_them_together() {
             ),
             (
                 "lost drivers",
-                schedule.servers[0].search_interval().unwrap().is_some(),
+                schedule.servers[0].options().search_interval.is_some(),
             ),
             ("strategies", setting("quorum-size").is_some()),
             (
@@ -227,7 +227,7 @@ fn the_default_suite_has_every_feature_and_all_of_them_together() {
 #[test]
 fn crash_points_aim_at_every_operation_and_record_of_the_tasks() {
     let faults = SEEDS.flat_map(|seed| generate(seed, &ValidProfile::default()).faults);
-    let in_tasks = faults.filter(|fault| fault.is_in_background().unwrap());
+    let in_tasks = faults.filter(|fault| fault.options().is_in_background());
     let aims = in_tasks.filter_map(|fault| match fault.kind {
         FaultKind::AtAct {
             writes: Some(family),

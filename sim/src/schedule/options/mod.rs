@@ -1,0 +1,168 @@
+//! The options of requests, servers and faults, such as the settings of a new context.
+//!
+//! Released structs get no new fields, so options are stored in their `rest` maps. Only this module
+//! knows the keys. A run converts its schedule once, into a [`TypedSchedule`].
+
+mod request;
+mod server;
+
+pub(crate) use request::{
+    Abuse, AskOptions, CALLBACK_ATTEMPTS, StatedLease, compile_time, has_executors,
+};
+pub(crate) use server::{Container, DriverAccess, POOL_NAME, PoolOption, ServerOptions};
+
+use super::model::{Act, Ask, Fault, FaultKind, Request, Schedule, Server};
+use std::ops::Deref;
+
+/// An option with an invalid value, and what was expected.
+pub(crate) type InvalidOption = (&'static str, String);
+
+/// Declares the options of a released struct, and the conversions from and to its `rest`. Each option
+/// has a key, and a pattern for the owners that take it; for other owners its key is unknown.
+macro_rules! options {
+    ($name:ident of $owner:ident $(by $kind:ident)? {
+        $($(#[$doc:meta])* $field:ident: $type:ty = $key:literal for $takes:pat,)+
+    }) => {
+        #[derive(Clone, Debug, Default)]
+        pub(crate) struct $name {
+            $($(#[$doc])* pub(crate) $field: Option<$type>,)+
+        }
+
+        impl $owner {
+            /// Whether it takes the option with this key.
+            pub(crate) fn takes(&self, key: &str) -> bool {
+                matches!((key, &self$(.$kind)?), $(($key, $takes))|+)
+            }
+
+            /// Its options, without those of a wrong type, which `check_options` reports.
+            pub(crate) fn options(&self) -> $name {
+                $name { $($field: self.option($key).unwrap_or_default(),)+ }
+            }
+
+            /// Adds or replaces options, as far as it takes them.
+            pub(crate) fn set_options(&mut self, set: impl FnOnce(&mut $name)) {
+                let mut options = $name::default();
+                set(&mut options);
+                $(if let Some(value) = options.$field.filter(|_| self.takes($key)) {
+                    let value = toml::Value::try_from(value).expect("options are TOML values");
+                    self.rest.insert($key.to_owned(), value);
+                })+
+            }
+
+            fn typed_options(&self) -> Result<$name, InvalidOption> {
+                Ok($name { $($field: self.option($key)?,)+ })
+            }
+
+            fn option<T: serde::de::DeserializeOwned>(
+                &self,
+                key: &'static str,
+            ) -> Result<Option<T>, InvalidOption> {
+                let value = self.rest.get(key).filter(|_| self.takes(key));
+                let typed = value.cloned().map(toml::Value::try_into).transpose();
+                typed.map_err(|error: toml::de::Error| (key, error.message().to_owned()))
+            }
+        }
+    };
+}
+use options;
+
+options!(FaultOptions of Fault by kind {
+    /// The crash point counts the operations of background tasks.
+    background: bool = "background" for FaultKind::AtAct { .. },
+});
+
+impl FaultOptions {
+    pub(crate) fn is_in_background(&self) -> bool {
+        self.background == Some(true)
+    }
+}
+
+impl Fault {
+    pub(crate) fn check_options(&self) -> Result<(), InvalidOption> {
+        let sends = matches!(self.kind, FaultKind::AtAct { act: Act::Send, .. });
+        if self.typed_options()?.is_in_background() && sends {
+            let what =
+                "tasks send no messages: it needs the operation `commit`, `read` or `effect`";
+            return Err(("background", what.to_owned()));
+        }
+        Ok(())
+    }
+}
+
+/// A schedule with the options of its servers, requests and faults, in their order.
+pub(crate) struct TypedSchedule {
+    schedule: Schedule,
+    pub(crate) server_options: Vec<ServerOptions>,
+    pub(crate) ask_options: Vec<AskOptions>,
+    pub(crate) fault_options: Vec<FaultOptions>,
+}
+
+impl TypedSchedule {
+    pub(crate) fn new(schedule: &Schedule) -> Self {
+        Self {
+            schedule: schedule.clone(),
+            server_options: schedule.servers.iter().map(Server::options).collect(),
+            ask_options: schedule.workload.iter().map(Ask::options).collect(),
+            fault_options: schedule.faults.iter().map(Fault::options).collect(),
+        }
+    }
+
+    pub(crate) fn server(&self, name: &str) -> Option<&ServerOptions> {
+        let index = self.servers.iter().position(|server| server.name == name)?;
+        self.server_options.get(index)
+    }
+
+    /// How the contexts of this name misuse their credentials.
+    pub(crate) fn abuse_in(&self, name: &str) -> Option<Abuse> {
+        self.asks().find_map(|(ask, options)| match &ask.what {
+            Request::CreateContext { context } if context == name => options.abuse,
+            _ => None,
+        })
+    }
+
+    /// Whether a context needs a cluster manager.
+    pub(crate) fn uses_manager(&self) -> bool {
+        self.ask_options.iter().any(AskOptions::uses_manager)
+    }
+
+    /// Whether a server has a budget for the metadata store.
+    pub(crate) fn has_budget(&self) -> bool {
+        self.server_options
+            .iter()
+            .any(|server| server.budget.is_some())
+    }
+
+    pub(crate) fn has_callbacks(&self) -> bool {
+        self.ask_options.iter().any(|ask| ask.callback.is_some())
+    }
+
+    /// Whether a request or a budget needs the binary store.
+    pub(crate) fn uses_objects(&self) -> bool {
+        self.has_budget()
+            || self.asks().any(|(ask, options)| {
+                ask.what.is_of_catalog() || options.binary.is_some() || options.rows.is_some()
+            })
+    }
+
+    fn asks(&self) -> impl Iterator<Item = (&Ask, &AskOptions)> {
+        self.workload.iter().zip(&self.ask_options)
+    }
+}
+
+impl Deref for TypedSchedule {
+    type Target = Schedule;
+
+    fn deref(&self) -> &Schedule {
+        &self.schedule
+    }
+}
+
+/// A fit has the length of a digest, so that recordings keep its size.
+fn fit_digest(word: &str) -> String {
+    format!("{word:-<32}")
+}
+
+/// Settings of a context in the form that core takes.
+fn json_of(settings: toml::Table) -> serde_json::Map<String, serde_json::Value> {
+    settings.try_into().unwrap_or_default()
+}

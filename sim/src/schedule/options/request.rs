@@ -1,0 +1,189 @@
+//! The options of a client's request.
+
+use super::{InvalidOption, fit_digest, json_of, options};
+use crate::schedule::model::Request::{self, CreateContext, DeleteContext, Submit};
+use crate::schedule::model::{Ask, At, AtError};
+use crate::schedule::users::ANONYMOUS;
+use doyen_core::jobs::application::is_cluster_mode;
+use doyen_core::records::restart::{RestartPolicy, RestartWhen};
+use doyen_core::records::spare::FIT_SETTING;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::time::Duration;
+
+/// A part of the format: it does not follow the default of servers.
+const UNSTATED_LEASE_MS: u64 = 60_000;
+/// Simulated servers give a callback up after this many attempts.
+pub(crate) const CALLBACK_ATTEMPTS: u32 = 3;
+
+options!(AskOptions of Ask by what {
+    /// The settings of the context that it creates.
+    settings: toml::Table = "settings" for CreateContext { .. } | Submit { adhoc: true, .. },
+    restart: RestartWhen = "restart" for CreateContext { .. } | Submit { adhoc: true, .. },
+    lease: StatedLease = "lease" for CreateContext { .. } | Submit { adhoc: true, .. },
+    max_restarts: u32 = "max-restarts" for CreateContext { .. } | Submit { adhoc: true, .. },
+    /// Its job is a supervised application with at most so many restarts.
+    supervise: u32 = "supervise" for Submit { .. },
+    /// Which spares its context may take.
+    fit: String = "fit" for CreateContext { .. }
+        | Submit { adhoc: true, .. }
+        | Request::CreateBatch { .. }
+        | Request::CreateSession { .. },
+    /// It deletes a context without waiting for its driver.
+    force: bool = "force" for DeleteContext { .. },
+    /// Its client may use only the context that has the name when it asks.
+    pinned: bool = "pinned" for DeleteContext { .. } | Submit { adhoc: false, .. },
+    /// Its job has a callback, whose receiver answers so many requests with an error.
+    callback: u32 = "callback" for Submit { .. },
+    /// The binary in the class path of its job or context.
+    binary: String = "binary" for CreateContext { .. } | Submit { .. },
+    /// Its job is an SQL query that stores its rows in so many pieces.
+    rows: u8 = "rows" for Submit { .. },
+    abuse: Abuse = "abuse" for CreateContext { .. },
+    user: String = "user" for CreateContext { .. }
+        | Submit { .. }
+        | Request::UploadBinary { .. }
+        | Request::DeleteBinary { .. }
+        | Request::UploadData { .. }
+        | Request::DeleteDataFile { .. }
+        | Request::UploadApplicationFile { .. }
+        | Request::Grant { .. }
+        | Request::HandOver { .. }
+        | Request::ResetContexts { .. }
+        | Request::CreateBatch { .. }
+        | Request::CreateSession { .. },
+});
+
+impl AskOptions {
+    /// The restart policy of the context that it creates.
+    pub(crate) fn restart_policy(&self) -> Option<RestartPolicy> {
+        let Some(when) = self.restart else {
+            return self.supervision();
+        };
+        let mut policy = RestartPolicy::new(when);
+        policy.lease_ms = self
+            .lease
+            .map_or(UNSTATED_LEASE_MS, |lease| lease.0.0 / 1_000);
+        policy.max_restarts = self.max_restarts.or(policy.max_restarts);
+        Some(policy)
+    }
+
+    /// If its job is a supervised application: its policy.
+    pub(crate) fn supervision(&self) -> Option<RestartPolicy> {
+        let mut policy = RestartPolicy::new(RestartWhen::OnFailure);
+        policy.lease_ms = UNSTATED_LEASE_MS;
+        policy.max_restarts = Some(self.supervise?);
+        Some(policy)
+    }
+
+    /// The settings of the context that it creates, as a server hands them to core.
+    pub(crate) fn context_settings(&self) -> String {
+        let mut settings = json_of(self.settings.clone().unwrap_or_default());
+        if let Some(policy) = self.restart_policy() {
+            settings.insert(RestartPolicy::SETTING.to_owned(), serde_json::json!(policy));
+        }
+        if self.supervise.is_some() {
+            settings.insert("doyen.engine".to_owned(), "application".into());
+        }
+        if let Some(fit) = &self.fit {
+            settings.insert(FIT_SETTING.to_owned(), fit_digest(fit).into());
+        }
+        Value::Object(settings).to_string()
+    }
+
+    /// Whether that context needs a cluster manager.
+    pub(crate) fn uses_manager(&self) -> bool {
+        self.settings.is_some() && has_executors(&self.context_settings())
+    }
+
+    /// Its sender, who owns what it creates.
+    pub(crate) fn user(&self) -> String {
+        self.user.as_deref().unwrap_or(ANONYMOUS).to_owned()
+    }
+}
+
+impl Ask {
+    pub(crate) fn check_options(&self) -> Result<(), InvalidOption> {
+        let options = self.typed_options()?;
+        let stated = options.lease.zip(options.restart_policy());
+        let can_be_supervised = options.restart.is_none()
+            && options.rows.is_none()
+            && options.binary.is_none()
+            && matches!(
+                self.what,
+                Submit {
+                    sync: false,
+                    invalid: false,
+                    ..
+                }
+            );
+        let (key, expected) = if options.restart.is_none() && options.lease.is_some() {
+            ("lease", "needs `restart`")
+        } else if options.restart.is_none() && options.max_restarts.is_some() {
+            ("max-restarts", "needs `restart`")
+        } else if stated.is_some_and(|(lease, policy)| policy.lease() != lease.0.duration()) {
+            ("lease", "expected a time from 10s to 3600s")
+        } else if options.supervise.is_some() && !can_be_supervised {
+            (
+                "supervise",
+                "excludes `restart`, `rows`, `binary`, `sync` and `invalid`",
+            )
+        } else {
+            return Ok(());
+        };
+        Err((key, expected.to_owned()))
+    }
+}
+
+/// A lease, written as a time, or as `default` for that of a server.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct StatedLease(At);
+
+impl StatedLease {
+    pub(crate) const fn from_secs(seconds: u64) -> Self {
+        Self(At::from_secs(seconds))
+    }
+}
+
+impl TryFrom<String> for StatedLease {
+    type Error = AtError;
+
+    fn try_from(text: String) -> Result<Self, AtError> {
+        if text == "default" {
+            let lease = RestartPolicy::new(RestartWhen::OnFailure).lease();
+            return Ok(Self::from_secs(lease.as_secs()));
+        }
+        text.parse().map(Self)
+    }
+}
+
+/// How the code of a context misuses the credentials of its attempts.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Abuse {
+    /// It tries to read and change what is not its own.
+    Trespass,
+    /// It reads its own records without restraint.
+    Flood,
+}
+
+impl Abuse {
+    /// The ids of forged transactions begin so.
+    pub(crate) const TRANSACTION_PREFIX: &str = "forged-";
+}
+
+/// Whether a context with these settings (JSON) gets executors from the cluster manager.
+pub(crate) fn has_executors(settings: &str) -> bool {
+    let parsed: Value = settings.parse().unwrap_or_default();
+    let master = parsed
+        .get("spark.master")
+        .or(parsed.pointer("/spark/master"));
+    master.is_some() || is_cluster_mode(settings)
+}
+
+/// How long each driver of a context with these settings (JSON) compiles before its engine starts.
+pub(crate) fn compile_time(settings: &str) -> Option<Duration> {
+    let parsed: Value = settings.parse().ok()?;
+    parsed["compile-seconds"].as_u64().map(Duration::from_secs)
+}

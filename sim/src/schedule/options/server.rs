@@ -1,0 +1,109 @@
+//! The options of a server.
+
+use super::{InvalidOption, fit_digest, json_of, options};
+use crate::schedule::model::{At, Server};
+use doyen_core::jobs::budget::Budget;
+use doyen_core::records::spare::Pool;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The name of a server's one pool of spares.
+pub(crate) const POOL_NAME: &str = "p";
+
+options!(ServerOptions of Server {
+    /// See [`Container`] for these three.
+    machine: String = "machine" for _,
+    shares_data: bool = "shares-data" for _,
+    main_process: bool = "main-process" for _,
+    spares: PoolOption = "spares" for _,
+    /// The contexts that its configuration names.
+    contexts: Vec<String> = "contexts" for _,
+    /// The pause between its searches for lost drivers, if it makes any.
+    search_interval: At = "lost-driver-search-interval" for _,
+    /// Its budget for the metadata store, in bytes.
+    budget: u64 = "budget" for _,
+    driver_access: DriverAccess = "driver-access" for _,
+});
+
+impl ServerOptions {
+    /// Whether the drivers that it launches reach the store through servers.
+    pub(crate) fn relays_drivers(&self) -> bool {
+        self.driver_access == Some(DriverAccess::Servers)
+    }
+
+    pub(crate) fn budget(&self) -> Option<Budget> {
+        self.budget.map(Budget)
+    }
+
+    /// Its pool of warm spares.
+    pub(crate) fn pool(&self) -> Option<Pool> {
+        let pool = self.spares.clone()?;
+        Some(Pool {
+            name: POOL_NAME.to_owned(),
+            size: pool.size,
+            max_age: pool
+                .max_age
+                .map_or(Duration::from_secs(3_600), At::duration),
+            fit: fit_digest(&pool.fit),
+            settings: serde_json::Value::Object(json_of(pool.settings.unwrap_or_default()))
+                .to_string(),
+        })
+    }
+
+    /// `None` if it has a machine of its own.
+    pub(crate) fn container(&self) -> Option<Container> {
+        Some(Container {
+            machine: self.machine.clone()?,
+            shares_data: self.shares_data.unwrap_or_default(),
+            ends_with_server: self.main_process.unwrap_or_default(),
+        })
+    }
+}
+
+impl Server {
+    pub(crate) fn check_options(&self) -> Result<(), InvalidOption> {
+        let options = self.typed_options()?;
+        let (key, expected) = if options.machine.is_none() && options.shares_data.is_some() {
+            ("shares-data", "needs `machine`")
+        } else if options.machine.is_none() && options.main_process.is_some() {
+            ("main-process", "needs `machine`")
+        } else if options
+            .search_interval
+            .is_some_and(|pause| pause < At::from_secs(1))
+        {
+            ("lost-driver-search-interval", "expected at least 1s")
+        } else {
+            return Ok(());
+        };
+        Err((key, expected.to_owned()))
+    }
+}
+
+/// The container that a server runs in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Container {
+    /// The containers of one machine have its kernel and its name, and see only their own processes.
+    pub(crate) machine: String,
+    /// It has one data folder with the other containers of its machine that say so.
+    pub(crate) shares_data: bool,
+    /// It ends when its server exits, with all its processes.
+    pub(crate) ends_with_server: bool,
+}
+
+/// How drivers reach the store.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum DriverAccess {
+    Direct,
+    Servers,
+}
+
+/// A pool of warm spares, as a schedule states it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) struct PoolOption {
+    pub(crate) size: u32,
+    pub(crate) fit: String,
+    pub(crate) max_age: Option<At>,
+    pub(crate) settings: Option<toml::Table>,
+}
