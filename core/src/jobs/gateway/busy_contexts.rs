@@ -81,7 +81,11 @@ impl BusyContexts {
         if now.since(self.pruned) >= FORGET_AFTER {
             self.pruned = now;
             self.contexts.retain(|_, context| {
-                context.limit(now).is_some() || now.since(context.last_acknowledged) < FORGET_AFTER
+                let has_worked = context
+                    .recent
+                    .back()
+                    .is_some_and(|at| now.since(*at) < DRAIN_TIME_MAX);
+                context.limit(now).is_some() || has_worked
             });
         }
         self.contexts.entry(name.to_owned()).or_default()
@@ -116,11 +120,15 @@ impl Context {
         self.last_answered = now;
         if now.since(self.last_acknowledged) >= round * BACKLOG_ROUNDS {
             self.recent.clear();
-            let has_backlog = waiting_since(now.before(round * BACKLOG_ROUNDS)) > 0;
-            self.drain = (has_backlog && self.limit(now).is_none()).then(|| Drain {
-                until: now.after(DRAIN_TIME_MAX),
-                allowance: DRAIN_SURPLUS_MAX,
-            });
+            // Pauses of a driver that is behind already earn it no further allowance.
+            let older = waiting_since(self.last_acknowledged.before(round));
+            if !is_behind(older, 0, slots) {
+                let has_backlog = waiting_since(now.before(round * BACKLOG_ROUNDS)) > 0;
+                self.drain = (has_backlog && self.limit(now).is_none()).then(|| Drain {
+                    until: now.after(DRAIN_TIME_MAX),
+                    allowance: DRAIN_SURPLUS_MAX,
+                });
+            }
         } else if self.recent.len() == RECENT_MAX {
             self.recent.pop_front();
         }
@@ -309,8 +317,12 @@ mod tests {
     }
 
     /// A job arrives every 200 ms while the driver is silent for 20 s. Returns the second of the first
-    /// refusal after that, with these times between arrivals and between acknowledgements.
-    fn first_refusal(arrival_ms: u64, driver_ms: u64, hang_up_ms: Option<u64>) -> Option<u64> {
+    /// refusal after that, with this time between arrivals.
+    fn first_refusal(
+        arrival_ms: u64,
+        acknowledges: impl Fn(u64) -> bool,
+        hang_up_ms: Option<u64>,
+    ) -> Option<u64> {
         let round = Duration::from_millis(800);
         let mut busy = BusyContexts::default();
         let mut waiting: VecDeque<_> = (0..20_000).step_by(200).map(ms).collect();
@@ -320,7 +332,7 @@ mod tests {
                 busy.client_hung_up("etl");
             }
             let context = busy.entry(now, "etl");
-            if at.is_multiple_of(driver_ms) && waiting.pop_front().is_some() {
+            if acknowledges(at) && waiting.pop_front().is_some() {
                 let older = |time| waiting.partition_point(|arrived| *arrived < time);
                 context.acknowledged(now, round, 2_000, older);
             }
@@ -335,19 +347,33 @@ mod tests {
         None
     }
 
+    fn every(millis: u64) -> impl Fn(u64) -> bool {
+        move |at| at.is_multiple_of(millis)
+    }
+
     #[test]
     fn a_faults_backlog_may_drain_slowly() {
         for driver_ms in [20, 100, 130, 150] {
-            assert_eq!(first_refusal(200, driver_ms, None), None, "{driver_ms}");
+            assert_eq!(
+                first_refusal(200, every(driver_ms), None),
+                None,
+                "{driver_ms}"
+            );
         }
     }
 
     #[test]
     fn a_faults_backlog_hides_no_overload() {
-        assert_eq!(first_refusal(10, 100, None), Some(0), "a flood");
-        assert_eq!(first_refusal(100, 200, None), Some(6), "it grows");
-        assert_eq!(first_refusal(200, 200, None), Some(60), "it stands");
-        assert_eq!(first_refusal(200, 150, Some(3_000)), Some(3), "a hang-up");
+        assert_eq!(first_refusal(10, every(100), None), Some(0), "a flood");
+        assert_eq!(first_refusal(100, every(200), None), Some(6), "it grows");
+        assert_eq!(first_refusal(200, every(200), None), Some(60), "it stands");
+        assert_eq!(
+            first_refusal(200, every(150), Some(3_000)),
+            Some(3),
+            "a hang-up"
+        );
+        let stutters = |at| at % 8_000 < 4_000 && every(200)(at);
+        assert_eq!(first_refusal(200, stutters, None), Some(16), "pauses");
     }
 
     #[test]
