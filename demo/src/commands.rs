@@ -1,16 +1,17 @@
 //! The demo's Spark script and query, run by the commands that users type.
 
+use anyhow::{Result, bail};
 use doyen_tests::cluster::Cluster;
+use doyen_tests::program;
 use doyen_tests::running::run;
 use doyen_tests::task::say::{self, Step};
-use doyen_tests::{Outcome, program, trouble};
 use std::process::Command;
 
 const SCRIPT: &str = "server/drivers/examples/script/count_words.py";
 const QUERY: &str = "select word from global_temp.counts where count >= :min order by word";
 
 /// Runs a script through one server, and queries the view that it leaves through another.
-pub(super) fn script_and_query(cluster: &Cluster, context: &str) -> Outcome<()> {
+pub(super) fn script_and_query(cluster: &Cluster, context: &str) -> Result<()> {
     let doyen = |index: usize, verb: &str| {
         let server = cluster.server(index);
         let mut command = Command::new(&server.program);
@@ -33,12 +34,12 @@ pub(super) fn script_and_query(cluster: &Cluster, context: &str) -> Outcome<()> 
 }
 
 /// Runs a command, whose output must have these lines, and prints them.
-fn show(title: &str, mut command: Command, expected: &str) -> Outcome<()> {
+fn show(title: &str, mut command: Command, expected: &str) -> Result<()> {
     let step = Step::begin(title);
     let output = run(&mut command)?.replace('\r', "");
     if !output.contains(expected) {
         step.failed();
-        return Err(trouble(format!("expected {expected:?} in {output:?}")));
+        bail!("expected {expected:?} in {output:?}");
     }
     step.done("");
     expected.lines().for_each(say::line);

@@ -1,10 +1,11 @@
 //! The demo's text and jobs, for both engines.
 
 use super::Engine;
+use anyhow::{Context, Result};
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::prepare_spark_context;
+use doyen_tests::program;
 use doyen_tests::task::say::step;
-use doyen_tests::{Outcome, program, trouble};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::PathBuf;
@@ -38,7 +39,7 @@ impl Work {
     ///
     /// # Errors
     /// A file of the repository cannot be read.
-    pub(super) fn of(engine: Engine, jar: Vec<u8>) -> Outcome<Self> {
+    pub(super) fn of(engine: Engine, jar: Vec<u8>) -> Result<Self> {
         let text = fs::read_to_string(program::root().join(TEXT))?;
         Ok(Self {
             engine,
@@ -56,7 +57,7 @@ impl Work {
     ///
     /// # Errors
     /// A binary is refused.
-    pub(super) async fn upload(&self, api: &Api) -> Outcome<()> {
+    pub(super) async fn upload(&self, api: &Api) -> Result<()> {
         api.upload_executable(QUICK_BINARY, executable("quick_job")?)
             .await?;
         match self.engine {
@@ -74,7 +75,7 @@ impl Work {
     ///
     /// # Errors
     /// It is refused, or does not start.
-    pub(super) async fn create_context(&self, api: &Api, name: &str) -> Outcome<()> {
+    pub(super) async fn create_context(&self, api: &Api, name: &str) -> Result<()> {
         match self.engine {
             Engine::Process => api.create_process_context(name).await,
             Engine::Spark => prepare_spark_context(api, name, &[], SPARK_SOON).await,
@@ -86,11 +87,7 @@ impl Work {
     ///
     /// # Errors
     /// A job fails, or its result is no table of counts.
-    pub(super) async fn count_words(
-        &self,
-        api: &Api,
-        context: &str,
-    ) -> Outcome<Vec<(String, u64)>> {
+    pub(super) async fn count_words(&self, api: &Api, context: &str) -> Result<Vec<(String, u64)>> {
         // Spark is cold: a job may take longer than a request that waits for the result.
         let run = async |title: &str, binary: &str, class: &str, config: Value| {
             let job = async {
@@ -121,7 +118,7 @@ impl Work {
                 .await?
             }
         };
-        top(&report["result"]).ok_or_else(|| trouble(format!("no table of counts: {report}")))
+        top(&report["result"]).with_context(|| format!("no table of counts: {report}"))
     }
 
     /// Starts the job that lasts; its id.
@@ -133,7 +130,7 @@ impl Work {
         api: &Api,
         context: &str,
         seconds: u64,
-    ) -> Outcome<String> {
+    ) -> Result<String> {
         let (binary, class) = match self.engine {
             Engine::Spark => (JAR, "examples.LongJob"),
             Engine::Process => ("long-job", "long_job"),
@@ -143,9 +140,9 @@ impl Work {
     }
 }
 
-fn executable(name: &str) -> Outcome<Vec<u8>> {
+fn executable(name: &str) -> Result<Vec<u8>> {
     let path: PathBuf = program::root().join("demo/jobs").join(name);
-    fs::read(&path).map_err(|e| trouble(format!("cannot read {}: {e}", path.display())))
+    fs::read(&path).with_context(|| format!("cannot read {}", path.display()))
 }
 
 /// The most frequent words of an object of counts. Words are told apart as the job does it; here

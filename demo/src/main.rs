@@ -5,13 +5,14 @@ mod jobs;
 mod next_steps;
 mod timeline;
 
+use anyhow::{Context, Result, anyhow, bail};
 use doyen_tests::cluster::{Cluster, Options as ClusterOptions};
 use doyen_tests::events::now_ms;
 use doyen_tests::fixtures::SOON;
 use doyen_tests::load::{Jobs, Load, Plan, Sample, gap_ms, sum_up};
 use doyen_tests::task::say::{self, Step, step};
 use doyen_tests::task::{Verdict, block_on, exit_code, python};
-use doyen_tests::{Outcome, jvm, leftovers, procfs, trouble, wait};
+use doyen_tests::{jvm, leftovers, procfs, wait};
 use jobs::Work;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -43,7 +44,7 @@ struct Findings {
 
 fn main() -> ExitCode {
     let options = Options::parse(std::env::args_os().skip(1));
-    let options = options.map_err(|error| trouble(error.to_string()));
+    let options = options.map_err(|error| anyhow!("{error}"));
     exit_code(
         options.and_then(|options| block_on(run(options))),
         ExitCode::FAILURE,
@@ -51,16 +52,16 @@ fn main() -> ExitCode {
 }
 
 /// `DOYEN_BIN`, else the program that xtask has built beside this one.
-fn doyen() -> Outcome<PathBuf> {
+fn doyen() -> Result<PathBuf> {
     match std::env::var_os("DOYEN_BIN") {
-        Some(given) => std::path::absolute(given),
+        Some(given) => Ok(std::path::absolute(given)?),
         None => Ok(std::env::current_exe()?.with_file_name("doyen")),
     }
 }
 
 /// # Errors
 /// Something that the demo needs is missing, or a step of it does not do what it should.
-async fn run(options: Options) -> Outcome<Verdict> {
+async fn run(options: Options) -> Result<Verdict> {
     let start = Instant::now();
     let (mut cluster, work) = set_up(&options).await?;
     let mut findings = play(&mut cluster, &work).await?;
@@ -94,7 +95,7 @@ async fn run(options: Options) -> Outcome<Verdict> {
     Ok(Verdict::of(good))
 }
 
-async fn set_up(options: &Options) -> Outcome<(Cluster, Work)> {
+async fn set_up(options: &Options) -> Result<(Cluster, Work)> {
     let program = doyen()?;
     let python = (options.engine == Engine::Spark)
         .then(python::spark_python)
@@ -118,7 +119,7 @@ async fn set_up(options: &Options) -> Outcome<(Cluster, Work)> {
 }
 
 /// Everything between start and stop.
-async fn play(cluster: &mut Cluster, work: &Work) -> Outcome<Findings> {
+async fn play(cluster: &mut Cluster, work: &Work) -> Result<Findings> {
     let api = cluster.api(1);
     step("upload the binaries", work.upload(&api)).await?;
     step(
@@ -156,7 +157,7 @@ async fn play(cluster: &mut Cluster, work: &Work) -> Outcome<Findings> {
     findings.failed_calls = summary.failed;
     findings.longest_call_ms = summary.longest_ms;
     findings.failover_ms = gap_ms(&samples, &survivors, start.instant)
-        .ok_or_else(|| trouble("a survivor has answered no context operation"))?;
+        .context("a survivor has answered no context operation")?;
     timeline::tell(
         cluster,
         &survivors,
@@ -172,13 +173,13 @@ async fn play(cluster: &mut Cluster, work: &Work) -> Outcome<Findings> {
 }
 
 /// The oldest server, and what it is in words.
-async fn oldest(cluster: &Cluster) -> Outcome<(usize, &'static str)> {
+async fn oldest(cluster: &Cluster) -> Result<(usize, &'static str)> {
     let state = cluster.state(0).await?;
     let oldest = state.members.iter().find(|member| member.age == Some(0));
     let oldest = oldest.map(|member| member.address.clone());
     let index = (0..cluster.len())
         .find(|index| Some(cluster.server(*index).address()) == oldest)
-        .ok_or_else(|| trouble(format!("none of the servers is the oldest: {state:?}")))?;
+        .with_context(|| format!("none of the servers is the oldest: {state:?}"))?;
     // The office may have moved on a busy machine.
     let role = if state.holder == oldest {
         "the oldest, which holds the singleton"
@@ -196,11 +197,9 @@ struct Faulted {
 }
 
 impl Faulted {
-    async fn new(cluster: &Cluster, victim: usize) -> Outcome<Self> {
+    async fn new(cluster: &Cluster, victim: usize) -> Result<Self> {
         let server = cluster.server(victim);
-        let pid = server
-            .pid()
-            .ok_or_else(|| trouble("the oldest server does not run"))?;
+        let pid = server.pid().context("the oldest server does not run")?;
         let epoch = cluster.state(victim).await?.epoch;
         Ok(Self {
             address: server.address(),
@@ -222,7 +221,7 @@ async fn kill_under_load(
     cluster: &mut Cluster,
     victim: usize,
     survivors: &[usize],
-) -> Outcome<(Moment, Vec<Sample>)> {
+) -> Result<(Moment, Vec<Sample>)> {
     let targets = cluster.targets(survivors);
     let plan = Plan {
         // At each of two survivors in turn: one in 10 ms.
@@ -256,7 +255,7 @@ async fn kill_under_load(
 }
 
 /// Every job that was acknowledged has finished.
-async fn check_jobs(cluster: &Cluster, index: usize, samples: &[Sample]) -> Outcome<()> {
+async fn check_jobs(cluster: &Cluster, index: usize, samples: &[Sample]) -> Result<()> {
     let ids: BTreeSet<&str> = samples.iter().filter_map(|s| s.job.as_deref()).collect();
     let api = cluster.api(index);
     step(
@@ -272,13 +271,13 @@ async fn check_jobs(cluster: &Cluster, index: usize, samples: &[Sample]) -> Outc
 }
 
 /// The drivers of the contexts that stay.
-fn drivers_of_main(cluster: &Cluster) -> Outcome<BTreeSet<u32>> {
+fn drivers_of_main(cluster: &Cluster) -> Result<BTreeSet<u32>> {
     let drivers: BTreeSet<u32> = leftovers::with_verb(cluster.path(), "driver")
         .iter()
         .map(|driver| driver.pid)
         .collect();
     if drivers.len() < 2 {
-        return Err(trouble(format!("two contexts, but drivers {drivers:?}")));
+        bail!("two contexts, but drivers {drivers:?}");
     }
     Ok(drivers)
 }
@@ -289,7 +288,7 @@ async fn survived(
     drivers: &BTreeSet<u32>,
     victim: usize,
     long_job: &str,
-) -> Outcome<bool> {
+) -> Result<bool> {
     let living = drivers.iter().filter(|pid| procfs::is_alive(**pid)).count();
     say::line(format!(
         "server {victim} is Up again; {living} of {} drivers live",
@@ -312,7 +311,7 @@ async fn survived(
 }
 
 /// Deletes the contexts, stops the servers, and counts what is left: processes and files.
-async fn tear_down(mut cluster: Cluster) -> Outcome<usize> {
+async fn tear_down(mut cluster: Cluster) -> Result<usize> {
     let stopping = Step::begin("stop everything");
     let api = cluster.api(0);
     for name in [MAIN, QUICK] {

@@ -1,10 +1,11 @@
 //! What the demo prints at its end: how to go on without another build.
 
 use super::{MAIN, QUICK};
+use anyhow::Result;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::program::{root, target};
 use doyen_tests::task::say;
-use doyen_tests::{Outcome, jvm, leftovers};
+use doyen_tests::{jvm, leftovers};
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::Path;
@@ -22,7 +23,7 @@ doyen sql --context etl 'select * from global_temp.counts where count > 1'
 doyen contexts delete etl && kill $!";
 
 /// Prepares `target/try` with the compiled JVM part and a script that sets `PATH`, and prints an example.
-pub(super) fn use_the_program(doyen: &Path, engine: Engine) -> Outcome<()> {
+pub(super) fn use_the_program(doyen: &Path, engine: Engine) -> Result<()> {
     let folder = target().join("try");
     DirBuilder::new()
         .recursive(true)

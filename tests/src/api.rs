@@ -1,7 +1,8 @@
 //! The REST interface as callers use it.
 
 use crate::http::{Call, Client, Reply};
-use crate::{Outcome, trouble, wait};
+use crate::wait;
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
@@ -51,8 +52,8 @@ impl ClusterState {
     ///
     /// # Errors
     /// A field is missing.
-    pub fn parse(body: &Value) -> Outcome<Self> {
-        let bad = |what: &str| trouble(format!("/cluster without `{what}`: {body}"));
+    pub fn parse(body: &Value) -> Result<Self> {
+        let bad = |what: &str| anyhow!("/cluster without `{what}`: {body}");
         let number = |name: &str| {
             let value = &body[name];
             let text = value.as_str().and_then(|text| text.parse().ok());
@@ -75,7 +76,7 @@ impl ClusterState {
     ///
     /// # Errors
     /// What is not so.
-    pub fn all_up(&self, addresses: &[String]) -> Outcome<()> {
+    pub fn all_up(&self, addresses: &[String]) -> Result<()> {
         let servers: Vec<&MemberState> =
             self.members.iter().filter(|m| m.role != "driver").collect();
         let up = |m: &&&MemberState| m.status == "up" && m.reachable;
@@ -83,11 +84,11 @@ impl ClusterState {
             .iter()
             .all(|a| servers.iter().filter(up).any(|m| m.address == *a));
         if !known || servers.len() != addresses.len() {
-            return Err(trouble(format!("members {servers:?}")));
+            bail!("members {servers:?}");
         }
         match &self.holder {
             Some(holder) if addresses.contains(holder) => Ok(()),
-            other => Err(trouble(format!("holder {other:?}"))),
+            other => bail!("holder {other:?}"),
         }
     }
 }
@@ -154,7 +155,7 @@ impl Api {
     ///
     /// # Errors
     /// The transport fails.
-    pub async fn call(&self, call: Call) -> Outcome<Reply> {
+    pub async fn call(&self, call: Call) -> Result<Reply> {
         self.client.call(call).await
     }
 
@@ -162,7 +163,7 @@ impl Api {
     ///
     /// # Errors
     /// The transport fails.
-    pub async fn get(&self, path: impl Into<String>) -> Outcome<Reply> {
+    pub async fn get(&self, path: impl Into<String>) -> Result<Reply> {
         self.call(Call::get(path)).await
     }
 
@@ -170,20 +171,17 @@ impl Api {
     ///
     /// # Errors
     /// What it says instead.
-    pub async fn ready(&self) -> Outcome<()> {
+    pub async fn ready(&self) -> Result<()> {
         let reply = self.get("/readyz").await?;
-        if reply.status == 200 {
-            Ok(())
-        } else {
-            Err(trouble(reply.brief()))
-        }
+        ensure!(reply.status == 200, reply.brief());
+        Ok(())
     }
 
     /// `GET /cluster`.
     ///
     /// # Errors
     /// No answer, or not of the expected form.
-    pub async fn cluster(&self) -> Outcome<ClusterState> {
+    pub async fn cluster(&self) -> Result<ClusterState> {
         ClusterState::parse(&self.get("/cluster").await?.expect(&[200])?.json())
     }
 
@@ -196,7 +194,7 @@ impl Api {
         name: &str,
         media: &str,
         content: impl Into<Bytes>,
-    ) -> Outcome<Reply> {
+    ) -> Result<Reply> {
         let call = Call::post(format!("/binaries/{}", encode(name)), content);
         self.call(call.header("content-type", media)).await
     }
@@ -205,7 +203,7 @@ impl Api {
     ///
     /// # Errors
     /// Anything but 201.
-    pub async fn upload_wheel(&self, name: &str, content: impl Into<Bytes>) -> Outcome<()> {
+    pub async fn upload_wheel(&self, name: &str, content: impl Into<Bytes>) -> Result<()> {
         self.upload(name, "application/python-wheel", content)
             .await?
             .expect(&[201])
@@ -216,7 +214,7 @@ impl Api {
     ///
     /// # Errors
     /// Anything but 201.
-    pub async fn upload_jar(&self, name: &str, content: impl Into<Bytes>) -> Outcome<()> {
+    pub async fn upload_jar(&self, name: &str, content: impl Into<Bytes>) -> Result<()> {
         self.upload(name, "application/java-archive", content)
             .await?
             .expect(&[201])
@@ -227,7 +225,7 @@ impl Api {
     ///
     /// # Errors
     /// Anything but 201.
-    pub async fn upload_executable(&self, name: &str, content: impl Into<Bytes>) -> Outcome<()> {
+    pub async fn upload_executable(&self, name: &str, content: impl Into<Bytes>) -> Result<()> {
         self.upload(name, "application/x-executable", content)
             .await?
             .expect(&[201])
@@ -238,7 +236,7 @@ impl Api {
     ///
     /// # Errors
     /// The transport fails.
-    pub async fn create_context(&self, name: &str, settings: Query<'_>) -> Outcome<Reply> {
+    pub async fn create_context(&self, name: &str, settings: Query<'_>) -> Result<Reply> {
         self.call(Call::post(
             path(&format!("/contexts/{}", encode(name)), settings),
             "",
@@ -250,7 +248,7 @@ impl Api {
     ///
     /// # Errors
     /// Anything but 200.
-    pub async fn create_process_context(&self, name: &str) -> Outcome<()> {
+    pub async fn create_process_context(&self, name: &str) -> Result<()> {
         self.create_context(name, &[("doyen.engine", "process")])
             .await?
             .expect(&[200])
@@ -261,7 +259,7 @@ impl Api {
     ///
     /// # Errors
     /// The transport fails.
-    pub async fn delete_context(&self, name: &str) -> Outcome<Reply> {
+    pub async fn delete_context(&self, name: &str) -> Result<Reply> {
         self.call(Call::delete(format!("/contexts/{}", encode(name))))
             .await
     }
@@ -270,7 +268,7 @@ impl Api {
     ///
     /// # Errors
     /// The transport fails.
-    pub async fn submit(&self, query: Query<'_>, config: &Value) -> Outcome<Reply> {
+    pub async fn submit(&self, query: Query<'_>, config: &Value) -> Result<Reply> {
         let body = if config.is_null() {
             String::new()
         } else {
@@ -289,11 +287,11 @@ impl Api {
         binary: &str,
         class: &str,
         config: &Value,
-    ) -> Outcome<String> {
+    ) -> Result<String> {
         let query = [("cp", binary), ("mainClass", class), ("context", context)];
         let reply = self.submit(&query, config).await?.expect(&[202])?;
         let id = reply.json()["jobId"].as_str().map(str::to_owned);
-        id.ok_or_else(|| trouble(format!("no jobId in {}", reply.brief())))
+        id.with_context(|| format!("no jobId in {}", reply.brief()))
     }
 
     /// Runs a job in a context and waits for its result.
@@ -306,7 +304,7 @@ impl Api {
         binary: &str,
         class: &str,
         config: &Value,
-    ) -> Outcome<Value> {
+    ) -> Result<Value> {
         let query = [
             ("cp", binary),
             ("mainClass", class),
@@ -317,7 +315,7 @@ impl Api {
         let reply = self.submit(&query, config).await?.expect(&[200])?;
         let json = reply.json();
         if json["status"] == "ERROR" || json.get("result").is_none() {
-            return Err(trouble(format!("the job failed: {}", reply.brief())));
+            bail!("the job failed: {}", reply.brief());
         }
         Ok(json["result"].clone())
     }
@@ -326,7 +324,7 @@ impl Api {
     ///
     /// # Errors
     /// Anything but 200.
-    pub async fn job(&self, id: &str) -> Outcome<Value> {
+    pub async fn job(&self, id: &str) -> Result<Value> {
         Ok(self
             .get(format!("/jobs/{}", encode(id)))
             .await?
@@ -338,10 +336,10 @@ impl Api {
     ///
     /// # Errors
     /// It is not within `limit`, or ends in another state.
-    pub async fn wait_job(&self, id: &str, state: &str, limit: Duration) -> Outcome<Value> {
+    pub async fn wait_job(&self, id: &str, state: &str, limit: Duration) -> Result<Value> {
         let mut last = None;
         wait::until(&format!("job {id} is {state}"), limit, async || {
-            let report = self.job(id).await.map_err(|e| e.to_string())?;
+            let report = self.job(id).await.map_err(|error| format!("{error:#}"))?;
             let now = report["status"].as_str().unwrap_or("").to_owned();
             if now == state || ["FINISHED", "ERROR", "KILLED"].contains(&now.as_str()) {
                 last = Some((now, report));
@@ -352,9 +350,7 @@ impl Api {
         .await?;
         match last {
             Some((now, report)) if now == state => Ok(report),
-            other => Err(trouble(format!(
-                "job {id} should be {state}, but: {other:?}"
-            ))),
+            other => bail!("job {id} should be {state}, but: {other:?}"),
         }
     }
 
@@ -362,7 +358,7 @@ impl Api {
     ///
     /// # Errors
     /// Anything but 200.
-    pub async fn context_state(&self, name: &str) -> Outcome<String> {
+    pub async fn context_state(&self, name: &str) -> Result<String> {
         let reply = self
             .get(format!("/contexts/{}", encode(name)))
             .await?
@@ -380,12 +376,13 @@ impl Api {
         state: &str,
         attempt: u32,
         limit: Duration,
-    ) -> Outcome<Value> {
+    ) -> Result<Value> {
         let reached = async || {
             let reply = self.get(format!("/contexts/{}", encode(name))).await;
-            let report = reply.map_err(|error| error.to_string())?.json();
+            let report = reply?.json();
             let is_there = report["state"] == state && report["attempt"] == attempt;
-            is_there.then(|| report.clone()).ok_or(report.to_string())
+            ensure!(is_there, "{report}");
+            Ok(report)
         };
         wait::until(&format!("attempt {attempt} is {state}"), limit, reached).await
     }
@@ -399,17 +396,14 @@ impl Api {
         name: &str,
         states: &[&str],
         limit: Duration,
-    ) -> Outcome<String> {
+    ) -> Result<String> {
         wait::until(
             &format!("context {name} is one of {states:?}"),
             limit,
             async || {
-                let state = self.context_state(name).await.map_err(|e| e.to_string())?;
-                if states.contains(&state.as_str()) {
-                    Ok(state)
-                } else {
-                    Err(state)
-                }
+                let state = self.context_state(name).await?;
+                ensure!(states.contains(&state.as_str()), state);
+                Ok(state)
             },
         )
         .await

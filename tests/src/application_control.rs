@@ -4,7 +4,8 @@ use crate::api::Api;
 use crate::applications::{Ended, SOON, end, run, submit, upload};
 use crate::http::Call;
 use crate::jvm::JobApi;
-use crate::{Outcome, wait, wheel};
+use crate::{wait, wheel};
+use anyhow::{Result, bail, ensure};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -31,17 +32,17 @@ time.sleep(3600)
 ///
 /// # Panics
 /// The job ends without it.
-pub async fn logged(api: &Api, job: &str, text: &str, count: usize) -> Outcome<String> {
+pub async fn logged(api: &Api, job: &str, text: &str, count: usize) -> Result<String> {
     wait::until(text, SOON, async || {
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-        let report = api.job(job).await.map_err(|error| error.to_string())?;
+        let report = api.job(job).await?;
         let log = api.get(format!("/jobs/{job}/log")).await;
-        let log = log.map_err(|error| error.to_string())?.text();
+        let log = log?.text();
         if log.matches(text).count() >= count {
             return Ok(log);
         }
         assert!(report["result"].is_null(), "{report:#}\n{log}");
-        Err(log)
+        bail!(log)
     })
     .await
 }
@@ -51,7 +52,7 @@ pub async fn logged(api: &Api, job: &str, text: &str, count: usize) -> Outcome<S
 ///
 /// # Panics
 /// The job does not end as killed.
-pub async fn kill(api: &Api, job: &str) -> Outcome<Ended> {
+pub async fn kill(api: &Api, job: &str) -> Result<Ended> {
     api.client()
         .call_within(Call::delete(format!("/jobs/{job}")), SOON)
         .await?;
@@ -71,7 +72,7 @@ pub async fn check_script_stop(
     api: &Api,
     context: Option<&str>,
     python: Option<&Path>,
-) -> Outcome<()> {
+) -> Result<()> {
     let mut script = json!({"file": upload(api, "handler.py", HANDLER).await?, "context": context});
     if let Some(python) = python {
         let archive = upload(api, "env.tar.gz", packed(python)?).await?;
@@ -87,13 +88,13 @@ pub async fn check_script_stop(
 ///
 /// # Errors
 /// A request fails.
-pub async fn check_class_stop(api: &Api, job_api: &JobApi) -> Outcome<()> {
+pub async fn check_class_stop(api: &Api, job_api: &JobApi) -> Result<()> {
     let jar = wheel::zip(&job_api.compile("tests/jobs/Stops.scala")?)?;
     let class = json!({"file": upload(api, "stops.jar", jar).await?, "class": "stops.Hooked"});
     check_stop(api, class).await.map(drop)
 }
 
-async fn check_stop(api: &Api, mut application: Value) -> Outcome<String> {
+async fn check_stop(api: &Api, mut application: Value) -> Result<String> {
     // Spark's scripts have a variable `DELIM` too.
     application["env"] = json!({"DAY": "a=$b 'c", "DELIM": "a=$b 'c"});
     application["gracePeriod"] = json!("10m");
@@ -114,7 +115,7 @@ async fn check_stop(api: &Api, mut application: Value) -> Outcome<String> {
 ///
 /// # Panics
 /// It does not.
-pub async fn check_supervision(api: &Api, context: Option<&str>) -> Outcome<()> {
+pub async fn check_supervision(api: &Api, context: Option<&str>) -> Result<()> {
     let file = upload(api, "fails.py", "print('it runs')\nraise SystemExit(7)").await?;
     let with = |conf| json!({"file": file, "context": context, "supervise": true, "conf": conf});
     let ended = run(api, &with(json!({"doyen.restart.max-restarts": "1"}))).await?;
@@ -128,21 +129,16 @@ pub async fn check_supervision(api: &Api, context: Option<&str>) -> Outcome<()> 
     let job = submit(api, &with(json!({"doyen.restart.backoff": "1h"}))).await?;
     let waits = wait::until("the back-off begins", SOON, async || {
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-        let mut report = api.job(&job).await.map_err(|error| error.to_string())?;
+        let mut report = api.job(&job).await?;
         if context.is_none() {
             let own = format!(
                 "/contexts/{}",
                 report["context"].as_str().unwrap_or_default()
             );
-            report = api
-                .get(own)
-                .await
-                .map_err(|error| error.to_string())?
-                .json();
+            report = api.get(own).await?.json();
         }
-        (report["attempt"] == 3)
-            .then_some(())
-            .ok_or(report.to_string())
+        ensure!(report["attempt"] == 3, "{report}");
+        Ok(())
     });
     waits.await?;
     assert_eq!(kill(api, &job).await?.log.matches("it runs").count(), 2);

@@ -3,7 +3,8 @@
 use crate::api::{Api, encode};
 use crate::http::Call;
 use crate::jvm::JobApi;
-use crate::{Outcome, wait, wheel};
+use crate::{wait, wheel};
+use anyhow::{Result, bail};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -59,7 +60,7 @@ impl Ended {
 ///
 /// # Errors
 /// The server does not store it.
-pub async fn upload(api: &Api, name: &str, content: impl Into<Vec<u8>>) -> Outcome<String> {
+pub async fn upload(api: &Api, name: &str, content: impl Into<Vec<u8>>) -> Result<String> {
     let path = format!("/applications/files/{}", encode(name));
     let reply = api.call(Call::post(path, content.into())).await?;
     let stored = reply.expect(&[201])?.json();
@@ -70,18 +71,17 @@ pub async fn upload(api: &Api, name: &str, content: impl Into<Vec<u8>>) -> Outco
 ///
 /// # Errors
 /// The server refuses it.
-pub async fn submit(api: &Api, application: &Value) -> Outcome<String> {
+pub async fn submit(api: &Api, application: &Value) -> Result<String> {
     let call = Call::post("/applications", application.to_string());
     let call = call.header(
         "idempotency-key",
         format!("{:?}", std::time::Instant::now()),
     );
     let reply = wait::until("the application is taken", SOON, async || {
-        let reply = api.client().call_within(call.clone(), SOON).await;
-        let reply = reply.map_err(|error| error.to_string())?;
+        let reply = api.client().call_within(call.clone(), SOON).await?;
         match ["in progress", "Ask timed out"].map(|text| reply.text().contains(text)) {
             [false, false] => Ok(reply),
-            _ => Err(reply.brief()),
+            _ => bail!(reply.brief()),
         }
     });
     let job = reply.await?.expect(&[202])?.json();
@@ -90,13 +90,13 @@ pub async fn submit(api: &Api, application: &Value) -> Outcome<String> {
 
 /// # Errors
 /// It does not end in time.
-pub async fn end(api: &Api, job: &str) -> Outcome<Ended> {
+pub async fn end(api: &Api, job: &str) -> Result<Ended> {
     let report = wait::until("the application ends", SOON, async || {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        let report = api.job(job).await.map_err(|error| error.to_string())?;
+        let report = api.job(job).await?;
         match report["status"].as_str() {
             Some("FINISHED" | "ERROR" | "KILLED") => Ok(report),
-            _ => Err(report.to_string()),
+            _ => bail!("{report}"),
         }
     });
     let report = report.await?;
@@ -106,7 +106,7 @@ pub async fn end(api: &Api, job: &str) -> Outcome<Ended> {
 
 /// # Errors
 /// As [`submit`] and [`end`].
-pub async fn run(api: &Api, application: &Value) -> Outcome<Ended> {
+pub async fn run(api: &Api, application: &Value) -> Result<Ended> {
     end(api, &submit(api, application).await?).await
 }
 
@@ -114,7 +114,7 @@ pub async fn run(api: &Api, application: &Value) -> Outcome<Ended> {
 ///
 /// # Errors
 /// They do not compile, or the server does not store them.
-pub async fn upload_jar(api: &Api, job_api: &JobApi) -> Outcome<String> {
+pub async fn upload_jar(api: &Api, job_api: &JobApi) -> Result<String> {
     let mut files = job_api.compile(SOURCES)?;
     files.extend(job_api.compile("tests/jobs/ExitByReference.java")?);
     let manifest = "Manifest-Version: 1.0\nMain-Class: apps.Sum\n\n";
@@ -130,7 +130,7 @@ pub async fn upload_jar(api: &Api, job_api: &JobApi) -> Outcome<String> {
 ///
 /// # Panics
 /// It does not.
-pub async fn check_script(api: &Api, context: Option<&str>) -> Outcome<()> {
+pub async fn check_script(api: &Api, context: Option<&str>) -> Result<()> {
     let archive = wheel::zip(&[("inner.txt".to_owned(), b"packed".to_vec())])?;
     let application = json!({
         "file": upload(api, "my main.py", SCRIPT).await?,
@@ -158,7 +158,7 @@ pub async fn check_script(api: &Api, context: Option<&str>) -> Outcome<()> {
 ///
 /// # Panics
 /// It does not.
-pub async fn check_class(api: &Api, jar: &str, context: Option<&str>) -> Outcome<Ended> {
+pub async fn check_class(api: &Api, jar: &str, context: Option<&str>) -> Result<Ended> {
     let ended = run(
         api,
         &json!({"file": jar, "args": ["7"], "context": context}),

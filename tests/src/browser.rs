@@ -3,7 +3,8 @@
 use crate::fixtures::SOON;
 use crate::http::{Call, Client};
 use crate::running::{self, Fault, Running};
-use crate::{Outcome, ports, trouble, wait};
+use crate::{ports, wait};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -63,7 +64,7 @@ impl Browser {
     ///
     /// # Errors
     /// They do not start; the failure tells what the driver said.
-    pub async fn start(folder: &Path) -> Outcome<Self> {
+    pub async fn start(folder: &Path) -> Result<Self> {
         let port = ports::free(1)?[0];
         let mut command = Command::new(CHROMEDRIVER);
         // The browser leaves files there when it is killed.
@@ -71,10 +72,10 @@ impl Browser {
         let driver = Running::start(command, folder, "chromedriver")?;
         let client = Client::new((Ipv4Addr::LOCALHOST, port).into());
         wait::until("chromedriver is ready", START, async || {
-            let reply = client.call(Call::get("/status")).await;
-            let reply = reply.map_err(|error| error.to_string())?;
+            let reply = client.call(Call::get("/status")).await?;
             let ready = reply.json()["value"]["ready"] == json!(true);
-            ready.then_some(()).ok_or_else(|| reply.brief())
+            ensure!(ready, reply.brief());
+            Ok(())
         })
         .await?;
         let mut flags: Vec<String> = FLAGS.iter().map(|flag| (*flag).to_owned()).collect();
@@ -95,13 +96,11 @@ impl Browser {
         let pid = session["capabilities"]["goog:processID"].as_u64();
         browser.pid = pid.and_then(|pid| u32::try_from(pid).ok());
         let id = session["sessionId"].as_str();
-        browser.session = id
-            .ok_or_else(|| trouble("chromedriver gave no session"))?
-            .to_owned();
+        browser.session = id.context("chromedriver gave no session")?.to_owned();
         Ok(browser)
     }
 
-    async fn ask(&self, path: &str, body: &Value) -> Outcome<Value> {
+    async fn ask(&self, path: &str, body: &Value) -> Result<Value> {
         let call = Call::post(path, body.to_string()).header("content-type", "application/json");
         let reply = self.client.call(call).await?;
         let mut answer = reply.json();
@@ -109,10 +108,10 @@ impl Browser {
             return Ok(answer["value"].take());
         }
         let said = self.driver.stderr();
-        Err(trouble(format!("chromedriver: {}\n{said}", reply.brief())))
+        bail!("chromedriver: {}\n{said}", reply.brief())
     }
 
-    async fn tell(&self, verb: &str, body: &Value) -> Outcome<Value> {
+    async fn tell(&self, verb: &str, body: &Value) -> Result<Value> {
         self.ask(&format!("/session/{}/{verb}", self.session), body)
             .await
     }
@@ -121,7 +120,7 @@ impl Browser {
     ///
     /// # Errors
     /// It cannot be loaded.
-    pub async fn open(&self, url: &str) -> Outcome<()> {
+    pub async fn open(&self, url: &str) -> Result<()> {
         self.tell("url", &json!({ "url": url })).await.map(drop)
     }
 
@@ -129,7 +128,7 @@ impl Browser {
     ///
     /// # Errors
     /// It throws.
-    pub async fn eval(&self, expression: &str) -> Outcome<Value> {
+    pub async fn eval(&self, expression: &str) -> Result<Value> {
         let body = json!({ "script": format!("return ({expression});"), "args": [] });
         self.tell("execute/sync", &body).await
     }
@@ -138,7 +137,7 @@ impl Browser {
     ///
     /// # Errors
     /// The driver refuses.
-    pub async fn press(&self, keys: &str) -> Outcome<()> {
+    pub async fn press(&self, keys: &str) -> Result<()> {
         let strokes = keys.chars().flat_map(|key| {
             ["keyDown", "keyUp"].map(|stroke| json!({ "type": stroke, "value": key.to_string() }))
         });
@@ -151,7 +150,7 @@ impl Browser {
     ///
     /// # Errors
     /// There is none, or it cannot be clicked.
-    pub async fn click(&self, selector: &str) -> Outcome<()> {
+    pub async fn click(&self, selector: &str) -> Result<()> {
         self.tell_element(selector, "click", &json!({})).await
     }
 
@@ -159,7 +158,7 @@ impl Browser {
     ///
     /// # Errors
     /// There is no such field.
-    pub async fn fill(&self, selector: &str, text: &str) -> Outcome<()> {
+    pub async fn fill(&self, selector: &str, text: &str) -> Result<()> {
         self.tell_element(selector, "value", &json!({ "text": text }))
             .await
     }
@@ -168,12 +167,8 @@ impl Browser {
     ///
     /// # Errors
     /// There is no such element, or it opens no dialog.
-    pub async fn click_and_confirm(&self, selector: &str) -> Outcome<()> {
-        let click = async || {
-            self.click(selector)
-                .await
-                .map_err(|error| error.to_string())
-        };
+    pub async fn click_and_confirm(&self, selector: &str) -> Result<()> {
+        let click = async || self.click(selector).await;
         wait::until(selector, SOON, click).await?;
         self.tell("alert/accept", &json!({})).await.map(drop)
     }
@@ -182,12 +177,12 @@ impl Browser {
     ///
     /// # Errors
     /// It is not in time; the failure has the page's text.
-    pub async fn wait_for(&self, expression: &str) -> Outcome<()> {
+    pub async fn wait_for(&self, expression: &str) -> Result<()> {
         let probe = format!("Boolean({expression}) || document.body.innerText");
         wait::until(expression, SOON, async || match self.eval(&probe).await {
             Ok(Value::Bool(true)) => Ok(()),
             Ok(text) => Err(text.to_string()),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(format!("{error:#}")),
         })
         .await
     }
@@ -196,7 +191,7 @@ impl Browser {
     ///
     /// # Errors
     /// It does not in time.
-    pub async fn wait_for_text(&self, selector: &str, text: &str) -> Outcome<()> {
+    pub async fn wait_for_text(&self, selector: &str, text: &str) -> Result<()> {
         let (selector, text) = (json!(selector), json!(text));
         let probe = format!("document.querySelector({selector})?.textContent.includes({text})");
         self.wait_for(&probe).await
@@ -206,18 +201,18 @@ impl Browser {
     ///
     /// # Errors
     /// The browser refuses.
-    pub async fn devtools(&self, command: &str, params: &Value) -> Outcome<Value> {
+    pub async fn devtools(&self, command: &str, params: &Value) -> Result<Value> {
         let body = json!({ "cmd": command, "params": params });
         self.tell("goog/cdp/execute", &body).await
     }
 
-    async fn tell_element(&self, selector: &str, verb: &str, params: &Value) -> Outcome<()> {
+    async fn tell_element(&self, selector: &str, verb: &str, params: &Value) -> Result<()> {
         let body = json!({ "using": "css selector", "value": selector });
         let found = self.tell("element", &body).await?;
         let id = found
             .as_object()
             .and_then(|found| found.values().next()?.as_str());
-        let id = id.ok_or_else(|| trouble(format!("no element id for {selector}")))?;
+        let id = id.with_context(|| format!("no element id for {selector}"))?;
         self.tell(&format!("element/{id}/{verb}"), params)
             .await
             .map(drop)
@@ -228,7 +223,7 @@ impl Browser {
     ///
     /// # Errors
     /// The driver refuses.
-    pub async fn log(&self, kind: &str) -> Outcome<Vec<String>> {
+    pub async fn log(&self, kind: &str) -> Result<Vec<String>> {
         let lines = self.tell("se/log", &json!({ "type": kind })).await?;
         let lines = lines.as_array().cloned().unwrap_or_default();
         let text = |line: &Value| line["message"].as_str().unwrap_or_default().to_owned();
@@ -245,7 +240,7 @@ impl Browser {
     ///
     /// # Errors
     /// The driver refuses.
-    pub async fn close(mut self) -> Outcome<()> {
+    pub async fn close(mut self) -> Result<()> {
         let call = Call::delete(format!("/session/{}", self.session));
         self.client.call(call).await?.expect(&[200])?;
         // It is gone, and its pid may be somebody else's.

@@ -1,8 +1,7 @@
 //! A certificate authority for tests of TLS.
 
-use crate::Outcome;
+use anyhow::Result;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
-use std::io::Error;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use time::OffsetDateTime;
@@ -28,16 +27,13 @@ impl Authority {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn new(folder: &Path, name: &str) -> Outcome<Self> {
+    pub fn new(folder: &Path, name: &str) -> Result<Self> {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().map_err(Error::other)?;
+        let key = KeyPair::generate()?;
         let ca_file = folder.join(format!("{name}.crt"));
-        std::fs::write(
-            &ca_file,
-            params.self_signed(&key).map_err(Error::other)?.pem(),
-        )?;
+        std::fs::write(&ca_file, params.self_signed(&key)?.pem())?;
         Ok(Self {
             issuer: Issuer::new(params, key),
             ca_file,
@@ -54,7 +50,7 @@ impl Authority {
     ///
     /// # Errors
     /// The files cannot be written.
-    pub fn issue(&self, name: &str) -> Outcome<Issued> {
+    pub fn issue(&self, name: &str) -> Result<Issued> {
         self.issue_until(name, 2200)
     }
 
@@ -62,7 +58,7 @@ impl Authority {
     ///
     /// # Errors
     /// The files cannot be written.
-    pub fn issue_expired(&self, name: &str) -> Outcome<Issued> {
+    pub fn issue_expired(&self, name: &str) -> Result<Issued> {
         self.issue_until(name, 2020)
     }
 
@@ -70,30 +66,27 @@ impl Authority {
     ///
     /// # Errors
     /// None was issued for this name, or the file cannot be written.
-    pub fn renew(&self, name: &str, lifetime: Duration) -> Outcome<()> {
+    pub fn renew(&self, name: &str, lifetime: Duration) -> Result<()> {
         let file = |ending: &str| self.ca_file.with_file_name(format!("{name}.{ending}"));
-        let key =
-            KeyPair::from_pem(&std::fs::read_to_string(file("key"))?).map_err(Error::other)?;
+        let key = KeyPair::from_pem(&std::fs::read_to_string(file("key"))?)?;
         std::fs::write(
             file("new"),
             self.sign(name, &key, OffsetDateTime::now_utc() + lifetime)?,
         )?;
-        std::fs::rename(file("new"), file("crt"))
+        std::fs::rename(file("new"), file("crt"))?;
+        Ok(())
     }
 
-    fn sign(&self, name: &str, key: &KeyPair, not_after: OffsetDateTime) -> Outcome<String> {
+    fn sign(&self, name: &str, key: &KeyPair, not_after: OffsetDateTime) -> Result<String> {
         let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
-        let mut params = CertificateParams::new(hosts).map_err(Error::other)?;
+        let mut params = CertificateParams::new(hosts)?;
         params.distinguished_name.push(DnType::CommonName, name);
         params.not_after = not_after;
-        Ok(params
-            .signed_by(key, &self.issuer)
-            .map_err(Error::other)?
-            .pem())
+        Ok(params.signed_by(key, &self.issuer)?.pem())
     }
 
-    fn issue_until(&self, name: &str, year: i32) -> Outcome<Issued> {
-        let key = KeyPair::generate().map_err(Error::other)?;
+    fn issue_until(&self, name: &str, year: i32) -> Result<Issued> {
+        let key = KeyPair::generate()?;
         let certificate = self.sign(name, &key, date_time_ymd(year, 1, 1))?;
         let issued = Issued {
             certificate_file: self.ca_file.with_file_name(format!("{name}.crt")),

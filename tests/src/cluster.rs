@@ -13,7 +13,8 @@ use crate::hosts::Host;
 use crate::http::Client;
 use crate::leftovers::{self, Leftover};
 use crate::running::{Fault, Running, send, tail};
-use crate::{Outcome, events, ports, trouble, wait};
+use crate::{events, ports, wait};
+use anyhow::{Context, Result, bail, ensure};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -119,11 +120,11 @@ impl Server {
     ///
     /// # Errors
     /// It does not run.
-    pub fn process(&mut self) -> Outcome<&mut Running> {
+    pub fn process(&mut self) -> Result<&mut Running> {
         let address = self.address();
         self.running
             .as_mut()
-            .ok_or_else(|| trouble(format!("server {address} does not run")))
+            .with_context(|| format!("server {address} does not run"))
     }
 
     /// Its pid, while it runs.
@@ -147,7 +148,7 @@ impl Cluster {
     ///
     /// # Errors
     /// No folder or no ports.
-    pub fn prepare(options: Options) -> Outcome<Self> {
+    pub fn prepare(options: Options) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("doyen-").tempdir()?;
         let path = folder.path().to_path_buf();
         let free = ports::free(options.servers * 2)?;
@@ -176,13 +177,13 @@ impl Cluster {
     ///
     /// # Errors
     /// A server ends or is not Up in time; the failure shows the ends of the logs.
-    pub async fn start(options: Options) -> Outcome<Self> {
+    pub async fn start(options: Options) -> Result<Self> {
         let mut cluster = Self::prepare(options)?;
         cluster.start_all().await?;
         Ok(cluster)
     }
 
-    pub(crate) async fn start_all(&mut self) -> Outcome<()> {
+    pub(crate) async fn start_all(&mut self) -> Result<()> {
         let all: Vec<usize> = (0..self.len()).collect();
         for index in &all {
             self.start_server(*index)?;
@@ -190,7 +191,7 @@ impl Cluster {
         self.wait_up(&all).await
     }
 
-    fn write_config(&mut self, index: usize) -> Outcome<()> {
+    fn write_config(&mut self, index: usize) -> Result<()> {
         let masters: Vec<String> = self
             .servers
             .iter()
@@ -236,14 +237,15 @@ impl Cluster {
             member = server.member,
             extra = self.options.extra,
         );
-        fs::write(&server.config, text)
+        fs::write(&server.config, text)?;
+        Ok(())
     }
 
     /// Starts a server, at the address that it always has.
     ///
     /// # Errors
     /// The program cannot be started.
-    pub fn start_server(&mut self, index: usize) -> Outcome<()> {
+    pub fn start_server(&mut self, index: usize) -> Result<()> {
         let server = &mut self.servers[index];
         let mut command = if self.options.in_containers {
             let volume = self.path.join(format!("host-{index}"));
@@ -343,7 +345,7 @@ impl Cluster {
     ///
     /// # Errors
     /// No running server names a holder within a minute.
-    pub async fn holder(&self) -> Outcome<usize> {
+    pub async fn holder(&self) -> Result<usize> {
         let running: Vec<usize> = (0..self.len())
             .filter(|i| self.servers[*i].running.is_some())
             .collect();
@@ -353,7 +355,7 @@ impl Cluster {
                     .api(*index)
                     .cluster()
                     .await
-                    .map_err(|e| e.to_string())?;
+                    .map_err(|error| format!("{error:#}"))?;
                 let holder = state.holder.unwrap_or_default();
                 if let Some(at) = self.servers.iter().position(|s| s.address() == holder) {
                     return Ok(at);
@@ -369,7 +371,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Not in time; the failure shows the ends of the logs.
-    pub async fn wait_up(&mut self, indices: &[usize]) -> Outcome<()> {
+    pub async fn wait_up(&mut self, indices: &[usize]) -> Result<()> {
         let addresses: Vec<String> = indices.iter().map(|i| self.servers[*i].address()).collect();
         let apis: Vec<Api> = indices.iter().map(|i| self.api(*i)).collect();
         let mut ended = None;
@@ -389,22 +391,17 @@ impl Cluster {
                 holders.push((state.epoch, state.holder));
             }
             holders.dedup();
-            if holders.len() == 1 {
-                Ok(())
-            } else {
-                Err(trouble(format!("holders {holders:?}")))
-            }
+            ensure!(holders.len() == 1, "holders {holders:?}");
+            Ok(())
         })
         .await;
         match (outcome, ended) {
             (Ok(()), None) => Ok(()),
             (Ok(()), Some(index)) => {
                 let logs = self.logs(20);
-                Err(trouble(format!(
-                    "server {index} has ended while starting\n{logs}"
-                )))
+                bail!("server {index} has ended while starting\n{logs}")
             }
-            (Err(error), _) => Err(trouble(format!("{error}\n{}", self.logs(20)))),
+            (Err(error), _) => bail!("{error:#}\n{}", self.logs(20)),
         }
     }
 
@@ -412,7 +409,7 @@ impl Cluster {
     ///
     /// # Errors
     /// It does not run.
-    pub async fn kill(&mut self, index: usize) -> Outcome<ExitStatus> {
+    pub async fn kill(&mut self, index: usize) -> Result<ExitStatus> {
         self.fault(index, Fault::Kill)?;
         self.reap(index, SOON).await
     }
@@ -421,7 +418,7 @@ impl Cluster {
     ///
     /// # Errors
     /// It does not run.
-    pub fn fault(&mut self, index: usize, fault: Fault) -> Outcome<()> {
+    pub fn fault(&mut self, index: usize, fault: Fault) -> Result<()> {
         let process = self.servers[index].process()?;
         if self.options.in_containers && process.ended()?.is_none() {
             return send(container::receiver(process.pid(), fault)?, fault);
@@ -433,7 +430,7 @@ impl Cluster {
     ///
     /// # Errors
     /// It runs on.
-    pub async fn reap(&mut self, index: usize, limit: Duration) -> Outcome<ExitStatus> {
+    pub async fn reap(&mut self, index: usize, limit: Duration) -> Result<ExitStatus> {
         let status = self.servers[index].process()?.wait(limit).await?;
         self.servers[index].running = None;
         Ok(status)
@@ -443,7 +440,7 @@ impl Cluster {
     ///
     /// # Errors
     /// It does not end in time.
-    pub async fn stop(&mut self, index: usize) -> Outcome<ExitStatus> {
+    pub async fn stop(&mut self, index: usize) -> Result<ExitStatus> {
         self.fault(index, Fault::Terminate)?;
         self.reap(index, STOP_WITHIN).await
     }
@@ -453,13 +450,14 @@ impl Cluster {
     ///
     /// # Errors
     /// A server does not end in time or not with 0.
-    pub async fn stop_all(&mut self) -> Outcome<Vec<Leftover>> {
+    pub async fn stop_all(&mut self) -> Result<Vec<Leftover>> {
         for index in 0..self.len() {
             if self.servers[index].running.is_some() {
                 let status = self.stop(index).await?;
-                if status.code() != Some(0) {
-                    return Err(trouble(format!("server {index} stopped with {status}")));
-                }
+                ensure!(
+                    status.code() == Some(0),
+                    "server {index} stopped with {status}"
+                );
             }
         }
         let gone = wait::until("nothing left", GONE_WITHIN, async || {
@@ -507,7 +505,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The folder cannot be written.
-    pub fn save_logs(&self, folder: &Path) -> Outcome<()> {
+    pub fn save_logs(&self, folder: &Path) -> Result<()> {
         fs::create_dir_all(folder)?;
         for index in 0..self.len() {
             let log = format!("server-{index}.err");
@@ -532,16 +530,16 @@ impl Cluster {
     ///
     /// # Errors
     /// Something in it cannot be removed.
-    pub fn remove(mut self) -> Outcome<()> {
+    pub fn remove(mut self) -> Result<()> {
         self.servers.clear();
-        self.folder.take().map_or(Ok(()), TempDir::close)
+        Ok(self.folder.take().map_or(Ok(()), TempDir::close)?)
     }
 
     /// What a server sees of the cluster.
     ///
     /// # Errors
     /// It does not answer.
-    pub async fn state(&self, index: usize) -> Outcome<ClusterState> {
+    pub async fn state(&self, index: usize) -> Result<ClusterState> {
         self.api(index).cluster().await
     }
 }

@@ -3,7 +3,8 @@
 use crate::api::{Api, Query};
 use crate::cluster::{Cluster, Options};
 use crate::program::{find_doyen, root, spark_python};
-use crate::{Outcome, leftovers, wheel};
+use crate::{leftovers, wheel};
+use anyhow::Result;
 use std::fs;
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ pub async fn cluster_with(servers: usize, extra: &str) -> Cluster {
     options.python = spark_python();
     match Cluster::start(options).await {
         Ok(cluster) => cluster,
-        Err(error) => panic!("no cluster: {error}"),
+        Err(error) => panic!("no cluster: {error:#}"),
     }
 }
 
@@ -38,8 +39,8 @@ pub async fn cluster_with(servers: usize, extra: &str) -> Cluster {
 ///
 /// # Errors
 /// There is none of this name.
-pub fn executable(name: &str) -> Outcome<Vec<u8>> {
-    fs::read(root().join("demo/jobs").join(name))
+pub fn executable(name: &str) -> Result<Vec<u8>> {
+    Ok(fs::read(root().join("demo/jobs").join(name))?)
 }
 
 /// Uploads the examples' wheel and creates a Spark session for it with these settings, which runs
@@ -52,7 +53,7 @@ pub async fn prepare_spark_context(
     name: &str,
     settings: Query<'_>,
     limit: Duration,
-) -> Outcome<()> {
+) -> Result<()> {
     api.upload_wheel("examples", example_wheel()?).await?;
     create_spark_context(api, name, settings, limit).await
 }
@@ -66,7 +67,7 @@ pub async fn create_spark_context(
     name: &str,
     settings: Query<'_>,
     limit: Duration,
-) -> Outcome<()> {
+) -> Result<()> {
     let created = api.create_context(name, settings).await?;
     if !created.brief().contains("in progress") {
         created.expect(&[200])?;
@@ -78,7 +79,7 @@ pub async fn create_spark_context(
 ///
 /// # Errors
 /// Something is refused.
-pub async fn prepare_process_context(api: &Api) -> Outcome<()> {
+pub async fn prepare_process_context(api: &Api) -> Result<()> {
     for (name, file) in [
         ("quick", "quick_job"),
         ("long", "long_job"),
@@ -93,7 +94,7 @@ pub async fn prepare_process_context(api: &Api) -> Outcome<()> {
 ///
 /// # Errors
 /// Their sources cannot be read.
-pub fn example_wheel() -> Outcome<Vec<u8>> {
+pub fn example_wheel() -> Result<Vec<u8>> {
     wheel::build(
         &root().join("server/drivers/examples/wordcount"),
         "example_jobs",
@@ -126,6 +127,6 @@ pub async fn stop_clean(mut cluster: Cluster, contexts: &[&str]) {
     };
     match stop.await {
         Ok(left) => assert!(left.is_empty(), "left over: {left:?}"),
-        Err(error) => panic!("{error}"),
+        Err(error) => panic!("{error:#}"),
     }
 }

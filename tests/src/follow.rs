@@ -2,7 +2,7 @@
 
 use crate::api::Api;
 use crate::fixtures::SOON;
-use crate::{Outcome, trouble};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
@@ -26,15 +26,13 @@ impl Follower {
     ///
     /// # Errors
     /// The connection fails, or the status is not 200.
-    pub async fn open(api: &Api, path: &str) -> Outcome<Self> {
+    pub async fn open(api: &Api, path: &str) -> Result<Self> {
         let url = api.client().url(path);
         let client = Client::builder(TokioExecutor::new()).build_http::<Empty<Bytes>>();
-        let response = client.get(url.parse().map_err(std::io::Error::other)?);
+        let response = client.get(url.parse()?);
         let response = tokio::time::timeout(SOON, response).await?;
-        let (head, body) = response.map_err(std::io::Error::other)?.into_parts();
-        if head.status != 200 {
-            return Err(trouble(format!("GET {url}: {}", head.status)));
-        }
+        let (head, body) = response?.into_parts();
+        ensure!(head.status == 200, "GET {url}: {}", head.status);
         Ok(Self {
             headers: head.headers,
             received: Vec::new(),
@@ -46,11 +44,11 @@ impl Follower {
     ///
     /// # Errors
     /// The response was aborted, or nothing came in time.
-    pub async fn read(&mut self) -> Outcome<bool> {
+    pub async fn read(&mut self) -> Result<bool> {
         let Some(frame) = tokio::time::timeout(SOON, self.body.frame()).await? else {
             return Ok(false);
         };
-        let frame = frame.map_err(|error| trouble(format!("aborted: {error}")))?;
+        let frame = frame.context("aborted")?;
         let bytes = frame.into_data().unwrap_or_default();
         self.received.extend_from_slice(&bytes);
         Ok(true)
@@ -60,7 +58,7 @@ impl Follower {
     ///
     /// # Errors
     /// As for [`Self::read`].
-    pub async fn read_to_end(&mut self) -> Outcome<()> {
+    pub async fn read_to_end(&mut self) -> Result<()> {
         while self.read().await? {}
         Ok(())
     }
@@ -69,11 +67,9 @@ impl Follower {
     ///
     /// # Errors
     /// The response ends before.
-    pub async fn read_until(&mut self, text: &str) -> Outcome<()> {
+    pub async fn read_until(&mut self, text: &str) -> Result<()> {
         while !self.text().contains(text) {
-            if !self.read().await? {
-                return Err(trouble(format!("no {text:?} in {:?}", self.text())));
-            }
+            ensure!(self.read().await?, "no {text:?} in {:?}", self.text());
         }
         Ok(())
     }
@@ -88,7 +84,7 @@ impl Follower {
     ///
     /// # Errors
     /// The response ends before, or only comments come for too long.
-    pub async fn event(&mut self) -> Outcome<(String, Value)> {
+    pub async fn event(&mut self) -> Result<(String, Value)> {
         let next = async {
             loop {
                 self.read_until("\n\n").await?;

@@ -1,6 +1,6 @@
 //! An HTTP client of one server, with connections that are kept.
 
-use crate::{Outcome, trouble};
+use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::header::HeaderMap;
@@ -129,15 +129,13 @@ impl Reply {
     ///
     /// # Errors
     /// Another status; the failure shows the answer.
-    pub fn expect(self, statuses: &[u16]) -> Outcome<Self> {
-        if statuses.contains(&self.status) {
-            Ok(self)
-        } else {
-            Err(trouble(format!(
-                "expected status {statuses:?}, got {}",
-                self.brief()
-            )))
-        }
+    pub fn expect(self, statuses: &[u16]) -> Result<Self> {
+        ensure!(
+            statuses.contains(&self.status),
+            "expected status {statuses:?}, got {}",
+            self.brief()
+        );
+        Ok(self)
     }
 }
 
@@ -175,11 +173,11 @@ impl Client {
     ///
     /// # Errors
     /// The file holds no certificate.
-    pub fn trusting(mut self, ca_file: &Path) -> Outcome<Self> {
+    pub fn trusting(mut self, ca_file: &Path) -> Result<Self> {
         let roots = reqwest::Certificate::from_pem_bundle(&std::fs::read(ca_file)?);
         let client =
             roots.and_then(|roots| reqwest::Client::builder().tls_certs_only(roots).build());
-        self.tls = Some(client.map_err(std::io::Error::other)?);
+        self.tls = Some(client?);
         Ok(self)
     }
 
@@ -201,15 +199,15 @@ impl Client {
     ///
     /// # Errors
     /// The connection fails, breaks, or gives no answer within 45 s.
-    pub async fn call(&self, call: Call) -> Outcome<Reply> {
+    pub async fn call(&self, call: Call) -> Result<Reply> {
         self.call_within(call, DEADLINE).await
     }
 
     /// The same with another bound than 45 s.
     ///
     /// # Errors
-    /// The connection fails, breaks, or gives no answer by then.
-    pub async fn call_within(&self, call: Call, limit: Duration) -> Outcome<Reply> {
+    /// The connection fails, breaks, or gives no answer by then ([`tokio::time::error::Elapsed`]).
+    pub async fn call_within(&self, call: Call, limit: Duration) -> Result<Reply> {
         let what = format!("{} {}", call.method, self.url(&call.path));
         let mut request = Request::builder()
             .method(call.method)
@@ -221,39 +219,29 @@ impl Client {
         for (name, value) in call.headers.into_iter().chain(login) {
             request = request.header(name, value);
         }
-        let request = request
-            .body(call.body)
-            .map_err(|e| trouble(format!("{what}: {e}")))?;
+        let request = request.body(call.body).with_context(|| what.clone())?;
         let exchange = async {
             if let Some(client) = &self.tls {
                 let reply = over_tls(client, request).await;
-                return reply.map_err(|error| trouble(format!("{what}: {error:?}")));
+                return reply.map_err(|error| anyhow!("{what}: {error:?}"));
             }
             let response = self
                 .pool
                 .request(request.map(Full::new))
                 .await
-                .map_err(|error| {
-                    let cause = std::error::Error::source(&error).map(ToString::to_string);
-                    trouble(format!("{what}: {error}: {}", cause.unwrap_or_default()))
-                })?;
+                .with_context(|| what.clone())?;
             let (parts, body) = response.into_parts();
             let body = body
                 .collect()
                 .await
-                .map_err(|e| trouble(format!("{what}: body: {e}")))?;
+                .with_context(|| format!("{what}: body"))?;
             Ok(Reply {
                 status: parts.status.as_u16(),
                 headers: parts.headers,
                 body: body.to_bytes(),
             })
         };
-        match tokio::time::timeout(limit, exchange).await {
-            Ok(outcome) => outcome,
-            Err(_) => Err(std::io::Error::new(
-                std::io::ErrorKind::TimedOut,
-                format!("{what}: no answer within {limit:?}"),
-            )),
-        }
+        let reply = tokio::time::timeout(limit, exchange).await;
+        reply.with_context(|| format!("{what}: no answer within {limit:?}"))?
     }
 }

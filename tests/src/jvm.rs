@@ -3,7 +3,8 @@
 use crate::program::{root, target};
 use crate::running::run;
 use crate::services::{java_program, spark};
-use crate::{Outcome, wheel};
+use crate::wheel;
+use anyhow::Result;
 use sha2::{Digest, Sha256};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -46,7 +47,7 @@ pub fn folder() -> PathBuf {
 ///
 /// # Errors
 /// That Python has no PySpark, or `doyen jvm install` fails.
-pub fn install_connect(doyen: &Path, python: &Path) -> Outcome<()> {
+pub fn install_connect(doyen: &Path, python: &Path) -> Result<()> {
     let mut command = Command::new(doyen);
     command
         .args(["jvm", "install", "--connect", "--dir"])
@@ -59,7 +60,7 @@ pub fn install_connect(doyen: &Path, python: &Path) -> Outcome<()> {
 ///
 /// # Errors
 /// That Python has no PySpark, or `doyen jvm install` fails.
-pub fn install(doyen: &Path, python: &Path) -> Outcome<String> {
+pub fn install(doyen: &Path, python: &Path) -> Result<String> {
     let mut command = Command::new(doyen);
     command.args(["jvm", "install", "--dir"]).arg(folder());
     let printed = run(command
@@ -74,7 +75,7 @@ impl JobApi {
     ///
     /// # Errors
     /// That Python has no PySpark, or `doyen jvm` fails.
-    pub fn install(doyen: &Path, python: &Path) -> Outcome<Self> {
+    pub fn install(doyen: &Path, python: &Path) -> Result<Self> {
         install(doyen, python)?;
         Self::without_archive(doyen, python)
     }
@@ -83,7 +84,7 @@ impl JobApi {
     ///
     /// # Errors
     /// That Python has no PySpark, or `doyen jvm classpath` fails.
-    pub fn without_archive(doyen: &Path, python: &Path) -> Outcome<Self> {
+    pub fn without_archive(doyen: &Path, python: &Path) -> Result<Self> {
         let spark_home = spark::home(python)?;
         let mut command = Command::new(doyen);
         command.args(["jvm", "classpath", "--dir"]).arg(folder());
@@ -104,7 +105,7 @@ impl JobApi {
     ///
     /// # Errors
     /// As [`Self::compile`].
-    pub fn jar(&self, sources: &str) -> Outcome<Vec<u8>> {
+    pub fn jar(&self, sources: &str) -> Result<Vec<u8>> {
         wheel::zip(&self.compile(sources)?)
     }
 
@@ -112,7 +113,7 @@ impl JobApi {
     ///
     /// # Errors
     /// A compiler is missing, fails or warns.
-    pub fn compile(&self, sources: &str) -> Outcome<Classes> {
+    pub fn compile(&self, sources: &str) -> Result<Classes> {
         let sources = files_below(&root().join(sources))?;
         let mut hash = Sha256::new_with_prefix(self.spark_home.as_os_str().as_encoded_bytes());
         for source in sources.iter().chain(&files_below(&root().join(JOB_API))?) {
@@ -137,7 +138,7 @@ impl JobApi {
         files_below(&classes)?.into_iter().map(entry).collect()
     }
 
-    fn compile_into(&self, sources: &[PathBuf], classes: &Path) -> Outcome<()> {
+    fn compile_into(&self, sources: &[PathBuf], classes: &Path) -> Result<()> {
         let of = |ending: &str| {
             let is_it = |file: &&PathBuf| file.extension().is_some_and(|found| found == ending);
             sources.iter().filter(is_it).collect::<Vec<_>>()
@@ -164,7 +165,7 @@ impl JobApi {
 }
 
 /// A file, or all below a folder, sorted.
-fn files_below(path: &Path) -> Outcome<Vec<PathBuf>> {
+fn files_below(path: &Path) -> Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }

@@ -33,12 +33,3 @@ pub mod wait;
 pub mod wheel;
 
 pub use doyen_test_macros::needs;
-
-/// The text that every harness failure is told with.
-pub type Outcome<T> = std::io::Result<T>;
-
-/// A failure with this text.
-#[must_use]
-pub fn trouble(text: impl Into<String>) -> std::io::Error {
-    std::io::Error::other(text.into())
-}

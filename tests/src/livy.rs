@@ -2,7 +2,8 @@
 
 use crate::api::Api;
 use crate::http::Call;
-use crate::{Outcome, trouble, wait};
+use crate::wait;
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -20,12 +21,12 @@ pub struct Session {
 ///
 /// # Errors
 /// It has another status.
-pub async fn expect(api: &Api, call: Call, status: u16) -> Outcome<Value> {
+pub async fn expect(api: &Api, call: Call, status: u16) -> Result<Value> {
     Ok(api.call(call).await?.expect(&[status])?.json())
 }
 
-fn id_of(object: &Value) -> Outcome<u64> {
-    (object["id"].as_u64()).ok_or_else(|| trouble(format!("no id in {object}")))
+fn id_of(object: &Value) -> Result<u64> {
+    (object["id"].as_u64()).with_context(|| format!("no id in {object}"))
 }
 
 impl Session {
@@ -40,7 +41,7 @@ impl Session {
     ///
     /// # Errors
     /// It is refused, or does not start.
-    pub async fn create(api: &Api, request: &Value) -> Outcome<Self> {
+    pub async fn create(api: &Api, request: &Value) -> Result<Self> {
         let created = expect(api, Call::post("/sessions", request.to_string()), 201).await?;
         let session = Self::numbered(api, id_of(&created)?);
         session.wait_for("idle").await.map(|_| session)
@@ -50,7 +51,7 @@ impl Session {
     ///
     /// # Errors
     /// The status is not 200.
-    pub async fn get(&self, below: &str) -> Outcome<Value> {
+    pub async fn get(&self, below: &str) -> Result<Value> {
         expect(&self.api, Call::get(format!("{}{below}", self.path)), 200).await
     }
 
@@ -58,10 +59,10 @@ impl Session {
     ///
     /// # Errors
     /// It dies instead, or the time is over.
-    pub async fn wait_for(&self, state: &str) -> Outcome<Value> {
+    pub async fn wait_for(&self, state: &str) -> Result<Value> {
         match self.state_in("", &[state, "dead"]).await? {
             session if session["state"] == state => Ok(session),
-            session => Err(trouble(format!("the session is not {state}: {session:#}"))),
+            session => bail!("the session is not {state}: {session:#}"),
         }
     }
 
@@ -69,7 +70,7 @@ impl Session {
     ///
     /// # Errors
     /// It is refused.
-    pub async fn post(&self, kind: &str, code: &str) -> Outcome<u64> {
+    pub async fn post(&self, kind: &str, code: &str) -> Result<u64> {
         let body = json!({"kind": kind, "code": code}).to_string();
         let call = Call::post(format!("{}/statements", self.path), body);
         id_of(&expect(&self.api, call, 201).await?)
@@ -79,7 +80,7 @@ impl Session {
     ///
     /// # Errors
     /// The time is over.
-    pub async fn statement_in(&self, id: u64, states: &[&str]) -> Outcome<Value> {
+    pub async fn statement_in(&self, id: u64, states: &[&str]) -> Result<Value> {
         self.state_in(&format!("/statements/{id}"), states).await
     }
 
@@ -87,7 +88,7 @@ impl Session {
     ///
     /// # Errors
     /// It is refused, or does not end.
-    pub async fn run(&self, kind: &str, code: &str) -> Outcome<Value> {
+    pub async fn run(&self, kind: &str, code: &str) -> Result<Value> {
         let id = self.post(kind, code).await?;
         let mut statement = self.statement_in(id, &["available", "cancelled"]).await?;
         Ok(statement["output"].take())
@@ -97,7 +98,7 @@ impl Session {
     ///
     /// # Errors
     /// It is refused.
-    pub async fn cancel(&self, id: u64) -> Outcome<()> {
+    pub async fn cancel(&self, id: u64) -> Result<()> {
         let call = Call::post(format!("{}/statements/{id}/cancel", self.path), "");
         expect(&self.api, call, 200).await.map(drop)
     }
@@ -106,19 +107,20 @@ impl Session {
     ///
     /// # Errors
     /// It is refused.
-    pub async fn delete(&self) -> Outcome<()> {
+    pub async fn delete(&self) -> Result<()> {
         let call = Call::delete(self.path.clone());
         expect(&self.api, call, 200).await.map(drop)
     }
 
-    async fn state_in(&self, below: &str, states: &[&str]) -> Outcome<Value> {
+    async fn state_in(&self, below: &str, states: &[&str]) -> Result<Value> {
         let what = format!("{}{below} is one of {states:?}", self.path);
         let reached = wait::until(&what, SOON, async || {
-            let found = self.get(below).await.map_err(|error| error.to_string())?;
-            match states.iter().any(|state| found["state"] == *state) {
-                true => Ok(found),
-                false => Err(found.to_string()),
-            }
+            let found = self.get(below).await?;
+            ensure!(
+                states.iter().any(|state| found["state"] == *state),
+                "{found}"
+            );
+            Ok(found)
         });
         reached.await
     }

@@ -17,7 +17,7 @@ pub use stream::Stream;
 
 use crate::api::Api;
 use crate::http::{Client, Reply};
-use crate::{Outcome, trouble};
+use anyhow::{Result, bail};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -287,7 +287,7 @@ async fn timed(
     kind: Kind,
     server: usize,
     expected: &[u16],
-    call: impl Future<Output = Outcome<Reply>>,
+    call: impl Future<Output = Result<Reply>>,
 ) -> Sample {
     let sent = Instant::now();
     let reply = call.await;
@@ -295,17 +295,13 @@ async fn timed(
     let job = submitted.and_then(job_of);
     let outcome = reply
         .and_then(|reply| match reply.code() {
-            "overloaded" => Err(trouble(format!(
-                "{}: {}",
-                orders::OVERLOADED,
-                reply.json()["result"]
-            ))),
+            "overloaded" => bail!("{}: {}", orders::OVERLOADED, reply.json()["result"]),
             _ => reply.expect(expected),
         })
         .and_then(|reply| {
             // A 404 of a router or a proxy is none of ours: ours are JSON.
             if reply.status == 404 && reply.json()["status"] != "ERROR" {
-                return Err(trouble(format!("404 without JSON: {}", reply.brief())));
+                bail!("404 without JSON: {}", reply.brief());
             }
             Ok(reply)
         });
@@ -315,7 +311,7 @@ async fn timed(
         server,
         sent,
         done,
-        failure: outcome.err().map(|e| e.to_string()),
+        failure: outcome.err().map(|error| format!("{error:#}")),
         job,
     }
 }

@@ -4,11 +4,12 @@
 //! a test as ignored. `cargo xtask` reads the attribute to provide the prerequisites, or to leave the
 //! test out and count it as skipped. A test that is run without them fails.
 
+use crate::browser;
 use crate::hosts::Network;
 use crate::program::Release;
 use crate::running::run;
 use crate::services::{conda, debian, java, java_program, kerberos, kubernetes, minio, postgres};
-use crate::{Outcome, browser, trouble};
+use anyhow::{Context, Result, anyhow, ensure};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -146,7 +147,7 @@ impl Need {
     ///
     /// # Errors
     /// What is missing, and the remedy.
-    pub fn check(self, say: &mut dyn FnMut(&str)) -> Outcome<()> {
+    pub fn check(self, say: &mut dyn FnMut(&str)) -> Result<()> {
         match self {
             Self::Heavy | Self::Alone => Ok(()),
             Self::Spark | Self::Spark4 => self.find_program().and_then(|_| Self::Java.check(say)),
@@ -231,7 +232,7 @@ impl Need {
             assert_eq!(group, "network", "{remedy}");
         }
         if let Err(error) = self.check(&mut |_| ()) {
-            panic!("this test needs {self:?}: {error}");
+            panic!("this test needs {self:?}: {error:#}");
         }
     }
 
@@ -262,7 +263,7 @@ impl Need {
     pub fn python(self) -> PathBuf {
         match self.find_program() {
             Ok(python) => python,
-            Err(error) => panic!("this test needs {self:?}: {error}"),
+            Err(error) => panic!("this test needs {self:?}: {error:#}"),
         }
     }
 
@@ -270,31 +271,30 @@ impl Need {
     ///
     /// # Errors
     /// The variable is not set.
-    pub fn find_program(self) -> Outcome<PathBuf> {
-        let variable = self
-            .variable()
-            .ok_or_else(|| trouble("it has no program"))?;
+    pub fn find_program(self) -> Result<PathBuf> {
+        let variable = self.variable().context("it has no program")?;
         let program = std::env::var_os(variable).map(PathBuf::from);
-        program.ok_or_else(|| {
-            trouble(format!(
+        program.with_context(|| {
+            format!(
                 "{variable} is not set; remedy: run the test with `cargo xtask test --full -- NAME`"
-            ))
+            )
         })
     }
 }
 
-fn holds(condition: bool, otherwise: &str) -> Outcome<()> {
-    condition.then_some(()).ok_or_else(|| trouble(otherwise))
+fn holds(condition: bool, otherwise: &str) -> Result<()> {
+    ensure!(condition, "{otherwise}");
+    Ok(())
 }
 
-fn works(program: &str, arguments: &str) -> Outcome<()> {
+fn works(program: &str, arguments: &str) -> Result<()> {
     run(Command::new(program).args(arguments.split(' '))).map(drop)
 }
 
-fn has_javac() -> Outcome<()> {
+fn has_javac() -> Result<()> {
     run(Command::new(java_program().with_file_name("javac")).arg("-version")).map(drop)
 }
 
-fn remedy(text: &str) -> impl FnOnce(std::io::Error) -> std::io::Error {
-    move |error| trouble(format!("{error}; remedy: {text}"))
+fn remedy(text: &str) -> impl FnOnce(anyhow::Error) -> anyhow::Error {
+    move |error| anyhow!("{error:#}; remedy: {text}")
 }

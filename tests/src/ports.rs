@@ -1,6 +1,6 @@
 //! Free ports on loopback.
 
-use crate::{Outcome, trouble};
+use anyhow::{Result, bail};
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::linux::net::SocketAddrExt;
@@ -23,11 +23,11 @@ static RESERVED: Mutex<VecDeque<(u16, UnixDatagram)>> = Mutex::new(VecDeque::new
 ///
 /// # Errors
 /// No port is left.
-pub fn free(count: usize) -> Outcome<Vec<u16>> {
+pub fn free(count: usize) -> Result<Vec<u16>> {
     (0..count).map(|_| reserve()).collect()
 }
 
-fn reserve() -> Outcome<u16> {
+fn reserve() -> Result<u16> {
     let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
     let own_start = std::process::id().wrapping_mul(211) % u32::from(COUNT);
     let own_start = u16::try_from(own_start).unwrap_or_default();
@@ -46,7 +46,7 @@ fn reserve() -> Outcome<u16> {
             return Ok(port);
         }
     }
-    Err(trouble(format!("no port from {FIRST} on is free")))
+    bail!("no port from {FIRST} on is free")
 }
 
 #[cfg(test)]

@@ -1,20 +1,20 @@
 //! What `/proc` says of processes and of the machine.
 
-use crate::{Outcome, trouble};
 use ::procfs::process::{Process, Stat, all_processes};
 use ::procfs::{CpuTime, Current, CurrentSI, KernelStats, LoadAverage, ticks_per_second};
+use anyhow::{Context, Result};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 use std::net::TcpStream;
 use std::time::Duration;
 
 /// The process of a pid.
-pub(crate) fn process(pid: u32) -> Outcome<Process> {
-    let pid = i32::try_from(pid).map_err(std::io::Error::other)?;
-    Process::new(pid).map_err(std::io::Error::other)
+pub(crate) fn process(pid: u32) -> Result<Process> {
+    let pid = i32::try_from(pid)?;
+    Ok(Process::new(pid)?)
 }
 
-fn stat(pid: u32) -> Outcome<Stat> {
-    process(pid)?.stat().map_err(std::io::Error::other)
+fn stat(pid: u32) -> Result<Stat> {
+    Ok(process(pid)?.stat()?)
 }
 
 /// Whether the process runs: it exists and is no zombie.
@@ -28,10 +28,10 @@ pub fn is_alive(pid: u32) -> bool {
 ///
 /// # Errors
 /// There is no such process.
-pub fn hold_connections(pid: u32) -> Outcome<Vec<TcpStream>> {
+pub fn hold_connections(pid: u32) -> Result<Vec<TcpStream>> {
     let number = i32::try_from(pid).ok().and_then(Pid::from_raw);
-    let number = number.ok_or_else(|| trouble(format!("{pid} is not a pid")))?;
-    let handle = pidfd_open(number, PidfdFlags::empty()).map_err(std::io::Error::from)?;
+    let number = number.with_context(|| format!("{pid} is not a pid"))?;
+    let handle = pidfd_open(number, PidfdFlags::empty())?;
     let connection = |entry: std::fs::DirEntry| {
         let file = entry.file_name().to_str()?.parse().ok()?;
         let copy = pidfd_getfd(&handle, file, PidfdGetfdFlags::empty()).ok()?;
@@ -45,7 +45,7 @@ pub fn hold_connections(pid: u32) -> Outcome<Vec<TcpStream>> {
 ///
 /// # Errors
 /// The process is gone.
-pub fn parent(pid: u32) -> Outcome<u32> {
+pub fn parent(pid: u32) -> Result<u32> {
     Ok(stat(pid)?.ppid.unsigned_abs())
 }
 
@@ -53,7 +53,7 @@ pub fn parent(pid: u32) -> Outcome<u32> {
 ///
 /// # Errors
 /// The process is gone.
-pub fn resident_bytes(pid: u32) -> Outcome<u64> {
+pub fn resident_bytes(pid: u32) -> Result<u64> {
     memory(pid, |status| status.vmrss)
 }
 
@@ -61,13 +61,13 @@ pub fn resident_bytes(pid: u32) -> Outcome<u64> {
 ///
 /// # Errors
 /// The process is gone.
-pub fn peak_bytes(pid: u32) -> Outcome<u64> {
+pub fn peak_bytes(pid: u32) -> Result<u64> {
     memory(pid, |status| status.vmhwm)
 }
 
-fn memory(pid: u32, kib: fn(&::procfs::process::Status) -> Option<u64>) -> Outcome<u64> {
-    let status = process(pid)?.status().map_err(std::io::Error::other)?;
-    let kib = kib(&status).ok_or_else(|| trouble(format!("process {pid} has ended")))?;
+fn memory(pid: u32, kib: fn(&::procfs::process::Status) -> Option<u64>) -> Result<u64> {
+    let status = process(pid)?.status()?;
+    let kib = kib(&status).with_context(|| format!("process {pid} has ended"))?;
     Ok(kib.saturating_mul(1024))
 }
 
@@ -87,11 +87,11 @@ pub struct Usage {
 ///
 /// # Errors
 /// The process is gone.
-pub fn usage(pid: u32) -> Outcome<Usage> {
-    let status = process(pid)?.status().map_err(std::io::Error::other)?;
+pub fn usage(pid: u32) -> Result<Usage> {
+    let status = process(pid)?.status()?;
     let resident = status
         .rssanon
-        .ok_or_else(|| trouble(format!("process {pid} has ended")))?;
+        .with_context(|| format!("process {pid} has ended"))?;
     Ok(Usage {
         anonymous_kib: resident + status.vmswap.unwrap_or(0),
         descriptors: std::fs::read_dir(format!("/proc/{pid}/fd"))?.count() as u64,
@@ -103,7 +103,7 @@ pub fn usage(pid: u32) -> Outcome<Usage> {
 ///
 /// # Errors
 /// The process is gone.
-pub fn processor_time(pid: u32) -> Outcome<Duration> {
+pub fn processor_time(pid: u32) -> Result<Duration> {
     let stat = stat(pid)?;
     let millis = (stat.utime + stat.stime) * 1000 / ticks_per_second();
     Ok(Duration::from_millis(millis))
@@ -126,8 +126,8 @@ pub fn arguments(pid: u32) -> Vec<String> {
 ///
 /// # Errors
 /// `/proc` cannot be read.
-pub fn pids() -> Outcome<Vec<u32>> {
-    let all = all_processes().map_err(std::io::Error::other)?.flatten();
+pub fn pids() -> Result<Vec<u32>> {
+    let all = all_processes()?.flatten();
     let mut pids: Vec<u32> = all.map(|process| process.pid.unsigned_abs()).collect();
     pids.sort_unstable();
     Ok(pids)
@@ -144,10 +144,10 @@ pub fn load_average() -> f64 {
 ///
 /// # Errors
 /// `/proc/net/dev` cannot be read, or has no `lo`.
-pub fn loopback_bytes() -> Outcome<u64> {
-    let devices = ::procfs::net::dev_status().map_err(std::io::Error::other)?;
+pub fn loopback_bytes() -> Result<u64> {
+    let devices = ::procfs::net::dev_status()?;
     let bytes = devices.get("lo").map(|device| device.recv_bytes);
-    bytes.ok_or_else(|| trouble("/proc/net/dev has no interface lo"))
+    bytes.context("/proc/net/dev has no interface lo")
 }
 
 /// Ticks of all processors since boot.

@@ -1,7 +1,7 @@
 //! Where the `doyen` program is, and how it is built.
 
 use crate::running::run;
-use crate::{Outcome, trouble};
+use anyhow::{Result, anyhow, ensure};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -30,7 +30,7 @@ impl Release {
     ///
     /// # Errors
     /// The clone lacks its commit, or the build fails.
-    pub fn program(self) -> Outcome<PathBuf> {
+    pub fn program(self) -> Result<PathBuf> {
         released_doyen(match self {
             Self::V0_1_0 => "1da1c57b",
             Self::V0_2_0 => "38f32aef",
@@ -65,16 +65,14 @@ impl Profile {
 ///
 /// # Errors
 /// Cargo fails (its own words go to stderr), or `DOYEN_BIN` names no file.
-pub fn build_doyen(profile: Profile) -> Outcome<PathBuf> {
+pub fn build_doyen(profile: Profile) -> Result<PathBuf> {
     if let Some(given) = std::env::var_os("DOYEN_BIN").map(PathBuf::from) {
-        return if given.is_file() {
-            Ok(given)
-        } else {
-            Err(trouble(format!(
-                "DOYEN_BIN is {}, which is no file; unset it to build one",
-                given.display()
-            )))
-        };
+        ensure!(
+            given.is_file(),
+            "DOYEN_BIN is {}, which is no file; unset it to build one",
+            given.display()
+        );
+        return Ok(given);
     }
     build(profile, ["--bin", "doyen"], "doyen")
 }
@@ -83,11 +81,11 @@ pub fn build_doyen(profile: Profile) -> Outcome<PathBuf> {
 ///
 /// # Errors
 /// Cargo fails; its own words go to stderr.
-pub fn build_example(profile: Profile, name: &str) -> Outcome<PathBuf> {
+pub fn build_example(profile: Profile, name: &str) -> Result<PathBuf> {
     build(profile, ["--example", name], &format!("examples/{name}"))
 }
 
-fn released_doyen(commit: &str) -> Outcome<PathBuf> {
+fn released_doyen(commit: &str) -> Result<PathBuf> {
     let folder = target().join("released").join(commit);
     fs::create_dir_all(&folder)?;
     let lock = File::create(folder.join("lock"))?;
@@ -104,11 +102,8 @@ fn released_doyen(commit: &str) -> Outcome<PathBuf> {
     let archive = source.path().join("source.tar");
     let mut git = Command::new("git");
     git.current_dir(root());
-    run(git.args(["archive", commit, "--output"]).arg(&archive)).map_err(|error| {
-        trouble(format!(
-            "{error}; a shallow clone needs `git fetch --unshallow`"
-        ))
-    })?;
+    run(git.args(["archive", commit, "--output"]).arg(&archive))
+        .map_err(|error| anyhow!("{error:#}; a shallow clone needs `git fetch --unshallow`"))?;
     run(Command::new("tar")
         .arg("-xf")
         .arg(&archive)
@@ -126,7 +121,7 @@ fn released_doyen(commit: &str) -> Outcome<PathBuf> {
     Ok(program)
 }
 
-fn build(profile: Profile, what: [&str; 2], file: &str) -> Outcome<PathBuf> {
+fn build(profile: Profile, what: [&str; 2], file: &str) -> Result<PathBuf> {
     let mut cargo = match profile {
         Profile::Debug => xtask::build::programs(&[]),
         Profile::Release => {
@@ -138,12 +133,8 @@ fn build(profile: Profile, what: [&str; 2], file: &str) -> Outcome<PathBuf> {
     cargo.args(what);
     let status = cargo.status()?;
     let program = target().join(profile.folder()).join(file);
-    if !status.success() {
-        return Err(trouble(format!("the build of {file} ended with {status}")));
-    }
-    if !program.is_file() {
-        return Err(trouble(format!("cargo built no {}", program.display())));
-    }
+    ensure!(status.success(), "the build of {file} ended with {status}");
+    ensure!(program.is_file(), "cargo built no {}", program.display());
     Ok(program)
 }
 
@@ -156,7 +147,7 @@ pub fn find_doyen() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
     PROGRAM.get_or_init(|| match build_doyen(Profile::Debug) {
         Ok(program) => program,
-        Err(error) => panic!("no doyen program: {error}"),
+        Err(error) => panic!("no doyen program: {error:#}"),
     })
 }
 

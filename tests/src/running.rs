@@ -1,6 +1,6 @@
 //! One child process: signals, its end, its output.
 
-use crate::{Outcome, trouble};
+use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ pub enum Fault {
 ///
 /// # Errors
 /// The process is gone or not ours.
-pub fn send(pid: u32, fault: Fault) -> Outcome<()> {
+pub fn send(pid: u32, fault: Fault) -> Result<()> {
     let signal = match fault {
         Fault::Kill => Signal::KILL,
         Fault::Stop => Signal::STOP,
@@ -32,7 +32,7 @@ pub fn send(pid: u32, fault: Fault) -> Outcome<()> {
         Fault::Terminate => Signal::TERM,
     };
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
-    let pid = pid.ok_or_else(|| trouble("no such pid"))?;
+    let pid = pid.context("no such pid")?;
     kill_process(pid, signal).map_err(Into::into)
 }
 
@@ -40,7 +40,7 @@ pub fn send(pid: u32, fault: Fault) -> Outcome<()> {
 ///
 /// # Errors
 /// It cannot be run, or fails: with the command and its last words.
-pub fn run(command: &mut Command) -> Outcome<String> {
+pub fn run(command: &mut Command) -> Result<String> {
     let mut what = command.get_program().to_string_lossy().into_owned();
     for argument in command.get_args() {
         what.push(' ');
@@ -49,13 +49,13 @@ pub fn run(command: &mut Command) -> Outcome<String> {
     let output = command
         .stdin(Stdio::null())
         .output()
-        .map_err(|error| trouble(format!("cannot run {what}: {error}")))?;
+        .with_context(|| format!("cannot run {what}"))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let said = String::from_utf8_lossy(&output.stderr);
     let (status, said) = (output.status, tail(&said, 4));
-    Err(trouble(format!("{what}: {status}: {said}")))
+    bail!("{what}: {status}: {said}")
 }
 
 /// A child that ends with its owner; its output lies in two files.
@@ -71,7 +71,7 @@ impl Running {
     ///
     /// # Errors
     /// The program cannot be started or the files cannot be made.
-    pub fn start(mut command: Command, folder: &Path, name: &str) -> Outcome<Self> {
+    pub fn start(mut command: Command, folder: &Path, name: &str) -> Result<Self> {
         let open = |path: &Path| File::options().create(true).append(true).open(path);
         let (stdout, stderr) = (
             folder.join(format!("{name}.out")),
@@ -81,12 +81,9 @@ impl Running {
             .stdin(Stdio::null())
             .stdout(open(&stdout)?)
             .stderr(open(&stderr)?);
-        let child = command.spawn().map_err(|error| {
-            trouble(format!(
-                "cannot start {}: {error}",
-                command.get_program().display()
-            ))
-        })?;
+        let child = command
+            .spawn()
+            .with_context(|| format!("cannot start {}", command.get_program().display()))?;
         Ok(Self {
             child,
             stdout,
@@ -104,12 +101,9 @@ impl Running {
     ///
     /// # Errors
     /// It has ended.
-    pub fn send(&mut self, fault: Fault) -> Outcome<()> {
+    pub fn send(&mut self, fault: Fault) -> Result<()> {
         if let Some(status) = self.ended()? {
-            return Err(trouble(format!(
-                "process {} has ended with {status}",
-                self.pid()
-            )));
+            bail!("process {} has ended with {status}", self.pid());
         }
         send(self.pid(), fault)
     }
@@ -118,15 +112,15 @@ impl Running {
     ///
     /// # Errors
     /// The system does not say.
-    pub fn ended(&mut self) -> Outcome<Option<ExitStatus>> {
-        self.child.try_wait()
+    pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
+        Ok(self.child.try_wait()?)
     }
 
     /// Waits for its end.
     ///
     /// # Errors
     /// It still runs after `limit`.
-    pub async fn wait(&mut self, limit: Duration) -> Outcome<ExitStatus> {
+    pub async fn wait(&mut self, limit: Duration) -> Result<ExitStatus> {
         let start = Instant::now();
         loop {
             if let Some(status) = self.ended()? {
@@ -134,7 +128,7 @@ impl Running {
             }
             if start.elapsed() > limit {
                 let pid = self.pid();
-                return Err(trouble(format!("process {pid} runs on after {limit:?}")));
+                bail!("process {pid} runs on after {limit:?}");
             }
             tokio::time::sleep(Duration::from_millis(2)).await;
         }

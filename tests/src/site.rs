@@ -11,10 +11,11 @@ pub use spark::SparkCluster;
 
 use crate::cluster::{Cluster, Options};
 use crate::hosts::Network;
+use crate::ports;
 use crate::services::haproxy::HaProxy;
 use crate::services::hdfs::{self, Hdfs};
 use crate::services::zookeeper::{self, ZooKeeper};
-use crate::{Outcome, ports};
+use anyhow::Result;
 use infrastructure::Infrastructure;
 use std::net::Ipv4Addr;
 use std::ops::Range;
@@ -47,7 +48,7 @@ impl Site {
     ///
     /// # Errors
     /// The machine allows no namespaces, has no Java, or something does not come up.
-    pub async fn start(mut options: Options, zookeepers: usize, with_hdfs: bool) -> Outcome<Self> {
+    pub async fn start(mut options: Options, zookeepers: usize, with_hdfs: bool) -> Result<Self> {
         let servers = options.servers;
         let spark_hosts = options.python.as_ref().map_or(0, |_| SPARK_HOSTS);
         let hosts = u8::try_from(servers + zookeepers + usize::from(with_hdfs) + spark_hosts);
@@ -97,7 +98,7 @@ impl Site {
     ///
     /// # Errors
     /// It cannot be had.
-    pub async fn proxy(&self) -> Outcome<HaProxy> {
+    pub async fn proxy(&self) -> Result<HaProxy> {
         let address = (Ipv4Addr::LOCALHOST, ports::free(1)?[0]).into();
         let servers = (0..self.cluster.len()).map(|index| self.cluster.server(index));
         let servers: Vec<_> = servers.map(|server| server.http_address()).collect();

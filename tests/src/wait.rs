@@ -1,6 +1,6 @@
 //! Waiting for a condition with a deadline, by asking again; never by sleeping and hoping.
 
-use crate::{Outcome, trouble};
+use anyhow::{Result, bail};
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ pub async fn until<T, E: Display>(
     what: &str,
     limit: Duration,
     mut ask: impl AsyncFnMut() -> Result<T, E>,
-) -> Outcome<T> {
+) -> Result<T> {
     let start = Instant::now();
     let mut last = String::from("never asked");
     while start.elapsed() < limit {
@@ -27,10 +27,7 @@ pub async fn until<T, E: Display>(
         }
         tokio::time::sleep(PAUSE).await;
     }
-    Err(trouble(format!(
-        "not within {} ms: {what}; last: {last}",
-        limit.as_millis()
-    )))
+    bail!("not within {} ms: {what}; last: {last}", limit.as_millis())
 }
 
 #[cfg(test)]

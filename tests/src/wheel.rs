@@ -1,6 +1,6 @@
 //! Wheels from folders of Python sources.
 
-use crate::{Outcome, trouble};
+use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::io::{Cursor, Write};
 use std::path::Path;
@@ -12,15 +12,14 @@ use zip::write::SimpleFileOptions;
 ///
 /// # Errors
 /// The folder cannot be read.
-pub fn build(folder: &Path, name: &str, version: &str) -> Outcome<Vec<u8>> {
+pub fn build(folder: &Path, name: &str, version: &str) -> Result<Vec<u8>> {
     let mut files = Vec::new();
     collect(folder, "", &mut files)?;
-    if files.is_empty() {
-        return Err(trouble(format!(
-            "no Python sources in {}",
-            folder.display()
-        )));
-    }
+    ensure!(
+        !files.is_empty(),
+        "no Python sources in {}",
+        folder.display()
+    );
     let info = format!("{name}-{version}.dist-info");
     let text = |path: &str, content: String| (format!("{info}/{path}"), content.into_bytes());
     files.push(text(
@@ -42,25 +41,19 @@ pub fn build(folder: &Path, name: &str, version: &str) -> Outcome<Vec<u8>> {
 ///
 /// # Errors
 /// The archive cannot be written.
-pub fn zip(files: &[(String, Vec<u8>)]) -> Outcome<Vec<u8>> {
+pub fn zip(files: &[(String, Vec<u8>)]) -> Result<Vec<u8>> {
     let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
     for (path, content) in files {
         let options = SimpleFileOptions::default();
-        archive
-            .start_file(path, options)
-            .map_err(|e| trouble(e.to_string()))?;
+        archive.start_file(path, options)?;
         archive.write_all(content)?;
     }
-    Ok(archive
-        .finish()
-        .map_err(|e| trouble(e.to_string()))?
-        .into_inner())
+    Ok(archive.finish()?.into_inner())
 }
 
-fn collect(folder: &Path, prefix: &str, files: &mut Vec<(String, Vec<u8>)>) -> Outcome<()> {
-    let read = fs::read_dir(folder)
-        .map_err(|e| trouble(format!("cannot read {}: {e}", folder.display())))?;
-    let mut entries = read.collect::<Outcome<Vec<_>>>()?;
+fn collect(folder: &Path, prefix: &str, files: &mut Vec<(String, Vec<u8>)>) -> Result<()> {
+    let read = fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?;
+    let mut entries = read.collect::<Result<Vec<_>, _>>()?;
     entries.sort_by_key(fs::DirEntry::file_name);
     for entry in entries {
         let name = entry.file_name().to_string_lossy().into_owned();

@@ -28,7 +28,7 @@ async fn check(api: &Api, cases: Vec<Case>) {
         let reply = api
             .call(call)
             .await
-            .unwrap_or_else(|error| panic!("{what}: {error}"));
+            .unwrap_or_else(|error| panic!("{what}: {error:#}"));
         let (got, text) = (reply.status, reply.text());
         assert!(
             got == status && text.contains(part),

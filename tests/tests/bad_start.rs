@@ -29,7 +29,10 @@ async fn start(folder: &Path, config: &str) -> End {
     command.args(["server", "--config"]).arg(&file);
     let mut running = Running::start(command, folder, "refused").unwrap();
     let status = running.wait(SOON).await.unwrap_or_else(|error| {
-        panic!("{error}; it should refuse\n{config}\n{}", running.stderr())
+        panic!(
+            "{error:#}; it should refuse\n{config}\n{}",
+            running.stderr()
+        )
     });
     leftovers::sweep(folder, SOON);
     End {
@@ -235,7 +238,7 @@ async fn a_peer_of_another_store_is_refused_and_both_are_named() {
         let log = other
             .server_mut(0)
             .process()
-            .map_err(|e| e.to_string())?
+            .map_err(|error| format!("{error:#}"))?
             .stderr();
         let ours_log = ours.logs(200);
         let is_told = |text: &str| text.contains("has the store");
@@ -278,7 +281,9 @@ async fn a_client_that_waits_for_healthz_only_is_served() {
     cluster.start_server(0).unwrap();
     let api = cluster.api(0);
     wait::until("/healthz answers", SOON, async || {
-        api.get("/healthz").await.map_err(|error| error.to_string())
+        api.get("/healthz")
+            .await
+            .map_err(|error| format!("{error:#}"))
     })
     .await
     .unwrap();

@@ -97,7 +97,10 @@ async fn the_view_of_the_cluster_is_the_same_everywhere() {
     let same = wait::until("all see the same members", SOON, async || {
         let mut views = Vec::new();
         for index in 0..3 {
-            let state = cluster.state(index).await.map_err(|e| e.to_string())?;
+            let state = cluster
+                .state(index)
+                .await
+                .map_err(|error| format!("{error:#}"))?;
             let members = state.members.into_iter();
             let view: BTreeSet<_> = members
                 .map(|member| (member.age, member.address, member.incarnation))

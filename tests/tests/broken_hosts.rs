@@ -2,6 +2,7 @@
 
 use crate::backup::disks::{Disk, has_own_mounts};
 use crate::health::{assert_gone, assert_named};
+use anyhow::ensure;
 use doyen_support::health::Cause;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options};
@@ -9,7 +10,7 @@ use doyen_tests::fixtures::{SOON, stop_clean};
 use doyen_tests::http::{Call, Reply};
 use doyen_tests::program::find_doyen;
 use doyen_tests::services::postgres::Postgres;
-use doyen_tests::{running, trouble, wait};
+use doyen_tests::{running, wait};
 use hyper::Method;
 use serde_json::{Value, json};
 use std::fs;
@@ -193,9 +194,8 @@ async fn one_server_tells_its_own_faults_from_those_of_users() {
     }
     let ended = wait::until("all contexts have ended", SOON, async || {
         let live = api.get("/contexts").await?;
-        (live.json() == json!([]))
-            .then_some(())
-            .ok_or_else(|| trouble(live.text()))
+        ensure!(live.json() == json!([]), live.text());
+        Ok(())
     });
     ended.await.unwrap();
     assert!(!cluster.logs(10_000).contains("host-broken"));
@@ -266,7 +266,8 @@ async fn a_host_names_its_own_full_disk_and_no_drain_moves_a_context_there() {
     let moved = wait::until("the context has moved", SOON, async || {
         let report = api.get(&path).await?;
         let is_done = report.json()["contexts"][0]["fate"] == "moved";
-        is_done.then_some(()).ok_or_else(|| trouble(report.text()))
+        ensure!(is_done, report.text());
+        Ok(())
     });
     moved.await.unwrap();
     for index in [other, holder] {

@@ -63,7 +63,7 @@ async fn wait_for_report(api: &Api, name: &str, words: &[&str]) -> Value {
     let reported = wait::until(&what, SPARK_SOON, async || {
         tokio::time::sleep(Duration::from_millis(200)).await;
         let reply = api.get(format!("/contexts/{name}")).await;
-        let reply = reply.map_err(|error| error.to_string())?;
+        let reply = reply.map_err(|error| format!("{error:#}"))?;
         let text = reply.text();
         let is_there = words.iter().all(|word| text.contains(word));
         is_there.then(|| reply.json()).ok_or(text)

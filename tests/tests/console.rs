@@ -76,7 +76,7 @@ impl Visitor {
             self.browser
                 .click(selector)
                 .await
-                .map_err(|e| e.to_string())
+                .map_err(|error| format!("{error:#}"))
         };
         wait::until(selector, SOON, click).await.unwrap();
     }
@@ -264,7 +264,10 @@ async fn jobs_are_paged_filtered_and_killed_and_a_browser_that_leaves_frees_its_
     let both_slots_are_free = async || {
         let first = Follower::open(&api, "/events").await;
         let second = Follower::open(&api, "/events").await;
-        first.and(second).map(drop).map_err(|e| e.to_string())
+        first
+            .and(second)
+            .map(drop)
+            .map_err(|error| format!("{error:#}"))
     };
     visitor.open(&job_page).await;
     visitor.sees("#log", "working for 3600 seconds").await;
@@ -344,7 +347,7 @@ async fn the_overview_explains_an_unavailable_store() {
     let mut cluster = Cluster::prepare(options).unwrap();
     cluster.start_server(0).unwrap();
     let api = cluster.api(0);
-    let overview = async || api.get("/").await.map_err(|error| error.to_string());
+    let overview = async || api.get("/").await.map_err(|error| format!("{error:#}"));
     let overview = wait::until("the server listens", SOON, overview)
         .await
         .unwrap();

@@ -2,6 +2,7 @@
 
 mod nginx;
 
+use anyhow::{Context, ensure};
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{
     CONTEXT, SOON, cluster_with, drivers, prepare_process_context, stop_clean,
@@ -13,7 +14,7 @@ use doyen_tests::program::{find_doyen, root};
 use doyen_tests::running::{Fault, send};
 use doyen_tests::services::haproxy::HaProxy;
 use doyen_tests::services::monit::{self, Monit};
-use doyen_tests::{ports, procfs, trouble, wait};
+use doyen_tests::{ports, procfs, wait};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::fs;
@@ -188,12 +189,9 @@ async fn monit_starts_a_killed_server_again_and_stops_one_in_order() {
         wait::until("monit's server is ready", SOON, async || {
             api.ready().await?;
             let pid = fs::read_to_string(cluster.path().join("doyen1.pid"))?;
-            let pid = pid.trim().parse().map_err(|_| trouble(&pid))?;
-            if pid == former {
-                Err(trouble("the former"))
-            } else {
-                Ok(pid)
-            }
+            let pid = pid.trim().parse().context(pid)?;
+            ensure!(pid != former, "the former");
+            Ok(pid)
         })
         .await
         .unwrap()

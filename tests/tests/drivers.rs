@@ -172,7 +172,7 @@ async fn a_killed_job_is_gone_and_its_slot_is_free() {
         let reply = api
             .submit(&query, &json!({}))
             .await
-            .map_err(|e| e.to_string())?;
+            .map_err(|error| format!("{error:#}"))?;
         if reply.status == 202 {
             Ok(())
         } else {

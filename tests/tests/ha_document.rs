@@ -3,6 +3,7 @@
 
 mod cluster_mode;
 
+use anyhow::Context;
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::{SOON, prepare_spark_context};
 use doyen_tests::hosts::{Network, Way};
@@ -16,7 +17,7 @@ use doyen_tests::services::hdfs::{self, Hdfs, Node};
 use doyen_tests::services::monit::{self, Monit};
 use doyen_tests::services::spark::Standalone;
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
-use doyen_tests::{ports, trouble, wait};
+use doyen_tests::{ports, wait};
 use serde_json::json;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -138,7 +139,7 @@ impl Site {
             let index = addresses
                 .iter()
                 .position(|one| oldest.as_ref().is_some_and(|oldest| oldest.address == *one));
-            index.ok_or_else(|| trouble(format!("the oldest is {oldest:?}")))
+            index.with_context(|| format!("the oldest is {oldest:?}"))
         });
         up.await.unwrap()
     }

@@ -1,6 +1,7 @@
 //! Each cause of a problem is named in four places: `/readyz`, `doctor`, the console and an alert.
 
 use crate::reference::{self, code};
+use anyhow::{Result, bail, ensure};
 use doyen_support::health::{Cause, Severity};
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options};
@@ -8,7 +9,7 @@ use doyen_tests::fixtures::{SOON, cluster, stop_clean};
 use doyen_tests::program::{find_doyen, root};
 use doyen_tests::running::{Running, run};
 use doyen_tests::services::postgres::Postgres;
-use doyen_tests::{Outcome, ports, trouble, wait};
+use doyen_tests::{ports, wait};
 use serde_json::{Value, json};
 use std::fs;
 use std::process::{Command, Stdio};
@@ -76,7 +77,8 @@ pub(crate) async fn assert_gone(cluster: &Cluster, index: usize, cause: Cause) {
 async fn until_page(api: &Api, path: &str, is_right: impl Fn(&str) -> bool) {
     let shown = wait::until(path, SOON, async || {
         let text = api.get(path).await?.expect(&[200, 503])?.text();
-        is_right(&text).then_some(()).ok_or_else(|| trouble(text))
+        ensure!(is_right(&text), text);
+        Ok(())
     });
     shown.await.unwrap();
 }
@@ -97,7 +99,7 @@ async fn until_doctor_names(cluster: &Cluster, index: usize, cause: Cause, words
     };
     let parts = [verdict, cause.title(), words, cause.remedy()];
     let mut doctor = start().unwrap();
-    let named = wait::until("doctor names it", SOON, async || -> Outcome<()> {
+    let named = wait::until("doctor names it", SOON, async || -> Result<()> {
         let has_ended = doctor.ended()?.is_some();
         let output = doctor.stdout();
         if output
@@ -109,7 +111,7 @@ async fn until_doctor_names(cluster: &Cluster, index: usize, cause: Cause, words
         if has_ended {
             doctor = start()?;
         }
-        Err(trouble(output))
+        bail!(output)
     });
     named.await.unwrap();
 }

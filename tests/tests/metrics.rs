@@ -30,7 +30,11 @@ fn value(scrape: &str, series: &str) -> Option<f64> {
 async fn scrape_with(api: &Api, expected: &[(&str, f64)]) -> String {
     let what = format!("{expected:?}");
     let scrape = wait::until(&what, SOON, async || {
-        let text = api.get("/metrics").await.map_err(|e| e.to_string())?.text();
+        let text = api
+            .get("/metrics")
+            .await
+            .map_err(|error| format!("{error:#}"))?
+            .text();
         match expected
             .iter()
             .all(|(name, n)| value(&text, name) == Some(*n))

@@ -41,7 +41,7 @@ const STORE_CALL: Duration = Duration::from_millis(800);
 
 async fn server() -> Postgres {
     let started = Postgres::start().await;
-    started.unwrap_or_else(|error| panic!("no PostgreSQL: {error}"))
+    started.unwrap_or_else(|error| panic!("no PostgreSQL: {error:#}"))
 }
 
 fn store(server: &Postgres, port: u16, store_call: Duration) -> PostgresStore {
@@ -98,7 +98,7 @@ async fn wait_for_backends(server: &Postgres, condition: &str, count: usize) {
 /// Waits until the server has this record.
 async fn has(server: &Postgres, name: &str) {
     let query = format!("SELECT 1 / count(*) FROM doyen_records WHERE name = '{name}'");
-    let found = async || server.sql(&query).map_err(|error| error.to_string());
+    let found = async || server.sql(&query).map_err(|error| format!("{error:#}"));
     wait::until("the record is there", SOON, found)
         .await
         .unwrap();

@@ -1,19 +1,20 @@
 //! The embedded store's process is killed or stopped under load: a short outage, nothing lost.
 
+use anyhow::{Result, bail, ensure};
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{
     CONTEXT, SOON, cluster, cluster_with, prepare_process_context, stop_clean,
 };
 use doyen_tests::load::{Jobs, Load, Plan, gap_ms, sum_up};
 use doyen_tests::running::{Fault, send};
-use doyen_tests::{Outcome, leftovers, procfs, trouble, wait};
+use doyen_tests::{leftovers, procfs, wait};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-fn store(cluster: &Cluster) -> Outcome<u32> {
+fn store(cluster: &Cluster) -> Result<u32> {
     match leftovers::with_verb(cluster.path(), "store").as_slice() {
         [store] => Ok(store.pid),
-        other => Err(trouble(format!("{other:?}"))),
+        other => bail!("{other:?}"),
     }
 }
 
@@ -58,11 +59,8 @@ async fn survive(fault: Fault) {
     .unwrap();
     let new = wait::until("one other store", SOON, async || {
         let pid = store(&cluster)?;
-        if pid == old {
-            Err(trouble("the old one"))
-        } else {
-            Ok(pid)
-        }
+        ensure!(pid != old, "the old one");
+        Ok(pid)
     })
     .await
     .unwrap();

@@ -1,11 +1,12 @@
 //! TLS on the HTTP port and on the cluster port.
 
+use anyhow::{Result, anyhow};
 use doyen_tests::certificates::{Authority, Issued};
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{CONTEXT, SOON, cluster, prepare_process_context, stop_clean};
 use doyen_tests::program::find_doyen;
 use doyen_tests::services::java_program;
-use doyen_tests::{Outcome, trouble, wait};
+use doyen_tests::wait;
 use reqwest::tls::Version;
 use reqwest::{Certificate, Client, ClientBuilder, Identity};
 use serde_json::json;
@@ -31,13 +32,11 @@ fn start(settings: String) -> Cluster {
     cluster
 }
 
-async fn live(cluster: &Cluster, client: ClientBuilder) -> Outcome<()> {
+async fn live(cluster: &Cluster, client: ClientBuilder) -> Result<()> {
     let url = format!("https://{}/livez", cluster.server(0).http_address());
     let reply = client.build().unwrap().get(url).send().await;
     let reply = reply.and_then(reqwest::Response::error_for_status);
-    reply
-        .map(drop)
-        .map_err(|error| trouble(format!("{error:?}")))
+    reply.map(drop).map_err(|error| anyhow!("{error:?}"))
 }
 
 async fn until_live(cluster: &Cluster, client: impl Fn() -> ClientBuilder) {

@@ -94,7 +94,7 @@ async fn without_a_file_one_server_serves_from_the_users_data_folder() {
     let api = Api::new(Client::new((Ipv4Addr::LOCALHOST, free[0]).into()));
     wait::until("it is ready", SOON, async || api.ready().await)
         .await
-        .unwrap_or_else(|error| panic!("{error}\n{}", server.stderr()));
+        .unwrap_or_else(|error| panic!("{error:#}\n{}", server.stderr()));
     assert!(home.path().join("doyen/store/meta.sqlite").exists());
     server.send(Fault::Terminate).unwrap();
     let status = server.wait(STOP_WITHIN).await.unwrap();

@@ -2,10 +2,11 @@
 //! entry point and variables of the image. It shares the kernel, and so the boot id, with the others.
 
 use crate::hosts::Host;
+use crate::procfs;
 use crate::program::root;
 use crate::running::Fault;
 use crate::services::debian::tool;
-use crate::{Outcome, procfs, trouble};
+use anyhow::{Context, Result, bail};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -20,7 +21,7 @@ pub(super) fn command(
     name: &str,
     (volume, mount_point): (&Path, &Path),
     program: &Path,
-) -> Outcome<Command> {
+) -> Result<Command> {
     fs::create_dir_all(volume)?;
     fs::create_dir_all(mount_point)?;
     let dockerfile = fs::read_to_string(root().join(DOCKERFILE))?;
@@ -28,7 +29,7 @@ pub(super) fn command(
     let entry_point = instructions("ENTRYPOINT ").next_back().unwrap_or_default();
     let entry_point: Vec<String> = serde_json::from_str(entry_point)?;
     let [init, arguments @ ..] = entry_point.as_slice() else {
-        return Err(trouble(format!("{DOCKERFILE} has no entry point")));
+        bail!("{DOCKERFILE} has no entry point");
     };
     let init = tool(init, init, &mut |_| ())?;
     let variables = instructions("ENV ").filter(|variable| variable.starts_with("DOYEN_"));
@@ -45,7 +46,7 @@ pub(super) fn command(
 
 /// Which process a signal goes to, given the pid of `unshare`. An engine stops and kills a container
 /// through its first process; a pause is of the server alone.
-pub(super) fn receiver(unshare: u32, fault: Fault) -> Outcome<u32> {
+pub(super) fn receiver(unshare: u32, fault: Fault) -> Result<u32> {
     let first = oldest_child(unshare)?;
     match fault {
         Fault::Kill | Fault::Terminate => Ok(first),
@@ -53,9 +54,9 @@ pub(super) fn receiver(unshare: u32, fault: Fault) -> Outcome<u32> {
     }
 }
 
-fn oldest_child(parent: u32) -> Outcome<u32> {
+fn oldest_child(parent: u32) -> Result<u32> {
     let children = procfs::process(parent)?.task_main_thread();
     let children = children.and_then(|thread| thread.children());
-    let oldest = children.map_err(std::io::Error::other)?.first().copied();
-    oldest.ok_or_else(|| trouble(format!("process {parent} has no child")))
+    let oldest = children?.first().copied();
+    oldest.with_context(|| format!("process {parent} has no child"))
 }

@@ -1,9 +1,9 @@
 //! What else than the embedded store, local files and the machine's Python a cluster uses.
 
 use super::Options;
-use crate::Outcome;
 use crate::services::hdfs::Hdfs;
 use crate::services::spark;
+use anyhow::Result;
 use std::path::Path;
 
 impl Options {
@@ -23,7 +23,7 @@ impl Options {
     ///
     /// # Errors
     /// There is no PySpark.
-    pub fn use_spark(&mut self, python: &Path) -> Outcome<()> {
+    pub fn use_spark(&mut self, python: &Path) -> Result<()> {
         let home = spark::home(python)?.display().to_string();
         self.environment.push(("SPARK_HOME".to_owned(), home));
         self.python = Some(python.to_owned());

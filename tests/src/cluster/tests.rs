@@ -39,6 +39,6 @@ async fn a_program_that_ends_at_once_is_told_without_waiting() {
         error
             .to_string()
             .contains("server 0 has ended while starting"),
-        "{error}"
+        "{error:#}"
     );
 }

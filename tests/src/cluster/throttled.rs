@@ -5,7 +5,8 @@ use crate::running::Running;
 use crate::services::postgres::Postgres;
 use crate::services::throttle::{Protocol, Throttle};
 use crate::services::zookeeper::{self, ZooKeeper};
-use crate::{Outcome, procfs, wait};
+use crate::{procfs, wait};
+use anyhow::Result;
 use std::net::Ipv4Addr;
 use std::process::Command;
 
@@ -27,7 +28,7 @@ impl ThrottledCluster {
     ///
     /// # Errors
     /// Something does not come up.
-    pub async fn start(mut options: Options, store: Protocol, per_second: u32) -> Outcome<Self> {
+    pub async fn start(mut options: Options, store: Protocol, per_second: u32) -> Result<Self> {
         let mut throttle = Throttle::new(per_second);
         let mut zookeeper = None;
         let mut postgres = None;
@@ -68,7 +69,7 @@ impl ThrottledCluster {
     }
 }
 
-async fn start_embedded(cluster: &Cluster, throttle: &mut Throttle) -> Outcome<Running> {
+async fn start_embedded(cluster: &Cluster, throttle: &mut Throttle) -> Result<Running> {
     let mut command = Command::new(&cluster.options.program);
     command
         .args(["store", "--data-dir"])

@@ -1,7 +1,7 @@
 //! What systemd or monit do for a server: they start it again when it ends.
 
 use super::Cluster;
-use crate::{Outcome, trouble};
+use anyhow::{Result, bail};
 use std::time::{Duration, Instant};
 
 impl Cluster {
@@ -23,7 +23,7 @@ impl Cluster {
     ///
     /// # Errors
     /// A server cannot be started.
-    pub fn restart_ended(&mut self) -> Outcome<Vec<(usize, Option<i32>)>> {
+    pub fn restart_ended(&mut self) -> Result<Vec<(usize, Option<i32>)>> {
         let all: Vec<usize> = (0..self.len()).collect();
         let ended = self.ended(&all);
         for (index, _) in &ended {
@@ -36,7 +36,7 @@ impl Cluster {
     ///
     /// # Errors
     /// A server cannot be started.
-    pub async fn look_after(&mut self, time: Duration) -> Outcome<Vec<(usize, Option<i32>)>> {
+    pub async fn look_after(&mut self, time: Duration) -> Result<Vec<(usize, Option<i32>)>> {
         let start = Instant::now();
         let mut ended = Vec::new();
         while start.elapsed() < time {
@@ -51,7 +51,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Not in time, or one ends again and again.
-    pub async fn come_back(&mut self) -> Outcome<Vec<(usize, Option<i32>)>> {
+    pub async fn come_back(&mut self) -> Result<Vec<(usize, Option<i32>)>> {
         /// One that was left out ends once; another fault may have come upon it.
         const ENDS_MAX: usize = 6;
         let all: Vec<usize> = (0..self.len()).collect();
@@ -65,8 +65,6 @@ impl Cluster {
             }
         }
         let logs = self.logs(20);
-        Err(trouble(format!(
-            "servers end again and again: {ended:?}\n{logs}"
-        )))
+        bail!("servers end again and again: {ended:?}\n{logs}")
     }
 }

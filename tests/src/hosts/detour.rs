@@ -7,7 +7,7 @@
 
 use super::ip;
 use crate::services::debian::{Tool, tool};
-use crate::{Outcome, trouble};
+use anyhow::{Result, bail};
 use std::path::Path;
 use std::process::{Child, Stdio};
 use std::thread::sleep;
@@ -41,7 +41,7 @@ impl Detour {
     ///
     /// # Errors
     /// vde cannot be had, or the system gives no tap devices.
-    pub(super) fn start(cable: &str, bridge: &str, delay: Delay) -> Outcome<Self> {
+    pub(super) fn start(cable: &str, bridge: &str, delay: Delay) -> Result<Self> {
         let switch = tool("vde-switch", "vde_switch", &mut |_| ())?;
         let filter = tool("vde-wirefilter", "wirefilter", &mut |_| ())?;
         let [own, near, far] = links(cable);
@@ -97,19 +97,19 @@ fn links(cable: &str) -> [String; 3] {
     ["l", "a", "b"].map(|end| format!("{cable}{end}"))
 }
 
-fn start(tool: &Tool, arguments: &[&str]) -> Outcome<Child> {
+fn start(tool: &Tool, arguments: &[&str]) -> Result<Child> {
     let mut command = tool.command();
     command.args(arguments);
     // A console that nobody writes to.
     command.stdin(Stdio::piped()).stdout(Stdio::null());
-    command.stderr(Stdio::null()).spawn()
+    Ok(command.stderr(Stdio::null()).spawn()?)
 }
 
-fn wait_for(path: &Path) -> Outcome<()> {
+fn wait_for(path: &Path) -> Result<()> {
     let start = Instant::now();
     while !path.exists() {
         if start.elapsed() > SOON {
-            return Err(trouble(format!("vde_switch made no {}", path.display())));
+            bail!("vde_switch made no {}", path.display());
         }
         sleep(Duration::from_millis(2));
     }

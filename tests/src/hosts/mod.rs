@@ -12,13 +12,13 @@ pub use rules::Way;
 
 use crate::running::{Fault, run, send};
 use crate::services::debian::{Tool, tool};
-use crate::{Outcome, trouble};
+use anyhow::{Result, bail, ensure};
 use detour::Detour;
 use rules::Ways;
 use rustix::fs::{FlockOperation, flock};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{self, Write};
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -61,7 +61,10 @@ impl Host {
     }
 
     /// Opens a socket of this process in the host's network.
-    pub(crate) fn within<T: Send>(&self, open: impl FnOnce() -> Outcome<T> + Send) -> Outcome<T> {
+    pub(crate) fn within<T: Send>(
+        &self,
+        open: impl FnOnce() -> io::Result<T> + Send,
+    ) -> io::Result<T> {
         let Some(namespace) = &self.namespace else {
             return open();
         };
@@ -108,10 +111,11 @@ impl Network {
     ///
     /// # Errors
     /// Not root, no `ip`, no `nft`, or a system that gives no namespaces.
-    pub fn create(count: u8) -> Outcome<Self> {
-        if !rustix::process::geteuid().is_root() {
-            return Err(trouble("only root may make network namespaces"));
-        }
+    pub fn create(count: u8) -> Result<Self> {
+        ensure!(
+            rustix::process::geteuid().is_root(),
+            "only root may make network namespaces"
+        );
         let nft = tool("nftables", "nft", &mut |_| ())?;
         let (number, lock) = reserve()?;
         // What a program left that was killed.
@@ -133,7 +137,7 @@ impl Network {
         Ok(network)
     }
 
-    fn build(&self) -> Outcome<()> {
+    fn build(&self) -> Result<()> {
         let bridge = bridge(self.number);
         ip(&format!("link add {bridge} type bridge"))?;
         ip(&format!("link set {bridge} up"))?;
@@ -176,19 +180,20 @@ impl Network {
     }
 
     /// Programs that start on this host from now on ask these name servers, in this order.
-    pub(crate) fn use_name_servers(&self, host: usize, servers: &[Ipv4Addr]) -> Outcome<()> {
+    pub(crate) fn use_name_servers(&self, host: usize, servers: &[Ipv4Addr]) -> Result<()> {
         let lines = servers
             .iter()
             .map(|server| format!("nameserver {server}\n"));
         let file = etc(self.hosts[host].name()).join("resolv.conf");
-        fs::write(file, String::from_iter(lines))
+        fs::write(file, String::from_iter(lines))?;
+        Ok(())
     }
 
     /// What happens from now on to packets of one host for another; not to those back.
     ///
     /// # Errors
     /// `nft` fails.
-    pub fn one_way(&mut self, from: usize, to: usize, way: Way) -> Outcome<()> {
+    pub fn one_way(&mut self, from: usize, to: usize, way: Way) -> Result<()> {
         let (from, to) = (self.hosts[from].address, self.hosts[to].address);
         self.change(|ways| ways.set(from, to, way))
     }
@@ -197,7 +202,7 @@ impl Network {
     ///
     /// # Errors
     /// `nft` fails.
-    pub fn between(&mut self, one: usize, other: usize, way: Way) -> Outcome<()> {
+    pub fn between(&mut self, one: usize, other: usize, way: Way) -> Result<()> {
         let (one, other) = (self.hosts[one].address, self.hosts[other].address);
         self.change(|ways| {
             ways.set(one, other, way);
@@ -209,7 +214,7 @@ impl Network {
     ///
     /// # Errors
     /// `nft` fails.
-    pub fn around(&mut self, host: usize, way: Way) -> Outcome<()> {
+    pub fn around(&mut self, host: usize, way: Way) -> Result<()> {
         let centre = self.hosts[host].address;
         let others: Vec<Ipv4Addr> = self.hosts.iter().map(Host::address).collect();
         self.change(|ways| {
@@ -224,7 +229,7 @@ impl Network {
     ///
     /// # Errors
     /// vde cannot be had, or the system gives no tap devices.
-    pub fn slow(&mut self, host: usize, delay: Delay) -> Outcome<()> {
+    pub fn slow(&mut self, host: usize, delay: Delay) -> Result<()> {
         let cable = self.hosts[host].name();
         let detour = Detour::start(cable, &bridge(self.number), delay)?;
         self.detours.push(detour);
@@ -235,7 +240,7 @@ impl Network {
     ///
     /// # Errors
     /// `nft` or `ip` fails.
-    pub fn heal(&mut self) -> Outcome<()> {
+    pub fn heal(&mut self) -> Result<()> {
         self.detours.clear();
         for host in self.unplugged.drain(..) {
             ip(&format!("link set {} up", self.hosts[host].name()))?;
@@ -247,7 +252,7 @@ impl Network {
     ///
     /// # Errors
     /// `ip` fails.
-    pub fn processes(&self, host: usize) -> Outcome<Vec<u32>> {
+    pub fn processes(&self, host: usize) -> Result<Vec<u32>> {
         processes(self.hosts[host].name())
     }
 
@@ -255,14 +260,14 @@ impl Network {
     ///
     /// # Errors
     /// `ip` fails.
-    pub fn power_off(&mut self, host: usize) -> Outcome<()> {
+    pub fn power_off(&mut self, host: usize) -> Result<()> {
         ip(&format!("link set {} down", self.hosts[host].name()))?;
         self.unplugged.push(host);
         kill_all(self.hosts[host].name())
     }
 
     /// Puts what differs into force: at the switch in one step, refusals at the hosts that refuse.
-    fn change(&mut self, change: impl FnOnce(&mut Ways)) -> Outcome<()> {
+    fn change(&mut self, change: impl FnOnce(&mut Ways)) -> Result<()> {
         let before = self.ways.clone();
         change(&mut self.ways);
         let table = bridge(self.number);
@@ -306,14 +311,14 @@ fn etc(namespace: &str) -> PathBuf {
 }
 
 /// The first number that no living program uses.
-fn reserve() -> Outcome<(u8, File)> {
+fn reserve() -> Result<(u8, File)> {
     for number in 1..=NETWORKS_MAX {
         let lock = File::create(format!("/run/doyen-network-{number}.lock"))?;
         if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok() {
             return Ok((number, lock));
         }
     }
-    Err(trouble("too many networks are in use"))
+    bail!("too many networks are in use")
 }
 
 /// Ends what runs on the hosts of a network, and removes them and the switch, whatever is there.
@@ -333,12 +338,12 @@ fn remove(number: u8) {
     let _ = ip(&format!("link delete {bridge}"));
 }
 
-fn processes(namespace: &str) -> Outcome<Vec<u32>> {
+fn processes(namespace: &str) -> Result<Vec<u32>> {
     let pids = ip(&format!("netns pids {namespace}"))?;
     Ok(pids.lines().filter_map(|pid| pid.parse().ok()).collect())
 }
 
-fn kill_all(namespace: &str) -> Outcome<()> {
+fn kill_all(namespace: &str) -> Result<()> {
     for pid in processes(namespace)? {
         // It may have ended meanwhile.
         let _ = send(pid, Fault::Kill);
@@ -346,12 +351,12 @@ fn kill_all(namespace: &str) -> Outcome<()> {
     Ok(())
 }
 
-fn ip(arguments: &str) -> Outcome<String> {
+fn ip(arguments: &str) -> Result<String> {
     run(Command::new("ip").args(arguments.split(' ')))
 }
 
 /// Gives `nft` its rules by standard input.
-fn rules_into(mut nft: Command, text: &str) -> Outcome<()> {
+fn rules_into(mut nft: Command, text: &str) -> Result<()> {
     nft.args(["-f", "-"])
         .stdin(Stdio::piped())
         .stderr(Stdio::piped());
@@ -364,7 +369,7 @@ fn rules_into(mut nft: Command, text: &str) -> Outcome<()> {
         return Ok(());
     }
     let said = String::from_utf8_lossy(&output.stderr);
-    Err(trouble(format!("nft refuses its rules: {said}\n{text}")))
+    bail!("nft refuses its rules: {said}\n{text}")
 }
 
 #[cfg(test)]

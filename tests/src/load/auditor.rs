@@ -6,8 +6,8 @@ use super::flood::{Answer, Exchange, offer};
 use super::journal::Journal;
 use super::orders::{Form, create_again, read_ledger, runs_in};
 use super::ticker;
-use crate::Outcome;
 use crate::api::Api;
+use anyhow::Result;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -97,7 +97,7 @@ impl Auditor {
     ///
     /// # Errors
     /// The ledger cannot be read.
-    pub async fn finish(self, server: &Api) -> Outcome<String> {
+    pub async fn finish(self, server: &Api) -> Result<String> {
         drop(self.stop);
         self.task.await?;
         let jobs = self.journal.record().jobs.clone();

@@ -1,14 +1,14 @@
 //! Open-loop load: requests leave on schedule whatever the answers are, and none is repeated.
 
-use crate::Outcome;
 use crate::http::Reply;
+use anyhow::Result;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::ErrorKind;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
+use tokio::time::error::Elapsed;
 
 /// Each takes a connection. Beyond it, a request is [`Answer::NotSent`].
 const IN_FLIGHT_MAX: usize = 5_000;
@@ -35,7 +35,7 @@ pub enum Answer {
 impl Answer {
     /// Classifies the outcome of a request.
     #[must_use]
-    pub fn of(reply: &Outcome<Reply>, expected: u16) -> Self {
+    pub fn of(reply: &Result<Reply>, expected: u16) -> Self {
         match reply {
             // A synchronous job that fails has the status 200 too.
             Ok(reply) if reply.status == 200 && reply.json()["status"] == "ERROR" => {
@@ -43,7 +43,7 @@ impl Answer {
             }
             Ok(reply) if reply.status == expected => Self::Served(expected),
             Ok(reply) => Self::Other(reply.status, reply.code().to_owned()),
-            Err(error) if error.kind() == ErrorKind::TimedOut => Self::TimedOut,
+            Err(error) if error.is::<Elapsed>() => Self::TimedOut,
             Err(_) => Self::Disconnected,
         }
     }
@@ -159,6 +159,18 @@ pub fn recovery(exchanges: &[Exchange], offered: f64, time: &Range<Instant>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::{Call, Client};
+
+    #[tokio::test]
+    async fn only_silence_is_a_timeout() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = Client::new(listener.local_addr().unwrap());
+        let close = async { drop(listener.accept().await.unwrap()) };
+        let (reply, ()) = tokio::join!(client.call(Call::get("/")), close);
+        assert_eq!(Answer::of(&reply, 200), Answer::Disconnected);
+        let reply = client.call_within(Call::get("/"), Duration::from_millis(10));
+        assert_eq!(Answer::of(&reply.await, 200), Answer::TimedOut);
+    }
 
     #[test]
     fn only_lasting_goodput_is_a_recovery() {

@@ -1,9 +1,9 @@
 //! What clients asked and were told, in the format of `doyen-sim history`.
 
 use super::orders::{ORDERS, RETRIED_WITHIN};
-use crate::Outcome;
 use crate::api::{Api, encode};
 use crate::http::{Call, Reply};
+use anyhow::Result;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -42,7 +42,7 @@ impl Journal {
     }
 
     /// Submits an order. Its name is also its idempotency key.
-    pub(super) async fn submit(self, api: Api, order: String, call: Call) -> Outcome<Reply> {
+    pub(super) async fn submit(self, api: Api, order: String, call: Call) -> Result<Reply> {
         let reply = self
             .send_order(&api, &order, call.clone(), submit_outcome)
             .await;
@@ -54,12 +54,7 @@ impl Journal {
     }
 
     /// Submits an order to a server itself. It is never repeated, so it must not run if it is refused.
-    pub(super) async fn submit_once(
-        &self,
-        server: &Api,
-        order: &str,
-        call: Call,
-    ) -> Outcome<Reply> {
+    pub(super) async fn submit_once(&self, server: &Api, order: &str, call: Call) -> Result<Reply> {
         self.send_order(server, order, call, direct_outcome).await
     }
 
@@ -69,7 +64,7 @@ impl Journal {
         order: &str,
         call: Call,
         known: fn(&Reply) -> Option<Value>,
-    ) -> Outcome<Reply> {
+    ) -> Result<Reply> {
         let entry = json!({"type": "submit", "context": ORDERS, "name": order, "key": order});
         let (reply, outcome) = self.send(api, call, entry, known).await;
         let mut record = self.record();
@@ -95,7 +90,7 @@ impl Journal {
         call: Call,
         mut entry: Value,
         known: fn(&Reply) -> Option<Value>,
-    ) -> (Outcome<Reply>, Value) {
+    ) -> (Result<Reply>, Value) {
         entry["sent_ms"] = json!(self.start.elapsed().as_millis());
         let reply = api.client().call_within(call, RETRIED_WITHIN).await;
         entry["answered_ms"] = json!(self.start.elapsed().as_millis());
@@ -115,10 +110,10 @@ impl Journal {
     }
 }
 
-fn outcome(reply: &Outcome<Reply>, known: fn(&Reply) -> Option<Value>) -> Value {
+fn outcome(reply: &Result<Reply>, known: fn(&Reply) -> Option<Value>) -> Value {
     let unknown = |reason: String| json!({"is": "unknown", "reason": reason});
     match reply {
-        Err(error) => unknown(error.to_string()),
+        Err(error) => unknown(format!("{error:#}")),
         Ok(reply) if reply.headers.contains_key("doyen-stale") => {
             unknown(format!("stale: {}", reply.brief()))
         }
@@ -170,7 +165,7 @@ fn is_doyens(reply: &Reply) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::trouble;
+    use anyhow::anyhow;
     use hyper::header::{HeaderMap, HeaderValue};
 
     fn reply(status: u16, body: &str) -> Reply {
@@ -207,7 +202,7 @@ mod tests {
             assert_eq!(outcome["is"], expected, "{status} {body}");
         }
         assert_eq!(
-            outcome(&Err(trouble("reset")), submit_outcome)["is"],
+            outcome(&Err(anyhow!("reset")), submit_outcome)["is"],
             "unknown"
         );
     }

@@ -4,10 +4,10 @@
 
 use super::journal::Journal;
 use super::{Auditor, Kind, Load, Sample, timed};
-use crate::Outcome;
 use crate::api::{Api, path};
 use crate::fixtures::create_spark_context;
 use crate::http::{Call, Client, DEADLINE, Reply};
+use anyhow::Result;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -114,7 +114,7 @@ impl Orders {
     ///
     /// # Errors
     /// The context or the binary is refused.
-    pub async fn start(proxy: SocketAddr, folder: &Path, every: Duration) -> Outcome<Self> {
+    pub async fn start(proxy: SocketAddr, folder: &Path, every: Duration) -> Result<Self> {
         Self::start_with(proxy, folder, every, None, None).await
     }
 
@@ -128,7 +128,7 @@ impl Orders {
         folder: &Path,
         every: Duration,
         jar: Vec<u8>,
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         Self::start_with(proxy, folder, every, Some(jar), None).await
     }
 
@@ -141,7 +141,7 @@ impl Orders {
         folder: &Path,
         every: Duration,
         jar: Option<Vec<u8>>,
-    ) -> Outcome<(Self, Auditor)> {
+    ) -> Result<(Self, Auditor)> {
         let journal = Journal::new();
         let orders = Self::start_with(proxy, folder, every, jar, Some(journal.clone())).await?;
         let api = Api::new(Client::new(proxy));
@@ -161,7 +161,7 @@ impl Orders {
         every: Duration,
         jar: Option<Vec<u8>>,
         journal: Option<Journal>,
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         let api = Api::new(Client::new(proxy));
         let ledger = folder.join("ledger");
         let form = if let Some(jar) = jar {
@@ -233,7 +233,7 @@ impl Orders {
     ///
     /// # Errors
     /// The ledger cannot be read.
-    pub async fn finish(self, server: &Api, limit: Duration) -> Outcome<Account> {
+    pub async fn finish(self, server: &Api, limit: Duration) -> Result<Account> {
         let samples = self.load.finish().await;
         account(samples, &self.ledger, server, limit, &mut BTreeSet::new()).await
     }
@@ -242,7 +242,7 @@ impl Orders {
     ///
     /// # Errors
     /// The ledger cannot be read.
-    pub async fn so_far(&mut self, server: &Api, limit: Duration) -> Outcome<Account> {
+    pub async fn so_far(&mut self, server: &Api, limit: Duration) -> Result<Account> {
         let samples = self.samples();
         account(samples, &self.ledger, server, limit, &mut self.finished).await
     }
@@ -254,7 +254,7 @@ async fn account(
     server: &Api,
     limit: Duration,
     finished: &mut BTreeSet<String>,
-) -> Outcome<Account> {
+) -> Result<Account> {
     let mut lost = Vec::new();
     for job in samples.iter().filter_map(|sample| sample.job.as_ref()) {
         if finished.contains(job) {
@@ -262,7 +262,7 @@ async fn account(
         }
         match server.wait_job(job, "FINISHED", limit).await {
             Ok(_) => drop(finished.insert(job.clone())),
-            Err(error) => lost.push(error.to_string()),
+            Err(error) => lost.push(format!("{error:#}")),
         }
     }
     let ledger = read_ledger(ledger)?;
@@ -289,11 +289,11 @@ async fn account(
     })
 }
 
-pub(super) fn read_ledger(ledger: &Path) -> Outcome<String> {
+pub(super) fn read_ledger(ledger: &Path) -> Result<String> {
     match fs::read_to_string(ledger) {
         // No job has run yet.
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
-        read => read,
+        read => Ok(read?),
     }
 }
 
@@ -316,7 +316,7 @@ fn send(
 async fn sample(
     kind: Kind,
     expected: &[u16],
-    reply: impl Future<Output = Outcome<Reply>>,
+    reply: impl Future<Output = Result<Reply>>,
 ) -> Sample {
     let mut sample = timed(kind, 0, expected, reply).await;
     let late = (sample.took() > DEADLINE).then(|| format!("{LATE} {:?}", sample.took()));

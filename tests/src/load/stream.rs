@@ -2,7 +2,8 @@
 
 use super::orders::ORDERS;
 use crate::api::Api;
-use crate::{Outcome, wait};
+use crate::wait;
+use anyhow::Result;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs;
@@ -29,7 +30,7 @@ impl Stream {
     ///
     /// # Errors
     /// The job is refused.
-    pub async fn start(api: &Api, folder: &Path) -> Outcome<Self> {
+    pub async fn start(api: &Api, folder: &Path) -> Result<Self> {
         let file = folder.join("batches");
         let config = json!({"batches": file});
         let job = api
@@ -42,7 +43,7 @@ impl Stream {
     ///
     /// # Errors
     /// The upload or the job is refused.
-    pub async fn start_executable(api: &Api, folder: &Path) -> Outcome<Self> {
+    pub async fn start_executable(api: &Api, folder: &Path) -> Result<Self> {
         let file = folder.join("batches");
         api.upload_executable("stream", EXECUTABLE).await?;
         let (argument, config) = (file.to_string_lossy(), json!({}));
@@ -54,7 +55,7 @@ impl Stream {
     ///
     /// # Errors
     /// No batch runs within `limit`.
-    pub async fn next_batch(&self, limit: Duration) -> Outcome<String> {
+    pub async fn next_batch(&self, limit: Duration) -> Result<String> {
         let before = self.batches().len();
         wait::until("the stream runs a batch", limit, async || {
             let batches = self.batches();

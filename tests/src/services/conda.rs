@@ -4,7 +4,7 @@
 
 use crate::program::target;
 use crate::running::run;
-use crate::{Outcome, trouble};
+use anyhow::{Context, Result, anyhow, bail};
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
@@ -25,33 +25,33 @@ const INSTALLED: &str = ".installed";
 ///
 /// # Errors
 /// `micromamba` is not in `PATH`, the installation fails, or the package has no such program.
-pub fn program(package: &str, name: &str, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
+pub fn program(package: &str, name: &str, say: &mut dyn FnMut(&str)) -> Result<PathBuf> {
     let program = environment(package, say)?.join("bin").join(name);
     if program.is_file() {
         return Ok(program);
     }
-    Err(trouble(format!(
+    bail!(
         "the package {package} of conda-forge has no {}",
         program.display()
-    )))
+    )
 }
 
 /// Whether packages can be installed.
 ///
 /// # Errors
 /// `micromamba` cannot be run.
-pub fn has_micromamba() -> Outcome<()> {
+pub fn has_micromamba() -> Result<()> {
     let version = run(Command::new("micromamba").arg("--version"));
     version
         .map(drop)
-        .map_err(|error| trouble(format!("{error}; remedy: put `micromamba` in PATH")))
+        .map_err(|error| anyhow!("{error:#}; remedy: put `micromamba` in PATH"))
 }
 
 /// The environment that holds this package and its dependencies.
 ///
 /// # Errors
 /// `micromamba` is not in `PATH`, or the installation fails.
-pub fn environment(package: &str, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
+pub fn environment(package: &str, say: &mut dyn FnMut(&str)) -> Result<PathBuf> {
     let root = target().join("services/conda");
     let prefix = root.join(package.replace(['=', ' '], "-"));
     let is_installed = || prefix.join(INSTALLED).is_file();
@@ -66,8 +66,7 @@ pub fn environment(package: &str, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf>
     if is_installed() {
         return Ok(prefix);
     }
-    has_micromamba()
-        .map_err(|error| trouble(format!("{package} comes from conda-forge: {error}")))?;
+    has_micromamba().with_context(|| format!("{package} comes from conda-forge"))?;
     say(&format!("installing {package} from conda-forge"));
     if prefix.exists() {
         fs::remove_dir_all(&prefix)?;

@@ -3,7 +3,7 @@
 
 use crate::program::target;
 use crate::running::run;
-use crate::{Outcome, trouble};
+use anyhow::{Context, Result, anyhow};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -46,7 +46,7 @@ impl Tool {
 ///
 /// # Errors
 /// It is not installed, and there is no `apt-get` or no network.
-pub fn tool(package: &str, program: &str, say: &mut dyn FnMut(&str)) -> Outcome<Tool> {
+pub fn tool(package: &str, program: &str, say: &mut dyn FnMut(&str)) -> Result<Tool> {
     if let Some(program) = installed(program) {
         return Ok(Tool {
             program,
@@ -70,7 +70,7 @@ pub fn tool_below(
     program: &str,
     find: &dyn Fn(&Path) -> Option<PathBuf>,
     say: &mut dyn FnMut(&str),
-) -> Outcome<Tool> {
+) -> Result<Tool> {
     if let Some(program) = find(Path::new("/")) {
         return Ok(Tool {
             program,
@@ -81,17 +81,17 @@ pub fn tool_below(
     if !folder.is_dir() {
         say(&format!("fetching {package} of Debian"));
         unpack(package, &folder).map_err(|error| {
-            trouble(format!(
-                "`{program}` is not there and cannot be fetched: {error}; \
+            anyhow!(
+                "`{program}` is not there and cannot be fetched: {error:#}; \
                  remedy: apt-get install {package}"
-            ))
+            )
         })?;
     }
-    let program = find(&folder).ok_or_else(|| {
-        trouble(format!(
+    let program = find(&folder).with_context(|| {
+        format!(
             "the package {package} holds no `{program}`; remedy: remove {} and try again",
             folder.display()
-        ))
+        )
     })?;
     let libraries = Some(libraries(&folder)?);
     Ok(Tool { program, libraries })
@@ -106,7 +106,7 @@ fn installed(program: &str) -> Option<PathBuf> {
 }
 
 /// `usr/lib/x86_64-linux-gnu`, or whatever the machine's is called.
-fn libraries(folder: &Path) -> Outcome<PathBuf> {
+fn libraries(folder: &Path) -> Result<PathBuf> {
     let all = folder.join("usr/lib");
     let found = fs::read_dir(&all).ok().and_then(|entries| {
         let mut paths = entries.flatten().map(|entry| entry.path());
@@ -116,7 +116,7 @@ fn libraries(folder: &Path) -> Outcome<PathBuf> {
 }
 
 /// Unpacks a package and those of its dependencies that the machine lacks.
-fn unpack(package: &str, folder: &Path) -> Outcome<()> {
+fn unpack(package: &str, folder: &Path) -> Result<()> {
     let parent = folder.parent().unwrap_or(folder);
     fs::create_dir_all(parent)?;
     // Several may fetch at once: each into a folder of its own, and the first rename wins.
@@ -149,7 +149,7 @@ fn unpack(package: &str, folder: &Path) -> Outcome<()> {
     }
     match fs::rename(&root, folder) {
         Err(_) if folder.is_dir() => Ok(()),
-        renamed => renamed,
+        renamed => Ok(renamed?),
     }
 }
 
@@ -163,7 +163,7 @@ fn to_install(plan: &str) -> impl Iterator<Item = &str> {
 ///
 /// # Errors
 /// It is not there, or fails; its last words are told.
-pub fn apt(arguments: &[&str], folder: &Path) -> Outcome<String> {
+pub fn apt(arguments: &[&str], folder: &Path) -> Result<String> {
     let mut command = Command::new("apt-get");
     command
         .arg("-qq")

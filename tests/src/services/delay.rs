@@ -1,6 +1,7 @@
 //! A TCP proxy that makes a server distant: it delays responses, and limits no rate.
 
-use crate::Outcome;
+use anyhow::Result;
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
@@ -27,7 +28,7 @@ impl Delay {
     ///
     /// # Errors
     /// No port is free.
-    pub async fn start(port: u16) -> Outcome<Self> {
+    pub async fn start(port: u16) -> Result<Self> {
         let server = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let port = listener.local_addr()?.port();
@@ -56,7 +57,7 @@ async fn serve(
     mut client: TcpStream,
     server: SocketAddr,
     delay: watch::Receiver<Duration>,
-) -> Outcome<()> {
+) -> io::Result<()> {
     let mut server = TcpStream::connect(server).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
@@ -79,7 +80,7 @@ async fn serve(
             }
             to_client.write_all(&chunk).await?;
         }
-        Outcome::Ok(())
+        io::Result::Ok(())
     };
     tokio::select! {
         biased;

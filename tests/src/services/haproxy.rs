@@ -2,9 +2,10 @@
 
 use super::Kept;
 use super::debian::tool;
+use crate::ports;
 use crate::program::root;
 use crate::running::Running;
-use crate::{Outcome, ports, trouble};
+use anyhow::{Result, bail};
 use std::fmt::Display;
 use std::fs;
 use std::net::SocketAddr;
@@ -38,7 +39,7 @@ impl HaProxy {
         servers: &[SocketAddr],
         folder: &Path,
         say: &mut dyn FnMut(&str),
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         let text = configure(&shipped(SHIPPED)?, BIND, address, servers)?;
         Self::run(&text, address, folder, say).await
     }
@@ -52,7 +53,7 @@ impl HaProxy {
         address: SocketAddr,
         servers: &[(SocketAddr, u16)],
         folder: &Path,
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         let line = |(gateway, http): &(SocketAddr, u16)| format!("{gateway} port {http}");
         let gateways: Vec<String> = servers.iter().map(line).collect();
         let of_http = SocketAddr::new(address.ip(), ports::free(1)?[0]);
@@ -66,7 +67,7 @@ impl HaProxy {
         address: SocketAddr,
         folder: &Path,
         say: &mut dyn FnMut(&str),
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         let haproxy = tool("haproxy", "haproxy", say)?;
         let file = folder.join("haproxy.cfg");
         fs::write(&file, text)?;
@@ -93,8 +94,8 @@ impl HaProxy {
     }
 }
 
-fn shipped(path: &str) -> Outcome<String> {
-    fs::read_to_string(root().join(path))
+fn shipped(path: &str) -> Result<String> {
+    Ok(fs::read_to_string(root().join(path))?)
 }
 
 /// A shipped file with other addresses and nothing else changed.
@@ -103,11 +104,9 @@ fn configure(
     bind: &str,
     address: SocketAddr,
     servers: &[impl Display],
-) -> Outcome<String> {
+) -> Result<String> {
     if !shipped.contains(bind) || !shipped.contains(SERVER) {
-        return Err(trouble(format!(
-            "the shipped file has no `{bind}` or no servers"
-        )));
+        bail!("the shipped file has no `{bind}` or no servers");
     }
     let mut text = String::new();
     for line in shipped.lines().filter(|line| !line.starts_with(SERVER)) {

@@ -9,7 +9,8 @@ use super::{Kept, hadoop, jars};
 use crate::hosts::Host;
 use crate::http::{Call, Client};
 use crate::running::{Fault, Running, tail};
-use crate::{Outcome, ports, trouble, wait};
+use crate::{ports, wait};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use layout::{NAME_SERVICE, Ports};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -97,13 +98,11 @@ impl Hdfs {
     ///
     /// # Errors
     /// No Java, no network for the first fetch, or a server that does not come up.
-    pub async fn start(options: Options, say: &mut dyn FnMut(&str)) -> Outcome<Self> {
-        let java = super::java().ok_or_else(|| {
-            trouble(
-                "HDFS needs Java 11 or later: install one (Debian: `apt install \
+    pub async fn start(options: Options, say: &mut dyn FnMut(&str)) -> Result<Self> {
+        let java = super::java().context(
+            "HDFS needs Java 11 or later: install one (Debian: `apt install \
                  openjdk-17-jre-headless`) or set JAVA_HOME",
-            )
-        })?;
+        )?;
         let files = jars::fetch(&hadoop::listed(JARS), say)?;
         let (temporary, folder) = match &options.folder {
             Some(path) => (None, path.clone()),
@@ -148,7 +147,7 @@ impl Hdfs {
     }
 
     /// Writes the configuration and what each server begins with.
-    async fn lay_out(&mut self, options: &Options, say: &mut dyn FnMut(&str)) -> Outcome<()> {
+    async fn lay_out(&mut self, options: &Options, say: &mut dyn FnMut(&str)) -> Result<()> {
         let (names, datanodes) = (
             1 + usize::from(options.has_standby),
             options.datanodes.max(1),
@@ -254,16 +253,16 @@ impl Hdfs {
     ///
     /// # Errors
     /// There is no such server.
-    pub fn address(&self, node: Node) -> Outcome<std::net::SocketAddr> {
+    pub fn address(&self, node: Node) -> Result<std::net::SocketAddr> {
         let address = &self.servers[self.index(node)?].address;
-        address.parse().map_err(std::io::Error::other)
+        Ok(address.parse()?)
     }
 
     /// Starts a server that does not run, on its data.
     ///
     /// # Errors
     /// It cannot be started.
-    pub fn restart(&mut self, node: Node) -> Outcome<()> {
+    pub fn restart(&mut self, node: Node) -> Result<()> {
         self.restart_with(node, &[])
     }
 
@@ -271,7 +270,7 @@ impl Hdfs {
     ///
     /// # Errors
     /// It cannot be started.
-    pub fn restart_with(&mut self, node: Node, settings: &[&str]) -> Outcome<()> {
+    pub fn restart_with(&mut self, node: Node, settings: &[&str]) -> Result<()> {
         let index = self.index(node)?;
         let server = &self.servers[index];
         let mut command = self.java(&server.arguments[0]);
@@ -290,11 +289,11 @@ impl Hdfs {
     ///
     /// # Errors
     /// It does not run.
-    pub fn fault(&mut self, node: Node, fault: Fault) -> Outcome<()> {
+    pub fn fault(&mut self, node: Node, fault: Fault) -> Result<()> {
         let index = self.index(node)?;
         let running = self.servers[index].running.as_mut();
         running
-            .ok_or_else(|| trouble(format!("{node:?} of HDFS does not run")))?
+            .with_context(|| format!("{node:?} of HDFS does not run"))?
             .send(fault)
     }
 
@@ -302,22 +301,22 @@ impl Hdfs {
     ///
     /// # Errors
     /// There is no such server.
-    pub fn kill(&mut self, node: Node) -> Outcome<()> {
+    pub fn kill(&mut self, node: Node) -> Result<()> {
         let index = self.index(node)?;
         self.servers[index].running = None;
         Ok(())
     }
 
-    fn index(&self, node: Node) -> Outcome<usize> {
+    fn index(&self, node: Node) -> Result<usize> {
         let index = self.servers.iter().position(|server| server.node == node);
-        index.ok_or_else(|| trouble(format!("this HDFS has no {node:?}")))
+        index.with_context(|| format!("this HDFS has no {node:?}"))
     }
 
     /// Makes a NameNode of a pair the active one, also when the other one is dead or hangs.
     ///
     /// # Errors
     /// It refuses.
-    pub async fn make_active(&self, index: usize) -> Outcome<()> {
+    pub async fn make_active(&self, index: usize) -> Result<()> {
         let id = format!("nn{}", index + 1);
         let arguments = ["-transitionToActive", "--forceactive", &id];
         self.run("hdfs.tools.DFSHAAdmin", &arguments).await
@@ -327,7 +326,7 @@ impl Hdfs {
     ///
     /// # Errors
     /// It fails; its last words are told.
-    pub async fn admin(&self, arguments: &[&str]) -> Outcome<()> {
+    pub async fn admin(&self, arguments: &[&str]) -> Result<()> {
         self.run("hdfs.tools.DFSAdmin", arguments).await
     }
 
@@ -335,7 +334,7 @@ impl Hdfs {
     ///
     /// # Errors
     /// It fails; its last words are told.
-    pub async fn files(&self, arguments: &[&str]) -> Outcome<()> {
+    pub async fn files(&self, arguments: &[&str]) -> Result<()> {
         self.run("fs.FsShell", arguments).await
     }
 
@@ -343,7 +342,7 @@ impl Hdfs {
     ///
     /// # Errors
     /// A step fails; its last words are told.
-    pub async fn create_zone(&mut self, folder: &str) -> Outcome<()> {
+    pub async fn create_zone(&mut self, folder: &str) -> Result<()> {
         let keys = format!("jceks://file{}/keys.jceks", self.folder.display());
         let create = ["create", "zone", "-provider", &keys];
         self.run("crypto.key.KeyShell", &create).await?;
@@ -356,7 +355,7 @@ impl Hdfs {
         self.run("hdfs.tools.CryptoAdmin", &zone).await
     }
 
-    async fn run(&self, class: &str, arguments: &[&str]) -> Outcome<()> {
+    async fn run(&self, class: &str, arguments: &[&str]) -> Result<()> {
         let mut command = self.java(&format!("org.apache.hadoop.{class}"));
         command.args(arguments);
         if let Some(identity) = &self.kerberos {
@@ -370,7 +369,7 @@ impl Hdfs {
             return Ok(());
         }
         let words = tail(&running.stderr(), 6);
-        Err(trouble(format!("{class} {arguments:?}: {ended}\n{words}")))
+        bail!("{class} {arguments:?}: {ended}\n{words}")
     }
 
     /// Waits until files can be written: every NameNode that runs answers, and the active one is
@@ -378,7 +377,7 @@ impl Hdfs {
     ///
     /// # Errors
     /// Not in time, or a server has ended; the failure shows its last words.
-    pub async fn wait_ready(&mut self) -> Outcome<()> {
+    pub async fn wait_ready(&mut self) -> Result<()> {
         let is_data = |server: &&Server| matches!(server.node, Node::Data(_));
         let runs = |server: &&Server| server.running.is_some();
         let wanted = self.servers.iter().filter(is_data).filter(runs).count();
@@ -393,10 +392,10 @@ impl Hdfs {
                 match all.live(index).await {
                     Ok(found) if found == wanted => return Ok(()),
                     Ok(found) => said.push(format!("{found} of {wanted} DataNodes")),
-                    Err(reason) => said.push(reason.to_string()),
+                    Err(reason) => said.push(format!("{reason:#}")),
                 }
             }
-            Err(trouble(said.join("; ")))
+            bail!(said.join("; "))
         })
         .await
     }
@@ -409,8 +408,8 @@ impl Hdfs {
     async fn wait_until(
         &mut self,
         what: &str,
-        ask: impl AsyncFn(&Self) -> Outcome<()>,
-    ) -> Outcome<()> {
+        ask: impl AsyncFn(&Self) -> Result<()>,
+    ) -> Result<()> {
         wait::until(what, UP_WITHIN, async || {
             for server in &mut self.servers {
                 let Some(running) = &mut server.running else {
@@ -418,7 +417,7 @@ impl Hdfs {
                 };
                 if let Ok(Some(status)) = running.ended() {
                     let words = tail(&running.stderr(), 12);
-                    return Ok(Err(format!(
+                    return Ok(Err(anyhow!(
                         "{:?} ended with {status}\n{words}",
                         server.node
                     )));
@@ -427,20 +426,15 @@ impl Hdfs {
             ask(self).await.map(Ok)
         })
         .await?
-        .map_err(trouble)
     }
 
     /// The DataNodes that an active NameNode outside of safe mode knows of.
-    async fn live(&self, index: usize) -> Outcome<usize> {
+    async fn live(&self, index: usize) -> Result<usize> {
         let state = self.state(index).await?;
-        if state != "active" {
-            return Err(trouble(format!("NameNode {} is {state}", index + 1)));
-        }
+        ensure!(state == "active", "NameNode {} is {state}", index + 1);
         let beans = self.beans(index, "NameNodeInfo").await?;
         let safe = beans["Safemode"].as_str().unwrap_or("no answer");
-        if !safe.is_empty() {
-            return Err(trouble(safe));
-        }
+        ensure!(safe.is_empty(), "{safe}");
         let live = beans["LiveNodes"].as_str().unwrap_or_default();
         let live: serde_json::Value = serde_json::from_str(live).unwrap_or_default();
         Ok(live.as_object().map_or(0, serde_json::Map::len))
@@ -450,35 +444,35 @@ impl Hdfs {
     ///
     /// # Errors
     /// It does not answer.
-    pub async fn free_bytes(&self) -> Outcome<u64> {
+    pub async fn free_bytes(&self) -> Result<u64> {
         let free = self.beans(0, "NameNodeInfo").await?["Free"].as_u64();
-        free.ok_or_else(|| trouble("no answer"))
+        free.context("no answer")
     }
 
     /// A figure of the first NameNode's `FSNamesystemState`, such as `BlocksTotal`.
     ///
     /// # Errors
     /// It does not answer.
-    pub async fn figure(&self, name: &str) -> Outcome<u64> {
+    pub async fn figure(&self, name: &str) -> Result<u64> {
         let beans = async || self.beans(0, "FSNamesystemState").await;
         let beans = crate::wait::until("the NameNode's figures", UP_WITHIN, beans).await?;
         beans[name]
             .as_u64()
-            .ok_or_else(|| trouble(format!("the NameNode has no {name}")))
+            .with_context(|| format!("the NameNode has no {name}"))
     }
 
     /// `active` or `standby`.
-    async fn state(&self, index: usize) -> Outcome<String> {
+    async fn state(&self, index: usize) -> Result<String> {
         let beans = self.beans(index, "NameNodeStatus").await?;
         let state = beans["State"].as_str();
-        state.map(str::to_owned).ok_or_else(|| trouble("no state"))
+        state.map(str::to_owned).context("no state")
     }
 
-    async fn beans(&self, index: usize, name: &str) -> Outcome<serde_json::Value> {
+    async fn beans(&self, index: usize, name: &str) -> Result<serde_json::Value> {
         let path = format!("/jmx?qry=Hadoop:service=NameNode,name={name}");
         let client = Client::new((self.host.address(), self.names[index].http).into());
         let asked = tokio::time::timeout(PROBE, client.call(Call::get(path))).await;
-        let answer = asked.map_err(|_| trouble("no answer"))??;
+        let answer = asked.context("no answer")??;
         Ok(answer.json()["beans"][0].clone())
     }
 

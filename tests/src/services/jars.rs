@@ -4,7 +4,7 @@
 //! `python3`, whichever is there, fetches a file.
 
 use crate::program::target;
-use crate::{Outcome, trouble};
+use anyhow::{Result, bail};
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
 use std::fs;
@@ -27,13 +27,13 @@ pub struct Jar {
 ///
 /// # Errors
 /// Nothing that can fetch, no network, or bytes of another hash.
-pub fn fetch(jars: &[Jar], say: &mut dyn FnMut(&str)) -> Outcome<Vec<PathBuf>> {
+pub fn fetch(jars: &[Jar], say: &mut dyn FnMut(&str)) -> Result<Vec<PathBuf>> {
     let folder = target().join("services/jars");
     fs::create_dir_all(&folder)?;
     jars.iter().map(|jar| one(jar, &folder, say)).collect()
 }
 
-fn one(jar: &Jar, folder: &Path, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
+fn one(jar: &Jar, folder: &Path, say: &mut dyn FnMut(&str)) -> Result<PathBuf> {
     let name = jar.path.rsplit('/').next().unwrap_or(jar.path);
     let file = folder.join(name);
     if file.is_file() {
@@ -53,7 +53,7 @@ fn one(jar: &Jar, folder: &Path, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> 
     Ok(file)
 }
 
-fn check(jar: &Jar, address: &str, bytes: &[u8]) -> Outcome<()> {
+fn check(jar: &Jar, address: &str, bytes: &[u8]) -> Result<()> {
     let mut found = String::new();
     for byte in Sha256::digest(bytes) {
         let _ = write!(found, "{byte:02x}");
@@ -61,14 +61,14 @@ fn check(jar: &Jar, address: &str, bytes: &[u8]) -> Outcome<()> {
     if found == jar.sha256 {
         return Ok(());
     }
-    Err(trouble(format!(
+    bail!(
         "{address} has SHA-256 {found}, and not {}: a proxy or mirror gives something else; \
          DOYEN_MAVEN_CENTRAL names another mirror",
         jar.sha256
-    )))
+    )
 }
 
-fn download(address: &str, file: &Path) -> Outcome<()> {
+fn download(address: &str, file: &Path) -> Result<()> {
     const PYTHON: &str = "import sys, urllib.request as r; r.urlretrieve(sys.argv[1], sys.argv[2])";
     let path = file.display().to_string();
     let tools: [(&str, Vec<&str>); 3] = [
@@ -89,10 +89,10 @@ fn download(address: &str, file: &Path) -> Outcome<()> {
             Err(error) => said.push(format!("{tool}: {error}")),
         }
     }
-    Err(trouble(format!(
+    bail!(
         "cannot fetch {address}: install `curl` and see that Maven Central is reached; {}",
         said.join("; ")
-    )))
+    )
 }
 
 #[cfg(test)]

@@ -2,8 +2,9 @@
 
 use super::debian::{Tool, tool};
 use crate::cluster::Options;
+use crate::ports;
 use crate::running::{Fault, Running, run};
-use crate::{Outcome, ports, trouble};
+use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -31,7 +32,7 @@ pub struct Kerberos {
 ///
 /// # Errors
 /// It is not installed and cannot be fetched.
-pub fn kdc(say: &mut dyn FnMut(&str)) -> Outcome<Tool> {
+pub fn kdc(say: &mut dyn FnMut(&str)) -> Result<Tool> {
     tool(PACKAGE, "kadmin.local", say)?;
     tool(PACKAGE, "krb5kdc", say)
 }
@@ -40,7 +41,7 @@ pub fn kdc(say: &mut dyn FnMut(&str)) -> Outcome<Tool> {
 ///
 /// # Errors
 /// It cannot be installed from conda-forge.
-pub fn python(say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
+pub fn python(say: &mut dyn FnMut(&str)) -> Result<PathBuf> {
     let ask = "import sysconfig; print(sysconfig.get_python_version())";
     let version = run(Command::new("python3").args(["-c", ask]))?;
     let packages = format!("python={} python-gssapi pykrb5", version.trim());
@@ -52,7 +53,7 @@ impl Kerberos {
     ///
     /// # Errors
     /// It cannot be had, or does not come up; the failure shows its last words.
-    pub async fn start(say: &mut dyn FnMut(&str)) -> Outcome<Self> {
+    pub async fn start(say: &mut dyn FnMut(&str)) -> Result<Self> {
         let mut kerberos = Self {
             kdc: kdc(say)?,
             address: (Ipv4Addr::LOCALHOST, ports::free(1)?[0]).into(),
@@ -75,7 +76,7 @@ impl Kerberos {
         Ok(kerberos)
     }
 
-    fn configure(&self) -> Outcome<()> {
+    fn configure(&self) -> Result<()> {
         let (address, folder) = (self.address, self.folder.path().display());
         // Names of hosts are taken as they are: what the machine's DNS says is none of our business.
         // By TCP, so that one port is enough.
@@ -100,7 +101,8 @@ impl Kerberos {
              key_stash_file = {folder}/stash\n  acl_file = {folder}/acl\n }}\n\
              [logging]\n kdc = STDERR\n{modules}"
         );
-        fs::write(self.folder.path().join("kdc.conf"), server)
+        fs::write(self.folder.path().join("kdc.conf"), server)?;
+        Ok(())
     }
 
     /// The file for `KRB5_CONFIG`, and for Java's `java.security.krb5.conf`.
@@ -119,25 +121,22 @@ impl Kerberos {
     ///
     /// # Errors
     /// They are there already.
-    pub fn keytab(&self, name: &str, lifetime: Duration) -> Outcome<PathBuf> {
+    pub fn keytab(&self, name: &str, lifetime: Duration) -> Result<PathBuf> {
         let file = self.folder.path().join(name.replace('/', "-") + ".keytab");
         let lifetime = format!("{} seconds", lifetime.as_secs());
         let make = ["addprinc", "-randkey", "-maxlife", &lifetime, name];
         run(self.command("kadmin.local")?.args(make))?;
         let mut export = self.command("kadmin.local")?;
         run(export.args(["ktadd", "-k"]).arg(&file).arg(name))?;
-        if file.is_file() {
-            Ok(file)
-        } else {
-            Err(trouble(format!("Kerberos gave no key of {name}")))
-        }
+        ensure!(file.is_file(), "Kerberos gave no key of {name}");
+        Ok(file)
     }
 
     /// Logs in as somebody: a file with the ticket, for `KRB5CCNAME`.
     ///
     /// # Errors
     /// The key is not theirs, or the centre is away.
-    pub fn ticket(&self, name: &str, keytab: &Path) -> Outcome<PathBuf> {
+    pub fn ticket(&self, name: &str, keytab: &Path) -> Result<PathBuf> {
         let cache = self.folder.path().join(name.replace('/', "-") + ".ticket");
         let mut kinit = self.command("kinit")?;
         kinit.arg("-c").arg(&cache).arg("-kt").arg(keytab).arg(name);
@@ -149,7 +148,7 @@ impl Kerberos {
     ///
     /// # Errors
     /// It was called before.
-    pub fn require_logins(&self, options: &mut Options) -> Outcome<PathBuf> {
+    pub fn require_logins(&self, options: &mut Options) -> Result<PathBuf> {
         let keytab = self.keytab("HTTP/localhost", Duration::from_secs(3600))?;
         options.extra += &format!("doyen.access.spnego-keytab = {keytab:?}\n");
         for (name, path) in [
@@ -166,13 +165,13 @@ impl Kerberos {
     ///
     /// # Errors
     /// It does not run.
-    pub fn fault(&mut self, fault: Fault) -> Outcome<()> {
+    pub fn fault(&mut self, fault: Fault) -> Result<()> {
         let running = self.running.as_mut();
-        let running = running.ok_or_else(|| trouble("Kerberos does not run"))?;
+        let running = running.context("Kerberos does not run")?;
         running.send(fault)
     }
 
-    fn command(&self, program: &str) -> Outcome<Command> {
+    fn command(&self, program: &str) -> Result<Command> {
         let mut command = tool(PACKAGE, program, &mut |_| ())?.command();
         command
             .env("KRB5_CONFIG", self.config())

@@ -2,8 +2,9 @@
 
 use super::jars::{Jar, fetch};
 use crate::http::{Call, Client};
+use crate::ports;
 use crate::running::{Running, run};
-use crate::{Outcome, ports};
+use anyhow::Result;
 use serde_json::Value;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -34,7 +35,7 @@ impl Keycloak {
     ///
     /// # Errors
     /// It cannot be fetched, or does not start.
-    pub async fn start(folder: &Path, realm: &Value) -> Outcome<Self> {
+    pub async fn start(folder: &Path, realm: &Value) -> Result<Self> {
         let archive = fetch(&[DISTRIBUTION], &mut |text| eprintln!("{text}"))?;
         let (home, name) = (
             folder.join("keycloak"),

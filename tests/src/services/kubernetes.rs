@@ -2,8 +2,9 @@
 //! a pod stays `Pending` until a test writes its status.
 
 use super::{Kept, conda};
+use crate::ports;
 use crate::running::Running;
-use crate::{Outcome, ports, trouble};
+use anyhow::{Result, anyhow, ensure};
 use reqwest::{Certificate, Client, Method};
 use serde_json::Value;
 use std::fs;
@@ -41,7 +42,7 @@ struct Admin {
 ///
 /// # Errors
 /// Those of [`conda::program`].
-pub fn programs(say: &mut dyn FnMut(&str)) -> Outcome<[PathBuf; 2]> {
+pub fn programs(say: &mut dyn FnMut(&str)) -> Result<[PathBuf; 2]> {
     Ok([
         conda::program(ETCD_PACKAGE, "etcd", say)?,
         conda::program(SERVER_PACKAGE, "kube-apiserver", say)?,
@@ -53,7 +54,7 @@ impl Kubernetes {
     ///
     /// # Errors
     /// They cannot be installed, or do not come up.
-    pub async fn start(folder: &Path, say: &mut dyn FnMut(&str)) -> Outcome<Self> {
+    pub async fn start(folder: &Path, say: &mut dyn FnMut(&str)) -> Result<Self> {
         let [etcd, api_server] = programs(say)?;
         say("starting etcd and the API server");
         write_credentials(folder)?;
@@ -124,7 +125,7 @@ impl Kubernetes {
     ///
     /// # Errors
     /// No answer, or one that is not a success.
-    pub async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Outcome<Value> {
+    pub async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
         self.admin.call(method, path, body).await
     }
 
@@ -143,8 +144,8 @@ impl Admin {
         self.folder.join("certs/apiserver.crt")
     }
 
-    async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Outcome<Value> {
-        let failed = |error: reqwest::Error| trouble(format!("{path}: {error:?}"));
+    async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
+        let failed = |error: reqwest::Error| anyhow!("{path}: {error:?}");
         let roots = Certificate::from_pem_bundle(&fs::read(self.ca_file())?).map_err(failed)?;
         let client = Client::builder().no_proxy().tls_certs_only(roots);
         let client = client.timeout(Duration::from_secs(30)).build();
@@ -159,9 +160,7 @@ impl Admin {
         }
         let response = request.send().await.map_err(failed)?;
         let (status, text) = (response.status(), response.text().await.map_err(failed)?);
-        if !status.is_success() {
-            return Err(trouble(format!("{method} {path}: {status} {text}")));
-        }
+        ensure!(status.is_success(), "{method} {path}: {status} {text}");
         Ok(serde_json::from_str(&text).unwrap_or_default())
     }
 }
@@ -171,8 +170,8 @@ fn token_file(folder: &Path, user: &str) -> PathBuf {
 }
 
 /// The key for service accounts, and a random token for each user.
-fn write_credentials(folder: &Path) -> Outcome<()> {
-    let key = rcgen::KeyPair::generate().map_err(|error| trouble(error.to_string()))?;
+fn write_credentials(folder: &Path) -> Result<()> {
+    let key = rcgen::KeyPair::generate()?;
     fs::write(folder.join("accounts.key"), key.serialize_pem())?;
     fs::write(folder.join("accounts.pub"), key.public_key_pem())?;
     let mut tokens = String::new();
@@ -181,5 +180,6 @@ fn write_credentials(folder: &Path) -> Outcome<()> {
         fs::write(token_file(folder, user), token.trim())?;
         tokens.push_str(&format!("{},{user},{user},{group}\n", token.trim()));
     }
-    fs::write(folder.join("tokens.csv"), tokens)
+    fs::write(folder.join("tokens.csv"), tokens)?;
+    Ok(())
 }

@@ -2,8 +2,9 @@
 
 use super::debian::tool;
 use crate::certificates::Issued;
+use crate::ports;
 use crate::running::{Running, run};
-use crate::{Outcome, ports};
+use anyhow::Result;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -28,7 +29,7 @@ impl OpenLdap {
     ///
     /// # Errors
     /// It cannot be fetched, or refuses the entries.
-    pub async fn start(folder: &Path, entries: &str, certificate: &Issued) -> Outcome<Self> {
+    pub async fn start(folder: &Path, entries: &str, certificate: &Issued) -> Result<Self> {
         let slapd = tool("slapd", "slapd", &mut |text| eprintln!("{text}"))?;
         // The program is `ROOT/usr/sbin/slapd`.
         let root = slapd.program().ancestors().nth(3).unwrap_or(Path::new("/"));

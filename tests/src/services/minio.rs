@@ -2,8 +2,9 @@
 
 use super::conda;
 use crate::http::{Call, Client};
+use crate::ports;
 use crate::running::Running;
-use crate::{Outcome, ports};
+use anyhow::Result;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -34,7 +35,7 @@ impl Minio {
     ///
     /// # Errors
     /// It cannot be installed, or does not come up.
-    pub async fn start() -> Outcome<Self> {
+    pub async fn start() -> Result<Self> {
         let program = conda::program(PACKAGE, "minio", &mut |_| ())?;
         let folder = tempfile::Builder::new().prefix("doyen-minio-").tempdir()?;
         let data = folder.path().join("data");

@@ -25,7 +25,8 @@ pub mod yarn;
 pub mod zookeeper;
 
 use crate::running::{Fault, Running, send, tail};
-use crate::{Outcome, procfs, trouble, wait};
+use crate::{procfs, wait};
+use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -61,11 +62,11 @@ impl Kept {
     ///
     /// # Errors
     /// Why not.
-    pub async fn listens(&self) -> Outcome<SocketAddr> {
+    pub async fn listens(&self) -> Result<SocketAddr> {
         let place = self.address.rsplit('/').next().unwrap_or_default();
         let place = place
             .parse()
-            .map_err(|_| trouble(format!("no address: {}", self.address)))?;
+            .with_context(|| format!("no address: {}", self.address))?;
         listens(place).await?;
         Ok(place)
     }
@@ -74,7 +75,7 @@ impl Kept {
     ///
     /// # Errors
     /// It does not end.
-    pub async fn end(&self, folder: &Path) -> Outcome<()> {
+    pub async fn end(&self, folder: &Path) -> Result<()> {
         let folder = folder.display().to_string();
         if !procfs::is_alive(self.pid) || !procfs::command_line(self.pid).contains(&folder) {
             return Ok(());
@@ -97,12 +98,12 @@ impl Kept {
 ///
 /// # Errors
 /// Why not.
-pub async fn listens(address: SocketAddr) -> Outcome<()> {
+pub async fn listens(address: SocketAddr) -> Result<()> {
     let connected = tokio::time::timeout(Duration::from_secs(1), TcpStream::connect(address));
     match connected.await {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(error)) => Err(trouble(format!("{address}: {error}"))),
-        Err(_) => Err(trouble(format!("{address} does not answer"))),
+        Ok(Err(error)) => bail!("{address}: {error}"),
+        Err(_) => bail!("{address} does not answer"),
     }
 }
 
@@ -110,14 +111,9 @@ pub async fn listens(address: SocketAddr) -> Outcome<()> {
 ///
 /// # Errors
 /// Not in time, or it has ended: with its last words.
-pub async fn serving<F>(
-    what: &str,
-    server: &mut Running,
-    limit: Duration,
-    mut ask: F,
-) -> Outcome<()>
+pub async fn serving<F>(what: &str, server: &mut Running, limit: Duration, mut ask: F) -> Result<()>
 where
-    F: AsyncFnMut() -> Outcome<()>,
+    F: AsyncFnMut() -> Result<()>,
 {
     let served = wait::until(&format!("{what} serves"), limit, async || {
         match server.ended() {
@@ -129,10 +125,10 @@ where
     let error = match served {
         Ok(None) => return Ok(()),
         Ok(Some(status)) => format!("{what} ended with {status}"),
-        Err(error) => error.to_string(),
+        Err(error) => format!("{error:#}"),
     };
     let said = format!("{}\n{}", server.stdout(), server.stderr());
-    Err(trouble(format!("{error}\n{}", tail(said.trim_end(), 12))))
+    bail!("{error}\n{}", tail(said.trim_end(), 12))
 }
 
 /// [`java_program`]; `None` when it cannot be run.

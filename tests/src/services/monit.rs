@@ -3,9 +3,10 @@
 use super::Kept;
 use super::debian::{Tool, tool};
 use crate::hosts::Host;
+use crate::ports;
 use crate::program::{find_doyen, root};
 use crate::running::{Running, run};
-use crate::{Outcome, ports, trouble};
+use anyhow::{Result, ensure};
 use std::fs::{self, Permissions};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
@@ -35,7 +36,7 @@ impl Monit {
     ///
     /// # Errors
     /// It cannot be had, or refuses a file.
-    pub async fn start(host: &Host, folder: &Path, say: &mut dyn FnMut(&str)) -> Outcome<Self> {
+    pub async fn start(host: &Host, folder: &Path, say: &mut dyn FnMut(&str)) -> Result<Self> {
         let tool = tool("monit", "monit", say)?;
         fs::create_dir_all(folder.join("conf.d"))?;
         let port = ports::free(1)?[0];
@@ -79,7 +80,7 @@ impl Monit {
     ///
     /// # Errors
     /// It refuses.
-    pub fn tell(&self, words: &[&str]) -> Outcome<String> {
+    pub fn tell(&self, words: &[&str]) -> Result<String> {
         run(self.command().args(words))
     }
 
@@ -107,7 +108,7 @@ impl Monit {
 ///
 /// # Panics
 /// There is no `doyen` program.
-pub fn shipped(folder: &Path, config: &Path, port: u16) -> Outcome<String> {
+pub fn shipped(folder: &Path, config: &Path, port: u16) -> Result<String> {
     let user = rustix::process::getuid().as_raw();
     let folder = folder.display();
     with(&[
@@ -122,12 +123,10 @@ pub fn shipped(folder: &Path, config: &Path, port: u16) -> Outcome<String> {
 
 /// The shipped file with these texts in place of others, addresses and paths, and nothing else
 /// changed.
-fn with(places: &[(&str, String)]) -> Outcome<String> {
+fn with(places: &[(&str, String)]) -> Result<String> {
     let mut text = fs::read_to_string(root().join(SHIPPED))?;
     for (shipped, here) in places {
-        if !text.contains(shipped) {
-            return Err(trouble(format!("{SHIPPED} has no `{shipped}`")));
-        }
+        ensure!(text.contains(shipped), "{SHIPPED} has no `{shipped}`");
         text = text.replace(shipped, here);
     }
     Ok(text)

@@ -2,9 +2,10 @@
 
 use super::debian::tool;
 use crate::fixtures::SOON;
+use crate::ports;
 use crate::program::root;
 use crate::running::Running;
-use crate::{Outcome, ports, trouble};
+use anyhow::{Result, bail};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -34,11 +35,7 @@ impl Nginx {
     ///
     /// # Errors
     /// It cannot be had, or refuses its configuration.
-    pub async fn start(
-        address: SocketAddr,
-        servers: &[SocketAddr],
-        folder: &Path,
-    ) -> Outcome<Self> {
+    pub async fn start(address: SocketAddr, servers: &[SocketAddr], folder: &Path) -> Result<Self> {
         let unused = SocketAddr::new(address.ip(), ports::free(1)?[0]);
         Self::start_with_ui((address, servers), (unused, servers), folder).await
     }
@@ -47,7 +44,7 @@ impl Nginx {
     ///
     /// # Errors
     /// As [`Self::start`].
-    pub async fn start_with_ui(http: Route<'_>, ui: Route<'_>, folder: &Path) -> Outcome<Self> {
+    pub async fn start_with_ui(http: Route<'_>, ui: Route<'_>, folder: &Path) -> Result<Self> {
         let shipped = fs::read_to_string(root().join("docs/deploy/nginx.conf"))?;
         let folder = folder.join("nginx");
         fs::create_dir_all(&folder)?;
@@ -67,7 +64,7 @@ impl Nginx {
 }
 
 /// The shipped file with other addresses and nothing else changed.
-fn configure(shipped: &str, http: Route<'_>, ui: Route<'_>) -> Outcome<String> {
+fn configure(shipped: &str, http: Route<'_>, ui: Route<'_>) -> Result<String> {
     let mut lines = Vec::new();
     for line in shipped.lines() {
         let Some((before, rest)) = line.split_once("127.0.0.1:") else {
@@ -81,7 +78,7 @@ fn configure(shipped: &str, http: Route<'_>, ui: Route<'_>) -> Outcome<String> {
             "8095" => &[ui.0],
             "8096" => ui.1,
             "8092" | "8093" | "8097" | "8098" => &[],
-            _ => return Err(trouble(format!("an unknown address in `{line}`"))),
+            _ => bail!("an unknown address in `{line}`"),
         };
         lines.extend(
             addresses

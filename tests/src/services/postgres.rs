@@ -3,7 +3,8 @@
 use super::debian::{Tool, tool, tool_below};
 use crate::certificates::Authority;
 use crate::running::{Running, run, tail};
-use crate::{Outcome, ports, trouble, wait};
+use crate::{ports, wait};
+use anyhow::{Result, anyhow, bail};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
@@ -31,7 +32,7 @@ pub struct Postgres {
 ///
 /// # Errors
 /// It is not installed and cannot be fetched, or does not run.
-pub fn initdb(say: &mut dyn FnMut(&str)) -> Outcome<Tool> {
+pub fn initdb(say: &mut dyn FnMut(&str)) -> Result<Tool> {
     let find = |root: &Path| {
         let versions = fs::read_dir(root.join("usr/lib/postgresql")).ok()?;
         let programs = versions.flatten().map(|one| one.path().join("bin/initdb"));
@@ -40,7 +41,7 @@ pub fn initdb(say: &mut dyn FnMut(&str)) -> Outcome<Tool> {
     let initdb = tool_below("postgresql", "initdb", &find, say)?;
     // What was unpacked below a folder of root's own is out of reach for who runs it.
     run(command(&initdb, "postgres", Path::new("/")).arg("--version"))
-        .map_err(|error| trouble(format!("{error}; remedy: apt-get install postgresql")))?;
+        .map_err(|error| anyhow!("{error:#}; remedy: apt-get install postgresql"))?;
     Ok(initdb)
 }
 
@@ -60,7 +61,7 @@ impl Postgres {
     ///
     /// # Errors
     /// It cannot be had, or does not come up; the failure shows its last words.
-    pub async fn start() -> Outcome<Self> {
+    pub async fn start() -> Result<Self> {
         let mut postgres = Self::empty(initdb(&mut |_| ())?)?;
         let mut init = postgres.command("initdb");
         init.args(["--username=doyen", "--auth=trust", "--encoding=UTF8"])
@@ -70,7 +71,7 @@ impl Postgres {
         Ok(postgres)
     }
 
-    fn empty(initdb: Tool) -> Outcome<Self> {
+    fn empty(initdb: Tool) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("doyen-pg-").tempdir()?;
         if is_root() {
             chown(folder.path(), Some(NOBODY), Some(NOBODY))?;
@@ -85,14 +86,12 @@ impl Postgres {
     }
 
     /// Runs the command that creates the data, then starts the server.
-    async fn create(&mut self, command: Command) -> Outcome<()> {
+    async fn create(&mut self, command: Command) -> Result<()> {
         let mut running = Running::start(command, self.folder.path(), "create")?;
         let ended = running.wait(UP_WITHIN).await?;
         if !ended.success() {
             let words = tail(&running.stderr(), 10);
-            return Err(trouble(format!(
-                "no database was created: {ended}\n{words}"
-            )));
+            bail!("no database was created: {ended}\n{words}");
         }
         self.restart().await
     }
@@ -101,7 +100,7 @@ impl Postgres {
     ///
     /// # Errors
     /// The server cannot be copied, or the standby does not come up.
-    pub async fn standby(&self, port: u16) -> Outcome<Self> {
+    pub async fn standby(&self, port: u16) -> Result<Self> {
         let mut standby = Self::empty(self.initdb.clone())?;
         let mut copy = standby.command("pg_basebackup");
         copy.args(["--checkpoint=fast", "--no-sync", "--write-recovery-conf"])
@@ -115,7 +114,7 @@ impl Postgres {
     ///
     /// # Errors
     /// It does not come up, or does not become synchronous.
-    pub async fn synchronous_standby(&self, port: u16) -> Outcome<Self> {
+    pub async fn synchronous_standby(&self, port: u16) -> Result<Self> {
         // Copied first, so that it waits for no standby itself once it is promoted.
         let standby = self.standby(port).await?;
         self.sql("ALTER SYSTEM SET synchronous_standby_names = '*'")?;
@@ -123,7 +122,7 @@ impl Postgres {
         self.sql("ALTER SYSTEM SET wal_keep_size = '256MB'")?;
         self.sql("SELECT pg_reload_conf()")?;
         let query = "SELECT 1 / count(*) FROM pg_stat_replication WHERE sync_state = 'sync'";
-        let is_synchronous = async || self.sql(query).map_err(|error| error.to_string());
+        let is_synchronous = async || self.sql(query);
         wait::until("the standby is synchronous", UP_WITHIN, is_synchronous).await?;
         Ok(standby)
     }
@@ -132,18 +131,18 @@ impl Postgres {
     ///
     /// # Errors
     /// What `psql` says.
-    pub fn backends(&self, condition: &str) -> Outcome<usize> {
+    pub fn backends(&self, condition: &str) -> Result<usize> {
         let count = self.query(&format!(
             "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'doyen' AND ({condition})"
         ))?;
-        count.trim().parse().map_err(std::io::Error::other)
+        Ok(count.trim().parse()?)
     }
 
     /// Starts PgBouncer before this server, with a `pool_mode`; returns it and its port.
     ///
     /// # Errors
     /// It cannot be had, or does not come up.
-    pub async fn pgbouncer(&self, mode: &str) -> Outcome<(Running, u16)> {
+    pub async fn pgbouncer(&self, mode: &str) -> Result<(Running, u16)> {
         self.pgbouncer_with(mode, "").await
     }
 
@@ -151,7 +150,7 @@ impl Postgres {
     ///
     /// # Errors
     /// It cannot be had, or does not come up.
-    pub async fn pgbouncer_with(&self, mode: &str, lines: &str) -> Outcome<(Running, u16)> {
+    pub async fn pgbouncer_with(&self, mode: &str, lines: &str) -> Result<(Running, u16)> {
         let pgbouncer = tool("pgbouncer", "pgbouncer", &mut |_| ())?;
         let (port, folder) = (ports::free(1)?[0], self.folder.path());
         let name = format!("pgbouncer-{port}");
@@ -183,14 +182,14 @@ impl Postgres {
     ///
     /// # Errors
     /// It does not come up.
-    pub async fn restart(&mut self) -> Outcome<()> {
+    pub async fn restart(&mut self) -> Result<()> {
         wait::until("PostgreSQL takes connections", UP_WITHIN, async || {
             // After a kill the data are in use until the last child has ended.
             let running = self.running.as_mut().map(Running::ended);
             if !matches!(running, Some(Ok(None))) {
-                self.running = Some(self.launch().map_err(|error| error.to_string())?);
+                self.running = Some(self.launch()?);
             }
-            self.sql("").map_err(|error| error.to_string())
+            self.sql("")
         })
         .await
     }
@@ -199,7 +198,7 @@ impl Postgres {
     ///
     /// # Errors
     /// The files cannot be written, or it does not come up.
-    pub async fn use_tls(&mut self, authority: &Authority, rules: &str) -> Outcome<()> {
+    pub async fn use_tls(&mut self, authority: &Authority, rules: &str) -> Result<()> {
         let issued = authority.issue("postgres")?;
         for (from, name) in [
             (&*issued.certificate_file, "server.crt"),
@@ -224,7 +223,7 @@ impl Postgres {
     ///
     /// # Errors
     /// What `psql` says.
-    pub fn set_password(&self, role: &str, password: &str) -> Outcome<()> {
+    pub fn set_password(&self, role: &str, password: &str) -> Result<()> {
         let file = self.data().join("pg_hba.conf");
         let rules = fs::read_to_string(&file)?;
         let rule = format!("host all {role} all scram-sha-256\n");
@@ -242,7 +241,7 @@ impl Postgres {
     ///
     /// # Errors
     /// It does not come up.
-    pub async fn set_max_connections(&mut self, count: u32) -> Outcome<()> {
+    pub async fn set_max_connections(&mut self, count: u32) -> Result<()> {
         self.sql(&format!("ALTER SYSTEM SET max_connections = {count}"))?;
         self.kill();
         self.restart().await
@@ -252,7 +251,7 @@ impl Postgres {
     ///
     /// # Errors
     /// What `psql` says.
-    pub fn sql(&self, text: &str) -> Outcome<()> {
+    pub fn sql(&self, text: &str) -> Result<()> {
         self.query(text).map(drop)
     }
 
@@ -260,7 +259,7 @@ impl Postgres {
     ///
     /// # Errors
     /// What `psql` says.
-    pub fn query(&self, text: &str) -> Outcome<String> {
+    pub fn query(&self, text: &str) -> Result<String> {
         let mut psql = self.command("psql");
         psql.args(["--tuples-only", "--no-align"]);
         psql.args(["--no-psqlrc", "--set=ON_ERROR_STOP=1", "--command", text]);
@@ -281,7 +280,7 @@ impl Postgres {
         self.running = None;
     }
 
-    fn launch(&self) -> Outcome<Running> {
+    fn launch(&self) -> Result<Running> {
         let mut command = self.command("postgres");
         let port = self.port.to_string();
         command.arg("-D").arg(self.data());

@@ -1,6 +1,6 @@
 //! A TCP proxy that can hang, lose answers and cut: what a network does to a connection.
 
-use crate::Outcome;
+use anyhow::Result;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,7 +38,7 @@ impl Proxy {
     ///
     /// # Errors
     /// No port is free.
-    pub async fn start(server: SocketAddr) -> Outcome<Self> {
+    pub async fn start(server: SocketAddr) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
         let (way, ways) = watch::channel(Way::Open);

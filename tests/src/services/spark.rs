@@ -4,8 +4,9 @@ use super::Kept;
 use crate::api::Api;
 use crate::hosts::Host;
 use crate::http::{Call, Client};
+use crate::ports;
 use crate::running::{Running, run};
-use crate::{Outcome, ports, trouble};
+use anyhow::{Result, bail, ensure};
 use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
@@ -60,7 +61,7 @@ impl Standalone {
     ///
     /// # Errors
     /// That Python has no PySpark, there is no Java, or a server does not come up.
-    pub async fn start(python: &Path, host: &Host, folder: &Path) -> Outcome<Self> {
+    pub async fn start(python: &Path, host: &Host, folder: &Path) -> Result<Self> {
         Self::start_with(python, host, folder, &[]).await
     }
 
@@ -73,7 +74,7 @@ impl Standalone {
         host: &Host,
         folder: &Path,
         variables: &[(String, String)],
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         let master = Master::start(python, host, folder, Ports::free()?, None).await?;
         let address = Master::url(&[&master]);
         let worker = Worker::start_with(python, host, folder, (&address, 2), variables).await?;
@@ -106,7 +107,7 @@ impl Ports {
     ///
     /// # Errors
     /// The system has none left.
-    pub fn free() -> Outcome<Self> {
+    pub fn free() -> Result<Self> {
         let free = ports::free(3)?;
         Ok(Self {
             rpc: free[0],
@@ -134,7 +135,7 @@ impl Master {
         folder: &Path,
         ports: Ports,
         zookeeper: Option<&str>,
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         Self::start_at(python, (host, host.address()), folder, ports, zookeeper).await
     }
 
@@ -148,7 +149,7 @@ impl Master {
         folder: &Path,
         ports: Ports,
         zookeeper: Option<&str>,
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         let rest = ports.rest;
         let mut options =
             format!("-Dspark.master.rest.enabled=true -Dspark.master.rest.port={rest}");
@@ -201,7 +202,7 @@ impl Master {
     ///
     /// # Errors
     /// It does not answer.
-    pub async fn overview(&self) -> Outcome<Value> {
+    pub async fn overview(&self) -> Result<Value> {
         Ok(self.ui().get("/json/").await?.expect(&[200])?.json())
     }
 
@@ -209,7 +210,7 @@ impl Master {
     ///
     /// # Errors
     /// It does not answer.
-    pub async fn kill_driver(&self, id: &str) -> Outcome<()> {
+    pub async fn kill_driver(&self, id: &str) -> Result<()> {
         let call = Call::post(format!("/v1/submissions/kill/{id}"), "");
         let reply = Client::new(self.rest_address()).call(call).await?;
         reply.expect(&[200]).map(drop)
@@ -227,7 +228,7 @@ impl Worker {
         folder: &Path,
         url: &str,
         cores: u32,
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         Self::start_with(python, host, folder, (url, cores), &[]).await
     }
 
@@ -237,7 +238,7 @@ impl Worker {
         folder: &Path,
         (url, cores): (&str, u32),
         variables: &[(String, String)],
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         let (address, port) = (host.address(), ports::free(1)?[0]);
         let mut command = daemon(python, (host, address), folder, "worker.Worker", "")?;
         command.args(["--webui-port", &port.to_string()]);
@@ -270,7 +271,7 @@ fn daemon(
     folder: &Path,
     class: &str,
     options: &str,
-) -> Outcome<Command> {
+) -> Result<Command> {
     let home = home(python)?;
     // The folder also marks them as ours in their command lines.
     let options = format!(
@@ -289,25 +290,22 @@ fn daemon(
     Ok(command)
 }
 
-async fn look(page: &Api, good: impl Fn(&Value) -> bool) -> Outcome<()> {
+async fn look(page: &Api, good: impl Fn(&Value) -> bool) -> Result<()> {
     let reply = page.get("/json/").await?;
-    if good(&reply.json()) {
-        Ok(())
-    } else {
-        Err(trouble(reply.brief()))
-    }
+    ensure!(good(&reply.json()), reply.brief());
+    Ok(())
 }
 
 /// The folder of the PySpark that this Python imports.
 ///
 /// # Errors
 /// It imports none, or one without Spark.
-pub fn home(python: &Path) -> Outcome<PathBuf> {
+pub fn home(python: &Path) -> Result<PathBuf> {
     let script = "import os, pyspark; print(os.path.dirname(pyspark.__file__))";
     let said = run(Command::new(python).args(["-c", script]))?;
     let home = PathBuf::from(said.trim());
     if home.join("bin/spark-class").is_file() {
         return Ok(home);
     }
-    Err(trouble(format!("no spark-class in {}", home.display())))
+    bail!("no spark-class in {}", home.display())
 }

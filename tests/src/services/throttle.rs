@@ -1,7 +1,7 @@
 //! A proxy that makes a store small. The requests of all connections wait in one queue, and leave
 //! it at a fixed rate. Responses and events pass at once.
 
-use crate::{Outcome, trouble};
+use anyhow::{Result, bail};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -49,7 +49,7 @@ impl Protocol {
         self,
         client: &mut (impl AsyncRead + Unpin),
         is_first: bool,
-    ) -> Outcome<(Class, Vec<u8>)> {
+    ) -> Result<(Class, Vec<u8>)> {
         let mut bytes = Vec::new();
         if self == Self::Postgres && !is_first {
             bytes.push(client.read_u8().await?);
@@ -59,7 +59,7 @@ impl Protocol {
         // PostgreSQL's length includes itself.
         let length = length.saturating_sub(if self == Self::Postgres { 4 } else { 0 }) as usize;
         if length > MESSAGE_BYTES_MAX {
-            return Err(trouble(format!("a message of {length} bytes")));
+            bail!("a message of {length} bytes");
         }
         let head = bytes.len();
         bytes.resize(head + length, 0);
@@ -114,7 +114,7 @@ impl Throttle {
     ///
     /// # Errors
     /// No port is free.
-    pub async fn listen(&mut self, protocol: Protocol, store: SocketAddr) -> Outcome<SocketAddr> {
+    pub async fn listen(&mut self, protocol: Protocol, store: SocketAddr) -> Result<SocketAddr> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
         let queue = self.queue.clone();
@@ -137,7 +137,7 @@ impl Throttle {
     ///
     /// # Errors
     /// There is no such socket.
-    pub fn replace_socket(&mut self, socket: &Path) -> Outcome<()> {
+    pub fn replace_socket(&mut self, socket: &Path) -> Result<()> {
         let store = socket.with_extension("store");
         let proxy = socket.with_extension("proxy");
         // The path never vanishes, or the store would create it again.
@@ -196,7 +196,7 @@ async fn relay<S: AsyncRead + AsyncWrite>(
     client: S,
     store: S,
     queue: mpsc::Sender<Message>,
-) -> Outcome<()> {
+) -> Result<()> {
     let (from_client, mut to_client) = tokio::io::split(client);
     let (mut from_store, mut to_store) = tokio::io::split(store);
     let (connection, mut passed) = mpsc::channel::<Vec<u8>>(QUEUE_MAX);
@@ -227,7 +227,7 @@ async fn relay<S: AsyncRead + AsyncWrite>(
     tokio::select! {
         biased;
         () = queue.closed() => Ok(()),
-        ended = tokio::io::copy(&mut from_store, &mut to_client) => ended.map(drop),
+        ended = tokio::io::copy(&mut from_store, &mut to_client) => Ok(ended.map(drop)?),
         ended = forward => ended,
         ended = enqueue => ended,
     }

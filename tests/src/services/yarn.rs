@@ -5,7 +5,8 @@ use super::{Kept, jars};
 use crate::api::Api;
 use crate::http::{Call, Client};
 use crate::running::Running;
-use crate::{Outcome, leftovers, ports, trouble};
+use crate::{leftovers, ports};
+use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use serde_json::Value;
 use std::fs;
@@ -53,7 +54,7 @@ impl Yarn {
     ///
     /// # Errors
     /// No Java, no network for the first fetch, or a server does not come up.
-    pub async fn start(folder: &Path, say: &mut dyn FnMut(&str)) -> Outcome<Self> {
+    pub async fn start(folder: &Path, say: &mut dyn FnMut(&str)) -> Result<Self> {
         Self::start_with(folder, &Options::default(), say).await
     }
 
@@ -65,11 +66,11 @@ impl Yarn {
         folder: &Path,
         options: &Options,
         say: &mut dyn FnMut(&str),
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         let java_home = java_home()?;
         let mut class_path = vec![folder.join("conf")];
         class_path.extend(jars::fetch(&listed(JARS), say)?);
-        let class_path = std::env::join_paths(class_path).map_err(|e| trouble(e.to_string()))?;
+        let class_path = std::env::join_paths(class_path)?;
         let [manager, node] = configure(folder, &options.properties)?;
         let mut yarn = Self {
             folder: folder.to_owned(),
@@ -101,10 +102,8 @@ impl Yarn {
             let mut running = Running::start(command, folder, name)?;
             super::serving(class, &mut running, UP_WITHIN, async || {
                 let metrics = yarn.metrics().await?;
-                let is_up = metrics["activeNodes"] == nodes;
-                is_up
-                    .then_some(())
-                    .ok_or_else(|| trouble(metrics.to_string()))
+                ensure!(metrics["activeNodes"] == nodes, "{metrics}");
+                Ok(())
             })
             .await?;
             yarn.servers.push((name, address, running));
@@ -122,7 +121,7 @@ impl Yarn {
     ///
     /// # Errors
     /// It does not answer.
-    pub async fn metrics(&self) -> Outcome<Value> {
+    pub async fn metrics(&self) -> Result<Value> {
         let reply = self.api.get("/ws/v1/cluster/metrics").await?;
         Ok(reply.expect(&[200])?.json()["clusterMetrics"].take())
     }
@@ -131,7 +130,7 @@ impl Yarn {
     ///
     /// # Errors
     /// It does not answer.
-    pub async fn applications(&self) -> Outcome<Vec<Value>> {
+    pub async fn applications(&self) -> Result<Vec<Value>> {
         let path = format!("/ws/v1/cluster/apps?user.name={OPERATOR}");
         let reply = self.api.get(path).await?.expect(&[200])?;
         let reports = reply.json()["apps"]["app"].as_array().cloned();
@@ -144,7 +143,7 @@ impl Yarn {
     ///
     /// # Errors
     /// The ResourceManager refuses.
-    pub async fn kill(&self, id: &str) -> Outcome<()> {
+    pub async fn kill(&self, id: &str) -> Result<()> {
         let path = format!("/ws/v1/cluster/apps/{id}/state?user.name={OPERATOR}");
         let mut call = Call::new(Method::PUT, path).header("content-type", "application/json");
         call.body = r#"{"state": "KILLED"}"#.into();
@@ -176,19 +175,19 @@ impl Drop for Yarn {
 }
 
 /// The NodeManager starts containers with `$JAVA_HOME/bin/java`.
-fn java_home() -> Outcome<PathBuf> {
-    let missing = || trouble("YARN needs Java 17: apt-get install openjdk-17-jre-headless");
-    let java = super::java().ok_or_else(missing)?;
+fn java_home() -> Result<PathBuf> {
+    let missing = "YARN needs Java 17: apt-get install openjdk-17-jre-headless";
+    let java = super::java().context(missing)?;
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut programs = std::env::split_paths(&path).map(|folder| folder.join(&java));
     let program = programs.find(|program| program.is_file());
-    let program = fs::canonicalize(program.ok_or_else(missing)?)?;
+    let program = fs::canonicalize(program.context(missing)?)?;
     let home = program.ancestors().nth(2).map(Path::to_owned);
-    home.ok_or_else(missing)
+    home.context(missing)
 }
 
 /// Writes the configuration. Returns the web addresses of ResourceManager and NodeManager.
-fn configure(folder: &Path, more: &[(String, String)]) -> Outcome<[SocketAddr; 2]> {
+fn configure(folder: &Path, more: &[(String, String)]) -> Result<[SocketAddr; 2]> {
     let listeners = [
         (RESOURCE_MANAGER, "webapp.address"),
         (NODE_MANAGER, "webapp.address"),

@@ -5,8 +5,9 @@ pub mod secured;
 use super::Kept;
 use super::jars::{self, Jar};
 use crate::hosts::Host;
+use crate::ports;
 use crate::running::{Fault, Running, tail};
-use crate::{Outcome, ports, trouble};
+use anyhow::{Context, Result};
 use secured::{NETTY, Secured};
 use std::fs;
 use std::net::SocketAddr;
@@ -136,13 +137,11 @@ impl ZooKeeper {
     ///
     /// # Errors
     /// No Java, no network for the first fetch, or a server that does not come up.
-    pub async fn start(options: Options, say: &mut dyn FnMut(&str)) -> Outcome<Self> {
-        let java = super::java().ok_or_else(|| {
-            trouble(
-                "ZooKeeper needs Java 8 or later: install one (Debian: `apt install \
+    pub async fn start(options: Options, say: &mut dyn FnMut(&str)) -> Result<Self> {
+        let java = super::java().context(
+            "ZooKeeper needs Java 8 or later: install one (Debian: `apt install \
                  openjdk-17-jre-headless`) or set JAVA_HOME",
-            )
-        })?;
+        )?;
         let release: &[Jar] = if options.is_old { &OLD } else { &CURRENT };
         let netty: &[Jar] = if options.is_secured { &NETTY } else { &[] };
         let wanted: Vec<Jar> = release.iter().chain(&SLF4J).chain(netty).copied().collect();
@@ -198,7 +197,7 @@ impl ZooKeeper {
     ///
     /// # Errors
     /// It cannot be started.
-    pub fn restart(&mut self, index: usize) -> Outcome<()> {
+    pub fn restart(&mut self, index: usize) -> Result<()> {
         let server = &mut self.servers[index];
         let mut command = server.host.command(&self.java);
         if server.secured.is_some() {
@@ -226,7 +225,7 @@ impl ZooKeeper {
     ///
     /// # Errors
     /// It cannot be had, or fails.
-    pub async fn command_line(&self, lines: &str) -> Outcome<()> {
+    pub async fn command_line(&self, lines: &str) -> Result<()> {
         let more = jars::fetch(&[&[COMMAND_LINE], &NETTY[..]].concat(), &mut |_| ())?;
         let more: String = more
             .iter()
@@ -248,17 +247,17 @@ impl ZooKeeper {
         let output = timeout(UP_WITHIN, output).await??;
         let errors = String::from_utf8_lossy(&output.stderr);
         let succeeded = output.status.success().then_some(());
-        succeeded.ok_or_else(|| trouble(format!("zkCli: {}", tail(&errors, 8))))
+        succeeded.with_context(|| format!("zkCli: {}", tail(&errors, 8)))
     }
 
     /// Signals a server.
     ///
     /// # Errors
     /// It does not run.
-    pub fn fault(&mut self, index: usize, fault: Fault) -> Outcome<()> {
+    pub fn fault(&mut self, index: usize, fault: Fault) -> Result<()> {
         let running = self.servers[index].running.as_mut();
         running
-            .ok_or_else(|| trouble("this ZooKeeper server does not run"))?
+            .context("this ZooKeeper server does not run")?
             .send(fault)
     }
 
@@ -284,7 +283,7 @@ impl ZooKeeper {
     ///
     /// # Errors
     /// Not in time, or a server has ended; the failure shows its last words.
-    pub async fn wait_ready(&mut self) -> Outcome<()> {
+    pub async fn wait_ready(&mut self) -> Result<()> {
         for server in &mut self.servers {
             let Some(running) = &mut server.running else {
                 continue;
@@ -293,7 +292,7 @@ impl ZooKeeper {
             super::serving("ZooKeeper", running, UP_WITHIN, async || {
                 let mode = mode(address).await;
                 mode.map(drop)
-                    .ok_or_else(|| trouble(format!("no mode at {address}")))
+                    .with_context(|| format!("no mode at {address}"))
             })
             .await?;
         }
@@ -321,14 +320,14 @@ pub async fn mode(server: SocketAddr) -> Option<String> {
         stream.write_all(b"srvr").await?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await?;
-        Outcome::Ok(answer)
+        anyhow::Ok(answer)
     };
     let answer = timeout(PROBE, ask).await.ok()?.ok()?;
     let mode = answer.lines().find_map(|line| line.strip_prefix("Mode: "));
     mode.map(str::to_owned)
 }
 
-fn configure(java: &Path, folder: &Path, options: &Options) -> Outcome<Vec<Server>> {
+fn configure(java: &Path, folder: &Path, options: &Options) -> Result<Vec<Server>> {
     let count = options.servers.max(1);
     let host = |index| options.hosts.get(index).cloned().unwrap_or(Host::local());
     // Of clients, of followers, of elections, of clients with TLS.

@@ -4,10 +4,11 @@ use super::history::intruders;
 use super::{InfrastructureFault, Site};
 use crate::events::Event;
 use crate::hosts::{Delay, Way};
+use crate::procfs;
 use crate::running::{Fault as Signal, run, send};
 use crate::services::hdfs::{Hdfs, Node};
 use crate::services::zookeeper::ZooKeeper;
-use crate::{Outcome, procfs, trouble};
+use anyhow::{Context, Result, bail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -121,7 +122,7 @@ impl Site {
     ///
     /// # Errors
     /// Not all come back in time.
-    pub async fn suffer(&mut self, fault: Fault, lasts: Duration) -> Outcome<Past> {
+    pub async fn suffer(&mut self, fault: Fault, lasts: Duration) -> Result<Past> {
         let servers = 0..self.cluster.len();
         let has_any = |drivers: &[u32]| !drivers.is_empty();
         let host = match fault.who() {
@@ -181,16 +182,16 @@ impl Site {
     }
 
     /// The first of these hosts whose drivers are as wanted.
-    fn host_among(&self, hosts: Range<usize>, is_wanted: fn(&[u32]) -> bool) -> Outcome<usize> {
+    fn host_among(&self, hosts: Range<usize>, is_wanted: fn(&[u32]) -> bool) -> Result<usize> {
         for host in hosts {
             if is_wanted(&self.drivers_on(host)?) {
                 return Ok(host);
             }
         }
-        Err(trouble("no host has the drivers that this fault needs"))
+        bail!("no host has the drivers that this fault needs")
     }
 
-    pub(super) fn drivers_on(&self, host: usize) -> Outcome<Vec<u32>> {
+    pub(super) fn drivers_on(&self, host: usize) -> Result<Vec<u32>> {
         let mut pids = self.network.processes(host)?;
         pids.retain(|pid| {
             procfs::arguments(*pid)
@@ -200,7 +201,7 @@ impl Site {
         Ok(pids)
     }
 
-    fn signal_drivers(&self, host: usize, signal: Signal) -> Outcome<()> {
+    fn signal_drivers(&self, host: usize, signal: Signal) -> Result<()> {
         for driver in self.drivers_on(host)? {
             // It may have ended meanwhile.
             let _ = send(driver, signal);
@@ -209,13 +210,13 @@ impl Site {
     }
 
     /// Resets the TCP connections from a host to another server's cluster port.
-    fn reset_connections(&self, from: usize, server: usize) -> Outcome<()> {
+    fn reset_connections(&self, from: usize, server: usize) -> Result<()> {
         let mut ss = self.network.host(from).command(Path::new("ss"));
         let address = self.cluster.server(server).address();
         run(ss.args(["--kill", "--tcp", "dst", &address])).map(drop)
     }
 
-    async fn begin(&mut self, fault: Fault, host: usize) -> Outcome<()> {
+    async fn begin(&mut self, fault: Fault, host: usize) -> Result<()> {
         let servers = self.cluster.len();
         let other = (host + 1) % servers;
         match fault {
@@ -255,19 +256,19 @@ impl Site {
         }
     }
 
-    pub(super) async fn power_off(&mut self, host: usize) -> Outcome<()> {
+    pub(super) async fn power_off(&mut self, host: usize) -> Result<()> {
         self.network.power_off(host)?;
         self.cluster.reap(host, DEAD_WITHIN).await.map(drop)
     }
 
-    fn zookeeper(&mut self) -> Outcome<&mut ZooKeeper> {
+    fn zookeeper(&mut self) -> Result<&mut ZooKeeper> {
         let zookeeper = self.zookeeper.as_mut();
-        zookeeper.ok_or_else(|| trouble("this site has no ZooKeeper"))
+        zookeeper.context("this site has no ZooKeeper")
     }
 
-    fn hdfs(&mut self) -> Outcome<&mut Hdfs> {
+    fn hdfs(&mut self) -> Result<&mut Hdfs> {
         let hdfs = self.hdfs.as_mut();
-        hdfs.ok_or_else(|| trouble("this site has no HDFS"))
+        hdfs.context("this site has no HDFS")
     }
 
     /// Epochs that more than one life of a server took, by what their logs say after the store had
@@ -275,7 +276,7 @@ impl Site {
     ///
     /// # Errors
     /// The store's log cannot be read.
-    pub fn double_holders(&self) -> Outcome<Vec<String>> {
+    pub fn double_holders(&self) -> Result<Vec<String>> {
         let servers = 0..self.cluster.len();
         let mut found = doubles(servers.flat_map(|index| self.cluster.events(index, 0.0)));
         if let Some(zookeeper) = &self.zookeeper {

@@ -3,7 +3,7 @@
 //! The log is a sequence of jute records, big-endian: a header of 16 bytes, then for each transaction a
 //! checksum, a length, the transaction and `B`; zeros fill the file.
 
-use crate::{Outcome, trouble};
+use anyhow::{Context, Result};
 use doyen_core::records::singleton::SingletonRecord;
 use std::fs;
 use std::path::Path;
@@ -29,7 +29,7 @@ struct Write {
 ///
 /// # Errors
 /// The log cannot be read.
-pub(super) fn intruders(data: &Path) -> Outcome<Vec<String>> {
+pub(super) fn intruders(data: &Path) -> Result<Vec<String>> {
     let mut logs = Vec::new();
     for entry in fs::read_dir(data.join("version-2"))? {
         let path = entry?.path();
@@ -83,7 +83,7 @@ fn record(data: &str) -> Option<(&str, &str)> {
 }
 
 /// The writes of each transaction in a log.
-fn transactions(log: &[u8]) -> Outcome<Vec<Vec<Write>>> {
+fn transactions(log: &[u8]) -> Result<Vec<Vec<Write>>> {
     let mut all = Vec::new();
     let mut rest = Jute(log.get(HEADER_BYTES..).unwrap_or_default());
     while rest.0.len() > 12 {
@@ -116,7 +116,7 @@ fn transactions(log: &[u8]) -> Outcome<Vec<Vec<Write>>> {
     Ok(all)
 }
 
-fn write(kind: i32, mut body: Jute<'_>) -> Outcome<Option<Write>> {
+fn write(kind: i32, mut body: Jute<'_>) -> Result<Option<Write>> {
     if kind != SET_DATA && !CREATES.contains(&kind) {
         return Ok(None);
     }
@@ -129,21 +129,20 @@ fn write(kind: i32, mut body: Jute<'_>) -> Outcome<Option<Write>> {
 struct Jute<'a>(&'a [u8]);
 
 impl<'a> Jute<'a> {
-    fn skip(&mut self, count: usize) -> Outcome<&'a [u8]> {
+    fn skip(&mut self, count: usize) -> Result<&'a [u8]> {
         let split = self.0.split_at_checked(count);
-        let (taken, rest) =
-            split.ok_or_else(|| trouble("ZooKeeper's log ends in a transaction"))?;
+        let (taken, rest) = split.context("ZooKeeper's log ends in a transaction")?;
         self.0 = rest;
         Ok(taken)
     }
 
-    fn int(&mut self) -> Outcome<i32> {
+    fn int(&mut self) -> Result<i32> {
         let bytes = self.skip(4)?.try_into();
         Ok(i32::from_be_bytes(bytes.unwrap_or_default()))
     }
 
     /// Bytes behind their number; -1 stands for none.
-    fn buffer(&mut self) -> Outcome<&'a [u8]> {
+    fn buffer(&mut self) -> Result<&'a [u8]> {
         let length = self.int()?;
         self.skip(usize::try_from(length).unwrap_or(0))
     }

@@ -2,7 +2,7 @@
 
 use crate::hosts::Host;
 use crate::services::spark::{Master, Ports, Worker};
-use crate::{Outcome, trouble};
+use anyhow::{Context, Result};
 use std::fs;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
@@ -34,7 +34,7 @@ impl SparkCluster {
     ///
     /// # Errors
     /// One of them does not come up.
-    pub async fn start(python: &Path, master: &Host, workers: &[Host]) -> Outcome<Self> {
+    pub async fn start(python: &Path, master: &Host, workers: &[Host]) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("doyen-spark-").tempdir()?;
         let master = Master::start(python, master, folder.path(), Ports::free()?, None).await?;
         let mut cluster = Self {
@@ -71,14 +71,14 @@ impl SparkCluster {
     ///
     /// # Errors
     /// The host had no worker, or the new one does not come up.
-    pub async fn restart_worker(&mut self, host: &Host) -> Outcome<()> {
+    pub async fn restart_worker(&mut self, host: &Host) -> Result<()> {
         let index = self.workers.iter().position(|(own, _)| own == host);
-        let index = index.ok_or_else(|| trouble(format!("{} has no worker", host.name())))?;
+        let index = index.with_context(|| format!("{} has no worker", host.name()))?;
         self.workers[index].1 = self.start_worker(host).await?;
         Ok(())
     }
 
-    async fn start_worker(&self, host: &Host) -> Outcome<Worker> {
+    async fn start_worker(&self, host: &Host) -> Result<Worker> {
         let folder = self.folder.path().join(host.name());
         fs::create_dir_all(&folder)?;
         Worker::start(&self.python, host, &folder, self.address(), CORES).await

@@ -3,7 +3,7 @@
 pub mod python;
 pub mod say;
 
-use crate::{Outcome, trouble};
+use anyhow::{Result, bail};
 use std::process::ExitCode;
 
 /// How a task ended.
@@ -24,12 +24,12 @@ impl Verdict {
 }
 
 /// Reports an error, which gets the code `on_error`.
-pub fn exit_code(outcome: Outcome<Verdict>, on_error: ExitCode) -> ExitCode {
+pub fn exit_code(outcome: Result<Verdict>, on_error: ExitCode) -> ExitCode {
     match outcome {
         Ok(Verdict::Good) => ExitCode::SUCCESS,
         Ok(Verdict::Bad) => ExitCode::FAILURE,
         Err(error) => {
-            say::note(format!("error: {error}"));
+            say::note(format!("error: {error:#}"));
             on_error
         }
     }
@@ -37,7 +37,7 @@ pub fn exit_code(outcome: Outcome<Verdict>, on_error: ExitCode) -> ExitCode {
 
 /// Runs to the end, or until Ctrl-C or SIGTERM, which end it as a failure: owners of processes and
 /// folders are dropped and clean up.
-pub fn block_on(work: impl Future<Output = Outcome<Verdict>>) -> Outcome<Verdict> {
+pub fn block_on(work: impl Future<Output = Result<Verdict>>) -> Result<Verdict> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
@@ -45,8 +45,8 @@ pub fn block_on(work: impl Future<Output = Outcome<Verdict>>) -> Outcome<Verdict
             tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
         tokio::select! {
             biased;
-            _ = tokio::signal::ctrl_c() => Err(trouble("interrupted")),
-            _ = terminate.recv() => Err(trouble("terminated")),
+            _ = tokio::signal::ctrl_c() => bail!("interrupted"),
+            _ = terminate.recv() => bail!("terminated"),
             outcome = work => outcome,
         }
     })

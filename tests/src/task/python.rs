@@ -1,10 +1,10 @@
 //! The Python environments that tests, the demo and the benchmarks need.
 
 use super::say::Step;
-use crate::Outcome;
 use crate::jvm::{JobApi, SCALA_EXAMPLES};
 use crate::needs::Need;
 use crate::running::run;
+use anyhow::Result;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -24,13 +24,13 @@ pub const CONNECT: Environment = Environment {
 ///
 /// # Errors
 /// Python is missing or pip fails: each with the remedy.
-pub fn install(environment: &Environment) -> Outcome<PathBuf> {
+pub fn install(environment: &Environment) -> Result<PathBuf> {
     if !environment.is_installed() {
         let Environment { title, folder, .. } = environment;
         let step = Step::begin(format!("install {title} in target/{folder}"));
         if let Err(error) = environment.install(&|line| step.progress(line)) {
             step.failed();
-            return Err(error);
+            return Err(error.into());
         }
         step.done("");
     }
@@ -41,7 +41,7 @@ pub fn install(environment: &Environment) -> Outcome<PathBuf> {
 ///
 /// # Errors
 /// Java or Python is missing or has the wrong version, or pip fails: each with the remedy.
-pub fn spark_python() -> Outcome<PathBuf> {
+pub fn spark_python() -> Result<PathBuf> {
     require_java()?;
     Ok(install(&PYSPARK)?.join("python"))
 }
@@ -50,7 +50,7 @@ pub fn spark_python() -> Outcome<PathBuf> {
 ///
 /// # Errors
 /// As [`spark_python`].
-pub fn connect_python() -> Outcome<PathBuf> {
+pub fn connect_python() -> Result<PathBuf> {
     Need::Java17.check(&mut |_| ())?;
     with_spark(&CONNECT, &spark_python()?)
 }
@@ -59,7 +59,7 @@ pub fn connect_python() -> Outcome<PathBuf> {
 ///
 /// # Errors
 /// As [`install`].
-pub fn with_spark(environment: &Environment, spark: &Path) -> Outcome<PathBuf> {
+pub fn with_spark(environment: &Environment, spark: &Path) -> Result<PathBuf> {
     let python = install(environment)?.join("python");
     let packages = |python: &Path| {
         let ask = "import sysconfig; print(sysconfig.get_path('purelib'))";
@@ -74,7 +74,7 @@ pub fn with_spark(environment: &Environment, spark: &Path) -> Outcome<PathBuf> {
 ///
 /// # Errors
 /// Its libraries cannot be fetched, or something does not compile.
-pub fn scala_examples(doyen: &Path, python: &Path) -> Outcome<Vec<u8>> {
+pub fn scala_examples(doyen: &Path, python: &Path) -> Result<Vec<u8>> {
     let step = Step::begin("install the job API (`doyen jvm install`)");
     let api = JobApi::without_archive(doyen, python)?;
     step.done("");

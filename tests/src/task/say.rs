@@ -1,7 +1,7 @@
 //! How work in progress is told: on standard error, with a moving line where that is a terminal and
 //! plain lines where it is not; results on standard output.
 
-use crate::Outcome;
+use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 use std::io::{IsTerminal, Write};
@@ -93,10 +93,7 @@ impl Step {
 ///
 /// # Errors
 /// Those of the work.
-pub async fn step<T>(
-    name: impl Into<String>,
-    work: impl Future<Output = Outcome<T>>,
-) -> Outcome<T> {
+pub async fn step<T>(name: impl Into<String>, work: impl Future<Output = Result<T>>) -> Result<T> {
     let step = Step::begin(name);
     match work.await {
         Ok(value) => {

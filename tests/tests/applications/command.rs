@@ -183,7 +183,11 @@ async fn settings_reach_spark_and_neither_secrets_nor_the_ui_are_exposed() {
     let said = running.stderr();
     let job = &said.split_once("submitted job ").unwrap().1[..36];
     let shown = wait::until("the UI's address", SOON, async || {
-        let report = site.api.job(job).await.map_err(|e| e.to_string())?;
+        let report = site
+            .api
+            .job(job)
+            .await
+            .map_err(|error| format!("{error:#}"))?;
         let is_shown = report["application"]["url"] == format!("http://127.0.0.1:{port}");
         is_shown.then(|| report.clone()).ok_or(report.to_string())
     });

@@ -61,7 +61,11 @@ impl Site {
     /// Ad-hoc contexts end by themselves.
     async fn stop(self, contexts: &[&str]) {
         let ended = wait::until("the ad-hoc contexts end", SOON, async || {
-            let live = self.api.get("/contexts").await.map_err(|e| e.to_string())?;
+            let live = self
+                .api
+                .get("/contexts")
+                .await
+                .map_err(|error| format!("{error:#}"))?;
             (live.json() == json!(contexts))
                 .then_some(())
                 .ok_or(live.text())

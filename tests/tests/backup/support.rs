@@ -171,7 +171,7 @@ pub(super) async fn until_status(api: &Api, call: &Call, status: u16) -> Value {
         let reply = api
             .call(call.clone())
             .await
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| format!("{error:#}"))?;
         (reply.status == status)
             .then(|| reply.json())
             .ok_or(reply.brief())

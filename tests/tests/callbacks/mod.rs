@@ -59,7 +59,7 @@ async fn submit(api: &Api, class: &str, url: &str) -> String {
 /// Waits until the job's callback has this status.
 async fn callback(api: &Api, job: &str, status: &str) -> Value {
     let found = wait::until(status, SOON, async || {
-        let report = api.job(job).await.map_err(|error| error.to_string())?;
+        let report = api.job(job).await.map_err(|error| format!("{error:#}"))?;
         assert!(report["callback"].is_object(), "{report}");
         match report["callback"]["status"] == status {
             true => Ok(report["callback"].clone()),

@@ -94,7 +94,12 @@ impl Lossy {
 
     async fn until(&self, path: &str, text: &str) {
         let shown = wait::until(text, SOON, async || {
-            let body = self.api.get(path).await.map_err(|e| e.to_string())?.text();
+            let body = self
+                .api
+                .get(path)
+                .await
+                .map_err(|error| format!("{error:#}"))?
+                .text();
             if body.contains(text) {
                 Ok(())
             } else {

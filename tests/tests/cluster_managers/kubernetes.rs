@@ -87,7 +87,7 @@ impl Site {
             tokio::time::sleep(Duration::from_millis(300)).await;
             let path = format!("{NAMESPACE}/{kind}");
             let list = self.kubernetes.call(Method::GET, &path, None).await;
-            let list = list.map_err(|error| error.to_string())?;
+            let list = list.map_err(|error| format!("{error:#}"))?;
             let items = list["items"].as_array().cloned().unwrap_or_default();
             let found = items.len();
             (found == count).then_some(items).ok_or(found.to_string())
@@ -108,7 +108,7 @@ impl Site {
         let deleted = wait::until("the pod is deleted", SPARK_SOON, async || {
             tokio::time::sleep(Duration::from_millis(300)).await;
             let found = self.kubernetes.call(Method::GET, &path_of(pod), None).await;
-            let metadata = found.map_err(|error| error.to_string())?["metadata"].take();
+            let metadata = found.map_err(|error| format!("{error:#}"))?["metadata"].take();
             let has_grace = metadata["deletionGracePeriodSeconds"].as_u64() > Some(0);
             has_grace.then_some(()).ok_or(metadata.to_string())
         });

@@ -106,7 +106,11 @@ impl Site {
         let what = format!("the applications of {context} are {states:?}");
         let listed = wait::until(&what, SPARK_SOON, async || {
             tokio::time::sleep(Duration::from_millis(300)).await;
-            let mut all = self.yarn.applications().await.map_err(|e| e.to_string())?;
+            let mut all = self
+                .yarn
+                .applications()
+                .await
+                .map_err(|error| format!("{error:#}"))?;
             all.retain(|application| application["name"] == context);
             let found: Vec<_> = all.iter().filter_map(|a| a["state"].as_str()).collect();
             if found == states {

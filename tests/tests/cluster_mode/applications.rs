@@ -34,7 +34,7 @@ async fn applications_run(python: &Path) {
     let job = submit(&api, &endless).await.unwrap();
     let counted = wait::until("the script counts", SOON, async || {
         let log = api.get(format!("/jobs/{job}/log")).await;
-        let log = log.map_err(|error| error.to_string())?.text();
+        let log = log.map_err(|error| format!("{error:#}"))?.text();
         log.contains("counted 3").then_some(()).ok_or(log)
     });
     counted.await.unwrap();

@@ -161,7 +161,10 @@ pub(super) async fn drivers(master: &Master, count: usize) -> Vec<Value> {
     let what = format!("{count} drivers");
     let listed = wait::until(&what, SOON, async || {
         tokio::time::sleep(Duration::from_millis(250)).await;
-        let overview = master.overview().await.map_err(|error| error.to_string())?;
+        let overview = master
+            .overview()
+            .await
+            .map_err(|error| format!("{error:#}"))?;
         let active = overview["activedrivers"]
             .as_array()
             .cloned()
@@ -178,7 +181,7 @@ pub(super) async fn reports(api: &Api, name: &str, field: &str, words: &str) -> 
     let reported = wait::until(&what, SOON, async || {
         tokio::time::sleep(Duration::from_millis(250)).await;
         let reply = api.get(format!("/contexts/{name}")).await;
-        let report = reply.map_err(|error| error.to_string())?.json();
+        let report = reply.map_err(|error| format!("{error:#}"))?.json();
         match report[field].to_string().contains(words) {
             true => Ok(report),
             false => Err(report.to_string()),

@@ -2,9 +2,10 @@
 
 use super::FIRST;
 use super::list::{Connection, Target};
+use anyhow::Result;
 use doyen_support::net::dial::Step;
 use doyen_tests::services::names::{HangingPeer, NameServer, SilentPeer};
-use doyen_tests::{Outcome, wait};
+use doyen_tests::wait;
 use std::thread;
 use std::time::Duration;
 use tokio::runtime::Builder;
@@ -12,7 +13,7 @@ use tokio::runtime::Builder;
 /// Well below the two minutes after which the kernel ends an attempt by itself.
 const CLOSED_WITHIN: Duration = Duration::from_secs(20);
 
-pub(super) async fn at_most(max: usize, open: impl Fn() -> usize) -> Outcome<()> {
+pub(super) async fn at_most(max: usize, open: impl Fn() -> usize) -> Result<()> {
     let check = async || match open() {
         count if count <= max => Ok(()),
         count => Err(format!("{count} are open")),

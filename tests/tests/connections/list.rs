@@ -240,7 +240,7 @@ async fn log_in(connection: Connection, target: &Target) -> (String, Option<Clus
     site.start_server(0).unwrap();
     let api = site.api(0);
     let ready = wait::until("readiness", SOON, async || api.ready().await).await;
-    ready.unwrap_or_else(|error| panic!("{error}\n{}", site.logs(30)));
+    ready.unwrap_or_else(|error| panic!("{error:#}\n{}", site.logs(30)));
     let call = Call::get("/contexts").header("authorization", "Basic YTph");
     api.call(call).await.unwrap().expect(&[503]).unwrap();
     let logged = wait::until("the reason", SOON, async || {

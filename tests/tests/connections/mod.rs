@@ -149,7 +149,7 @@ async fn servers_and_drivers_start_with_a_slow_name_server_and_fail_over_without
         .unwrap();
         site.start_server(index).unwrap();
         let ready = wait::until("readiness", SOON, async || site.api(index).ready().await).await;
-        ready.unwrap_or_else(|error| panic!("{error}\n{}", site.logs(30)));
+        ready.unwrap_or_else(|error| panic!("{error:#}\n{}", site.logs(30)));
     }
     let api = site.api(1);
     prepare_process_context(&api).await.unwrap();

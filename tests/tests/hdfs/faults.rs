@@ -5,13 +5,14 @@ use super::support::{
     CALL, absent, bytes, content, ends, fails, halves, is_whole, keep, kept, options, paused,
     servers, store,
 };
+use anyhow::bail;
 use doyen::storage::binaries::cache::BinaryCache;
 use doyen::storage::binaries::hdfs::{HdfsBinaries, HdfsOptions, ask};
 use doyen_runtime::store::{BinaryDao, BinaryError, Reach};
 use doyen_tests::running::Fault;
 use doyen_tests::services::hdfs::{Hdfs, Node};
 use doyen_tests::services::proxy::{Proxy, Way};
-use doyen_tests::{trouble, wait};
+use doyen_tests::wait;
 use futures_util::future::join_all;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -306,7 +307,7 @@ async fn the_last_data_node_may_die_and_a_full_one_is_told(
     let full = wait::until("the NameNode knows", SOON, async || {
         match servers.free_bytes().await? {
             0 => Ok(()),
-            free => Err(trouble(format!("{free} bytes are free"))),
+            free => bail!("{free} bytes are free"),
         }
     });
     full.await.unwrap();

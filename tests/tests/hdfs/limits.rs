@@ -1,10 +1,11 @@
 //! An HDFS whose limits are small.
 
 use super::support::{absent, keep, kept, servers, store};
+use anyhow::bail;
 use doyen_runtime::store::BinaryDao;
 use doyen_runtime::store::conformance::check_binaries;
 use doyen_tests::services::hdfs::{Hdfs, Node};
-use doyen_tests::{trouble, wait};
+use doyen_tests::wait;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ async fn with_small_folders() -> Hdfs {
         "HDFS has room",
         Duration::from_secs(60),
         async || match hdfs.free_bytes().await? {
-            0 => Err(trouble("no byte is free")),
+            0 => bail!("no byte is free"),
             _ => Ok(()),
         },
     );

@@ -37,7 +37,7 @@ pub(crate) async fn secured(identity: hdfs::Identity) -> hdfs::Hdfs {
 
 async fn started(options: hdfs::Options) -> hdfs::Hdfs {
     let started = hdfs::Hdfs::start(options, &mut |_| ()).await;
-    started.unwrap_or_else(|error| panic!("no HDFS: {error}"))
+    started.unwrap_or_else(|error| panic!("no HDFS: {error:#}"))
 }
 
 pub(crate) fn options(servers: &hdfs::Hdfs, folder: &str) -> HdfsOptions {

@@ -105,7 +105,7 @@ async fn upload_late(api: &Api) {
         let begun = Instant::now();
         let program = executable("quick_job").unwrap();
         let uploaded = api.upload_executable("late", program).await;
-        let uploaded = uploaded.map_err(|error| error.to_string());
+        let uploaded = uploaded.map_err(|error| format!("{error:#}"));
         let was_held = begun.elapsed() > HELD;
         assert!(uploaded.is_ok() || was_held, "not held: {uploaded:?}");
         uploaded

@@ -111,7 +111,11 @@ impl Context {
 
     pub(super) async fn end(&self, job: &str) -> Value {
         let ended = wait::until("the job ends", SPARK_SOON, async || {
-            let report = self.api.job(job).await.map_err(|e| e.to_string())?;
+            let report = self
+                .api
+                .job(job)
+                .await
+                .map_err(|error| format!("{error:#}"))?;
             match report["status"].as_str() {
                 Some("FINISHED" | "ERROR" | "KILLED") => Ok(report),
                 _ => Err(report.to_string()),

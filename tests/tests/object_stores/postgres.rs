@@ -47,7 +47,7 @@ fn interrupted(server: &Arc<Postgres>, sql: &'static str) -> Content {
 
 async fn wait_for_no_chunks(server: &Postgres) {
     let none = "SELECT 1 / (count(*) = 0)::int FROM doyen_chunks";
-    let check = async || server.sql(none).map_err(|error| error.to_string());
+    let check = async || server.sql(none).map_err(|error| format!("{error:#}"));
     wait::until("no chunk is left", SOON, check).await.unwrap();
 }
 

@@ -116,7 +116,7 @@ async fn a_gibibyte_of_output_with_a_stalled_follower_is_bounded_in_store_and_se
     api.wait_job(&job, "FINISHED", SOON * 3).await.unwrap();
     let log = wait::until("the log is complete", SOON, async || {
         let log = api.get(format!("{path}?from=0")).await;
-        let log = log.map_err(|error| error.to_string())?;
+        let log = log.map_err(|error| format!("{error:#}"))?;
         let is_complete = log.status == 200 && header(&log, "doyen-log-state") == "complete";
         is_complete.then_some(log).ok_or("it is open".to_owned())
     });

@@ -85,7 +85,10 @@ async fn progress_and_named_objects_are_seen_and_an_object_is_dropped_at_another
         "tasks": {"total": 9, "active": 1, "completed": 8, "failed": 0},
     });
     let waits = wait::until("the last task waits", SPARK_SOON, async || {
-        let report = other.job(&job).await.map_err(|error| error.to_string())?;
+        let report = other
+            .job(&job)
+            .await
+            .map_err(|error| format!("{error:#}"))?;
         assert_ne!(report["status"], "ERROR", "{report}");
         (report["progress"] == expected)
             .then_some(())

@@ -2,6 +2,7 @@
 
 use super::containers::Containers;
 use super::output;
+use anyhow::Result;
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::SOON;
 use doyen_tests::http::Client;
@@ -9,7 +10,7 @@ use doyen_tests::program::root;
 use doyen_tests::running::{Running, run};
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use doyen_tests::services::{conda, debian};
-use doyen_tests::{Outcome, ports, wait};
+use doyen_tests::{ports, wait};
 use serde_json::Value;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -49,7 +50,7 @@ fn start_proxy(service: &Value, folder: &Path, own: SocketAddr, servers: &[Socke
 }
 
 /// Runs a service's health check, with `here` for the address in it.
-fn check_health(service: &Value, port: u16, here: SocketAddr) -> Outcome<()> {
+fn check_health(service: &Value, port: u16, here: SocketAddr) -> Result<()> {
     let test = service["healthcheck"]["test"].as_array().unwrap();
     assert_eq!(test[0], "CMD");
     let mut words = test[1..].iter().map(|word| {

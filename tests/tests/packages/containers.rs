@@ -98,7 +98,7 @@ impl Containers {
         });
         if let Err(error) = formed.await {
             let logs: Vec<String> = self.servers.iter().map(Running::stderr).collect();
-            panic!("{error}\n{}", logs.concat());
+            panic!("{error:#}\n{}", logs.concat());
         }
         prepare_process_context(api).await.unwrap();
         self.servers[0].send(Fault::Terminate).unwrap();

@@ -44,7 +44,7 @@ async fn get_when(api: &Api, path: &str, is_wanted: impl Fn(&Value) -> bool) -> 
         let body = api
             .get(path)
             .await
-            .map_err(|error| error.to_string())?
+            .map_err(|error| format!("{error:#}"))?
             .json();
         if is_wanted(&body) {
             Ok(body)

@@ -235,7 +235,7 @@ async fn timed(what: &str, limit: Duration, attempt: impl AsyncFn() -> Attempt) 
     let outcome = wait::until(what, limit, paced).await;
     outcome
         .map(|()| began.elapsed())
-        .map_err(|error| error.to_string())
+        .map_err(|error| format!("{error:#}"))
 }
 
 /// Runs a client whose background tasks end with it, so that none dials its gate's port again.

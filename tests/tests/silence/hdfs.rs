@@ -4,12 +4,13 @@ use super::gate::{Cut, Gate};
 use super::harness::{Role, Site, check};
 use super::operations::{Client, LARGE, ObjectOperation, Objects};
 use super::protocol::Protocol;
+use anyhow::bail;
 use doyen_runtime::store::BinaryError;
 use doyen_stores::binaries::hdfs::{HdfsBinaries, HdfsOptions};
 use doyen_tests::fixtures::SOON;
 use doyen_tests::http::{self, Call};
 use doyen_tests::services::hdfs::{Hdfs, Node, Options};
-use doyen_tests::{trouble, wait};
+use doyen_tests::wait;
 use std::time::Duration;
 
 /// Longer than another client may wait. The NameNode takes this only from its file.
@@ -65,7 +66,7 @@ pub(super) async fn every_operation() {
         let figures = Call::get("/jmx?qry=Hadoop:service=NameNode,name=FSNamesystem");
         match web.call(figures).await?.json()["beans"][0]["NumFilesUnderConstruction"].as_u64() {
             Some(0) => Ok(()),
-            leases => Err(trouble(format!("{leases:?}"))),
+            leases => bail!("{leases:?}"),
         }
     });
     expired.await.unwrap();

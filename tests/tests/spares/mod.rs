@@ -31,7 +31,11 @@ async fn get(api: &Api, path: &str) -> Value {
 /// The first pool, once it is as wanted.
 async fn pool_when(api: &Api, limit: Duration, is_wanted: impl Fn(&Value) -> bool) -> Value {
     let found = wait::until("the pool is as wanted", limit, async || {
-        let pools = api.get("/spares").await.map_err(|e| e.to_string())?.json();
+        let pools = api
+            .get("/spares")
+            .await
+            .map_err(|error| format!("{error:#}"))?
+            .json();
         is_wanted(&pools[0])
             .then(|| pools[0].clone())
             .ok_or(pools.to_string())

@@ -69,7 +69,7 @@ async fn expired_operations_drain_while_new_ones_succeed_and_what_is_stuck_is_re
         let ready = api
             .get("/readyz")
             .await
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| format!("{error:#}"))?;
         let warns = ready.text().contains("context operations: 1 undecided");
         (ready.status == 200 && warns)
             .then_some(())

@@ -1,13 +1,14 @@
 //! The whole program with its records in ZooKeeper.
 
 use super::support::{SOON, servers};
+use anyhow::{Result, ensure};
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{CONTEXT, prepare_process_context, stop_clean};
 use doyen_tests::program::find_doyen;
 use doyen_tests::running::Fault;
 use doyen_tests::services::zookeeper::ZooKeeper;
-use doyen_tests::{Outcome, trouble, wait};
+use doyen_tests::wait;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -27,12 +28,11 @@ const BACK_WITHIN: Duration = Duration::from_secs(5);
 const SLOWER: u32 = 3;
 
 /// Whether a read is answered, and from before an outage.
-async fn is_stale(api: &Api, path: &str) -> Outcome<bool> {
+async fn is_stale(api: &Api, path: &str) -> Result<bool> {
     let reply = api.get(path).await?;
     let is_stale = reply.headers.contains_key("doyen-stale");
-    (reply.status == 200)
-        .then_some(is_stale)
-        .ok_or_else(|| trouble(reply.brief()))
+    ensure!(reply.status == 200, reply.brief());
+    Ok(is_stale)
 }
 
 /// Reads all the time until then: each answer is marked.
@@ -48,9 +48,11 @@ async fn is_degraded(api: &Api, path: &str) {
         let ready = api.get("/readyz").await?;
         let said = ready.json();
         let names = said["store"].as_str().unwrap_or("").contains("ZooKeeper");
-        (said["status"] == "degraded" && names && is_stale(api, path).await?)
-            .then_some(())
-            .ok_or_else(|| trouble(ready.brief()))
+        ensure!(
+            said["status"] == "degraded" && names && is_stale(api, path).await?,
+            ready.brief()
+        );
+        Ok(())
     })
     .await
     .unwrap();
@@ -87,7 +89,7 @@ async fn jobs_go_on_while_zookeeper_loses_its_leader_and_then_its_quorum_for_a_m
         let created = other.create_process_context("held");
         let (job, context) = tokio::join!(started, created);
         job.and_then(|job| context.map(|_| job))
-            .map_err(|error| error.to_string())
+            .map_err(|error| format!("{error:#}"))
     });
     stays_stale(&api, &running, over).await;
     assert!(!held.is_finished(), "calls that write wait");
@@ -100,7 +102,8 @@ async fn jobs_go_on_while_zookeeper_loses_its_leader_and_then_its_quorum_for_a_m
         let api = cluster.api(index);
         let fresh = wait::until("reads are fresh again", SOON, async || {
             let is_stale = is_stale(&api, &running).await?;
-            (!is_stale).then_some(()).ok_or_else(|| trouble("stale"))
+            ensure!(!is_stale, "stale");
+            Ok(())
         });
         fresh.await.unwrap();
     }
@@ -141,7 +144,8 @@ async fn a_list_lacks_an_acknowledged_job_only_if_it_is_marked_stale() {
         jobs.push(start().await);
         let fresh = wait::until("the list is fresh", SOON, async || {
             let (is_stale, missing) = missing_from_list(&reader, &jobs).await;
-            (!is_stale).then_some(missing).ok_or(trouble("stale"))
+            ensure!(!is_stale, "stale");
+            Ok(missing)
         });
         assert_eq!(fresh.await.unwrap(), [""; 0]);
     }
@@ -165,7 +169,10 @@ async fn a_server_waits_for_zookeeper_and_says_which() {
     cluster.start_server(0).unwrap();
     let api = cluster.api(0);
     wait::until("it says what it waits for", SOON, async || {
-        let reply = api.get("/readyz").await.map_err(|e| e.to_string())?;
+        let reply = api
+            .get("/readyz")
+            .await
+            .map_err(|error| format!("{error:#}"))?;
         let said = reply.json()["store"].as_str().unwrap_or("").to_owned();
         let names = said.contains(&ensemble.connection_string())
             && said.contains("zookeeperdao.connection-string");

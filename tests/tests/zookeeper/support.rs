@@ -26,7 +26,7 @@ pub(crate) async fn servers(count: usize) -> zookeeper::ZooKeeper {
 
 pub(crate) async fn start(options: zookeeper::Options) -> zookeeper::ZooKeeper {
     let started = zookeeper::ZooKeeper::start(options, &mut |_| ()).await;
-    started.unwrap_or_else(|error| panic!("no ZooKeeper: {error}"))
+    started.unwrap_or_else(|error| panic!("no ZooKeeper: {error:#}"))
 }
 
 pub(crate) fn store(servers: &str, dir: &str) -> ZooKeeperStore {

@@ -3,9 +3,10 @@
 use crate::Verdict;
 use crate::say;
 use crate::tidy::TOP_PAGES;
+use anyhow::{Result, bail};
+use doyen_tests::program;
 use doyen_tests::running::run;
 use doyen_tests::services::conda;
-use doyen_tests::{Outcome, program, trouble};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -21,7 +22,7 @@ struct Tools {
 impl Tools {
     /// Installs them under `target/` with micromamba. Without micromamba, those in `PATH` are used;
     /// `None` if there are none.
-    fn find() -> Outcome<Option<Self>> {
+    fn find() -> Result<Option<Self>> {
         let works = |name: &str| run(Command::new(name).arg("--version")).is_ok();
         if !works("micromamba") {
             let folder = PathBuf::new();
@@ -33,7 +34,7 @@ impl Tools {
     }
 
     /// Builds the book in `source` into `built`, and checks the links of the result and of `others`.
-    fn check(&self, source: &Path, built: &Path, others: &[PathBuf]) -> Outcome<()> {
+    fn check(&self, source: &Path, built: &Path, others: &[PathBuf]) -> Result<()> {
         let mut mdbook = Command::new(self.folder.join("mdbook"));
         run(mdbook.arg("build").arg(source).arg("--dest-dir").arg(built))?;
         let mut lychee = Command::new(self.folder.join("lychee"));
@@ -45,11 +46,11 @@ impl Tools {
         if output.status.success() {
             return Ok(());
         }
-        Err(trouble(format!(
+        bail!(
             "dead links; the book names a source file in a code span and does not link to it\n{}{}",
             String::from_utf8_lossy(&output.stdout),
             String::from_utf8_lossy(&output.stderr)
-        )))
+        )
     }
 }
 
@@ -57,7 +58,7 @@ impl Tools {
 ///
 /// # Errors
 /// The tools cannot be installed, the book does not build, or a link is dead.
-pub(crate) fn check() -> Outcome<Option<&'static str>> {
+pub(crate) fn check() -> Result<Option<&'static str>> {
     let Some(tools) = Tools::find()? else {
         return Ok(Some(
             "the book lacks its tools; remedy: install micromamba, or `cargo install mdbook lychee`",
@@ -76,7 +77,7 @@ pub(crate) fn check() -> Outcome<Option<&'static str>> {
 ///
 /// # Errors
 /// Those of [`check`].
-pub(crate) fn main() -> Outcome<Verdict> {
+pub(crate) fn main() -> Result<Verdict> {
     let skipped = check()?.inspect(|text| say::note(text));
     Ok(Verdict::of(skipped.is_none()))
 }

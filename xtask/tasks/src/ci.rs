@@ -21,11 +21,12 @@ mod tables;
 use crate::say;
 use crate::sim::Flavour;
 use crate::{Verdict, book, python, tidy};
+use anyhow::{Context, Result, bail};
 use beside::Beside;
 use call::{Call, cargo};
 use catalog::Test;
 use clap::{ArgGroup, Args, ValueEnum};
-use doyen_tests::{Outcome, program, trouble};
+use doyen_tests::program;
 use needs::{Provided, Scope};
 use parts::Part;
 use results::Results;
@@ -106,7 +107,7 @@ struct Tools {
 }
 
 impl Tools {
-    fn install() -> Outcome<Self> {
+    fn install() -> Result<Self> {
         let folder = python::install(&TOOLS)?;
         Ok(Self {
             nextest: folder.join("cargo-nextest"),
@@ -117,7 +118,7 @@ impl Tools {
 
 /// # Errors
 /// The step that failed, and why.
-pub(crate) fn run(options: &Options) -> Outcome<Verdict> {
+pub(crate) fn run(options: &Options) -> Result<Verdict> {
     if options.list {
         say::line(Results::current()?.table());
         return Ok(Verdict::Good);
@@ -135,7 +136,7 @@ pub(crate) fn run(options: &Options) -> Outcome<Verdict> {
 
 /// # Errors
 /// Tests fail, or a Python environment cannot be installed.
-pub(crate) fn test(options: &TestOptions) -> Outcome<Verdict> {
+pub(crate) fn test(options: &TestOptions) -> Result<Verdict> {
     let scope = Scope {
         full: options.full,
         without_spark: options.without_spark,
@@ -147,7 +148,7 @@ pub(crate) fn test(options: &TestOptions) -> Outcome<Verdict> {
         let provide = || Provided::for_tests(&runner.tests, scope);
         let provided = steps.step("prerequisites", provide)?;
         let tests = runner.select(|_| true, "waiting", &provided, steps)?;
-        let tests = tests.ok_or_else(|| trouble("no test is selected"))?;
+        let tests = tests.context("no test is selected")?;
         steps.step("tests", || tests.run())?;
         if options.arguments.is_empty() {
             steps.calls(&[documents(Lints::Off)])?;
@@ -156,7 +157,7 @@ pub(crate) fn test(options: &TestOptions) -> Outcome<Verdict> {
     })
 }
 
-fn summarised(work: impl FnOnce(&mut Steps) -> Outcome<()>) -> Outcome<Verdict> {
+fn summarised(work: impl FnOnce(&mut Steps) -> Result<()>) -> Result<Verdict> {
     let (start, mut steps) = (Instant::now(), Steps::default());
     let outcome = work(&mut steps);
     steps.done.push(("all".to_owned(), start.elapsed()));
@@ -164,7 +165,7 @@ fn summarised(work: impl FnOnce(&mut Steps) -> Outcome<()>) -> Outcome<Verdict> 
     outcome.map(|()| Verdict::Good)
 }
 
-fn run_parts(options: &Options, tools: &Tools, scope: Scope) -> Outcome<Verdict> {
+fn run_parts(options: &Options, tools: &Tools, scope: Scope) -> Result<Verdict> {
     let results = Results::current()?;
     let parts = match options.part.is_empty() {
         true => Part::value_variants(),
@@ -182,7 +183,7 @@ fn run_parts(options: &Options, tools: &Tools, scope: Scope) -> Outcome<Verdict>
 }
 
 /// The parts up to [`Part::Madsim`], overlapped to save time.
-fn run_quick(steps: &mut Steps, options: &Options, tools: &Tools, scope: Scope) -> Outcome<()> {
+fn run_quick(steps: &mut Steps, options: &Options, tools: &Tools, scope: Scope) -> Result<()> {
     // Much of its build runs on one processor, and should not be what is left at the end.
     let madsim = Beside::begin(madsim(&tools.nextest))?;
     check_sources(steps, &tools.deny)?;
@@ -205,7 +206,7 @@ fn run_quick(steps: &mut Steps, options: &Options, tools: &Tools, scope: Scope) 
         steps,
     )?;
     steps.require_prerequisites_if_asked()?;
-    let waiting = waiting.ok_or_else(|| trouble("no test is selected"))?;
+    let waiting = waiting.context("no test is selected")?;
     // More at once would starve each other on a slow machine. Idle time goes to the work beside them.
     let waiting = runner::with_threads(waiting, 1)?;
     let mut beside = vec![released_items(), documents(Lints::On), model("")];
@@ -223,12 +224,12 @@ fn run_quick(steps: &mut Steps, options: &Options, tools: &Tools, scope: Scope) 
 }
 
 /// What needs no running program.
-fn check_sources(steps: &mut Steps, deny: &Path) -> Outcome<()> {
+fn check_sources(steps: &mut Steps, deny: &Path) -> Result<()> {
     let outcomes = [
         steps.step("format", || cargo("fmt --all -- --check").run()),
         steps.step("tidy", || match tidy::run()? {
             Verdict::Good => Ok(()),
-            Verdict::Bad => Err(trouble("see the complaints above")),
+            Verdict::Bad => bail!("see the complaints above"),
         }),
         steps.step("Python: ruff, mypy", || {
             let programs = python::install(&PYTHON_CHECKS)?;
@@ -271,7 +272,7 @@ fn documents(lints: Lints) -> (String, Call) {
 ///
 /// # Errors
 /// They do not compile.
-pub(crate) fn rustdoc_json(folder: &Path) -> Outcome<()> {
+pub(crate) fn rustdoc_json(folder: &Path) -> Result<()> {
     let call = rustdoc(".ci/rustdoc-json").envs(LINTED);
     call.env("DOYEN_RUSTDOC_JSON", folder).run()
 }
@@ -283,7 +284,7 @@ fn rustdoc(script: &str) -> Call {
 }
 
 /// Uses the programs that were built with the tests.
-fn demo(steps: &mut Steps, scope: Scope) -> Outcome<()> {
+fn demo(steps: &mut Steps, scope: Scope) -> Result<()> {
     let line = match scope.without_spark {
         true => "--engine process",
         false => "--engine spark",

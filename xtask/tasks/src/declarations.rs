@@ -2,8 +2,8 @@
 //!
 //! `ci` checks the result against the tests that were compiled.
 
+use anyhow::{Context, Result};
 use doyen_tests::needs::Need;
-use doyen_tests::{Outcome, trouble};
 use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 use syn::{Attribute, Expr, ExprLit, File, Item, Lit, Macro, Meta};
 
@@ -26,16 +26,13 @@ impl TestFunction<'_> {
     ///
     /// # Errors
     /// A word that names no need.
-    pub(crate) fn needs(&self) -> Outcome<Vec<Need>> {
+    pub(crate) fn needs(&self) -> Result<Vec<Need>> {
         let Some(list) = &self.declared else {
             return Ok(Vec::new());
         };
         let need = |name: &str| {
-            Need::named(name.trim()).ok_or_else(|| {
-                trouble(format!(
-                    "`{name}` is no need: use names from tests/src/needs.rs"
-                ))
-            })
+            Need::named(name.trim())
+                .with_context(|| format!("`{name}` is no need: use names from tests/src/needs.rs"))
         };
         list.split(',').map(need).collect()
     }

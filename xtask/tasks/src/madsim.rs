@@ -4,17 +4,17 @@
 
 use crate::Verdict;
 use crate::sim::Flavour;
-use doyen_tests::{Outcome, trouble};
+use anyhow::{Context, Result};
 
 /// Runs cargo on the simulated flavour: a command, then its arguments.
 ///
 /// # Errors
 /// Cargo cannot be run.
-pub(crate) fn run(arguments: &[String]) -> Outcome<Verdict> {
+pub(crate) fn run(arguments: &[String]) -> Result<Verdict> {
     let mut command = xtask::build::cargo();
     command.envs(Flavour::Madsim.environment()).args(arguments);
     let status = command
         .status()
-        .map_err(|error| trouble(format!("cannot run cargo {}: {error}", arguments.join(" "))))?;
+        .with_context(|| format!("cannot run cargo {}", arguments.join(" ")))?;
     Ok(Verdict::of(status.success()))
 }

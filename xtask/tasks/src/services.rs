@@ -4,6 +4,7 @@
 
 use crate::say::{self, Step};
 use crate::{Verdict, python};
+use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use comfy_table::Table;
 use doyen_tests::hosts::Host;
@@ -15,7 +16,7 @@ use doyen_tests::services::monit::Monit;
 use doyen_tests::services::spark::Standalone;
 use doyen_tests::services::yarn::Yarn;
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
-use doyen_tests::{Outcome, ports, program, trouble, wait};
+use doyen_tests::{ports, program, wait};
 use serde_json::json;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -79,7 +80,7 @@ const SERVICES: [(&str, Service); 7] = [
     ("monit", Service::Monit),
 ];
 
-pub(crate) async fn run(verb: Verb) -> Outcome<Verdict> {
+pub(crate) async fn run(verb: Verb) -> Result<Verdict> {
     let (Verb::Up { options, .. } | Verb::Down(options) | Verb::Status(options)) = &verb;
     let mut running = Vec::new();
     for (name, service) in SERVICES {
@@ -105,7 +106,7 @@ fn known(folder: &Path) -> Vec<Kept> {
 }
 
 /// Whether all of it listens. What is left of one that does not, as after a reboot, is removed.
-async fn is_up(name: &str, folder: &Path) -> Outcome<bool> {
+async fn is_up(name: &str, folder: &Path) -> Result<bool> {
     let kept = known(folder);
     let mut dead = Vec::new();
     for server in &kept {
@@ -120,12 +121,12 @@ async fn is_up(name: &str, folder: &Path) -> Outcome<bool> {
         let dead = dead.join(", ");
         let remedy =
             format!("`cargo xtask services down {name}` stops the others and removes their data");
-        return Err(trouble(format!("{name} is up but for {dead}: {remedy}")));
+        bail!("{name} is up but for {dead}: {remedy}");
     }
     Ok(dead.is_empty() && !kept.is_empty())
 }
 
-async fn up(name: &str, service: Service, servers: u8, folder: &Path) -> Outcome<()> {
+async fn up(name: &str, service: Service, servers: u8, folder: &Path) -> Result<()> {
     if is_up(name, folder).await? {
         let remedy = format!("`cargo xtask services down {name}` stops it");
         say::note(format!("{name} is up already; {remedy}"));
@@ -144,7 +145,7 @@ async fn up(name: &str, service: Service, servers: u8, folder: &Path) -> Outcome
     .await;
     match started {
         Ok(kept) => {
-            let text = serde_json::to_string(&kept).map_err(|error| trouble(error.to_string()))?;
+            let text = serde_json::to_string(&kept)?;
             fs::write(folder.join("running.json"), text)?;
             step.done(usage(service, folder));
             Ok(())
@@ -162,7 +163,7 @@ async fn start(
     python: &Path,
     folder: &Path,
     say: &mut dyn FnMut(&str),
-) -> Outcome<Vec<Kept>> {
+) -> Result<Vec<Kept>> {
     match service {
         Service::ZooKeeper => {
             let options = zookeeper::Options {
@@ -214,7 +215,7 @@ fn usage(service: Service, folder: &Path) -> String {
     }
 }
 
-async fn down(name: &str, folder: &Path) -> Outcome<()> {
+async fn down(name: &str, folder: &Path) -> Result<()> {
     if !folder.exists() {
         return Ok(());
     }
@@ -224,7 +225,7 @@ async fn down(name: &str, folder: &Path) -> Outcome<()> {
     }
     // What a server started (Spark's executors) ends a moment after it, and may write until then.
     wait::until("its folder is removed", REMOVED_WITHIN, async || {
-        fs::remove_dir_all(folder).map_err(|error| error.to_string())
+        fs::remove_dir_all(folder)
     })
     .await?;
     step.done("");
@@ -232,7 +233,7 @@ async fn down(name: &str, folder: &Path) -> Outcome<()> {
 }
 
 /// Lists the servers; good if all of them answer.
-async fn tell(options: &Options, servers: &[Kept]) -> Outcome<Verdict> {
+async fn tell(options: &Options, servers: &[Kept]) -> Result<Verdict> {
     let (mut rows, mut good) = (Vec::new(), true);
     for server in servers {
         let state = state(server).await;
@@ -241,7 +242,7 @@ async fn tell(options: &Options, servers: &[Kept]) -> Outcome<Verdict> {
             "name": server.name,
             "address": server.address,
             "pid": server.pid,
-            "state": state.unwrap_or_else(|why| why.to_string()),
+            "state": state.unwrap_or_else(|why| format!("{why:#}")),
         }));
     }
     if options.json {
@@ -267,14 +268,14 @@ async fn tell(options: &Options, servers: &[Kept]) -> Outcome<Verdict> {
 }
 
 /// What a server says of itself, or that it listens.
-async fn state(server: &Kept) -> Outcome<String> {
+async fn state(server: &Kept) -> Result<String> {
     let address = server.listens().await?;
     let mode = if server.name == "zookeeper" {
         zookeeper::mode(address).await
     } else {
         Some("listens".to_owned())
     };
-    mode.ok_or_else(|| trouble("does not answer"))
+    mode.context("does not answer")
 }
 
 #[cfg(test)]

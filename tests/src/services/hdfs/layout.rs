@@ -1,8 +1,9 @@
 //! The files of an HDFS: its configuration, and a name space that was formatted once.
 
+use crate::program;
 use crate::running::Running;
 use crate::services::hadoop::{LOG4J, site};
-use crate::{Outcome, program, trouble};
+use anyhow::{Result, bail};
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -28,7 +29,7 @@ pub(super) fn configure(
     names: &[Ports],
     journal: u16,
     replication: usize,
-) -> Outcome<()> {
+) -> Result<()> {
     // The jar of Maven Central has no pages; a server insists on the folders.
     for page in ["hdfs", "datanode", "journal", "static"] {
         fs::create_dir_all(folder.join("webapps").join(page))?;
@@ -89,7 +90,8 @@ pub(super) fn configure(
             ("dfs.ha.tail-edits.period".to_owned(), "1s"),
         ]);
     }
-    fs::write(folder.join("hdfs-site.xml"), site(&all))
+    fs::write(folder.join("hdfs-site.xml"), site(&all))?;
+    Ok(())
 }
 
 /// A fresh name space in `to`: copied from one that was formatted before, since that takes a Java
@@ -98,7 +100,7 @@ pub(super) async fn name_space(
     version: &str,
     to: &Path,
     format: impl Fn(&Path) -> Command,
-) -> Outcome<()> {
+) -> Result<()> {
     let kept = program::target().join(format!("services/hdfs-{version}-formatted"));
     if !kept.is_dir() {
         let parent = kept.parent().unwrap_or(&kept);
@@ -111,19 +113,19 @@ pub(super) async fn name_space(
         let ended = run.wait(FORMATTED_WITHIN).await?;
         if !ended.success() {
             let words = crate::running::tail(&run.stderr(), 12);
-            return Err(trouble(format!("HDFS was not formatted: {ended}\n{words}")));
+            bail!("HDFS was not formatted: {ended}\n{words}");
         }
         // Another process may have been quicker, with the same.
         if let Err(error) = fs::rename(&folder, &kept)
             && !kept.is_dir()
         {
-            return Err(error);
+            return Err(error.into());
         }
     }
     copy(&kept, to)
 }
 
-fn copy(from: &Path, to: &Path) -> Outcome<()> {
+fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
@@ -138,7 +140,7 @@ fn copy(from: &Path, to: &Path) -> Outcome<()> {
 }
 
 /// The empty journal of a name space, as `-format` makes it in a JournalNode that runs.
-pub(super) fn journal_space(name_space: &Path, journal: &Path) -> Outcome<()> {
+pub(super) fn journal_space(name_space: &Path, journal: &Path) -> Result<()> {
     let version = fs::read_to_string(name_space.join("current/VERSION"))?;
     let lines: Vec<&str> = version
         .lines()
@@ -150,5 +152,6 @@ pub(super) fn journal_space(name_space: &Path, journal: &Path) -> Outcome<()> {
         .collect();
     let current = journal.join(NAME_SERVICE).join("current");
     fs::create_dir_all(current.join("paxos"))?;
-    fs::write(current.join("VERSION"), lines.join("\n") + "\n")
+    fs::write(current.join("VERSION"), lines.join("\n") + "\n")?;
+    Ok(())
 }

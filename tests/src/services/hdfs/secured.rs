@@ -1,6 +1,6 @@
 //! What the files of an HDFS say when everybody must show a ticket of Kerberos.
 
-use crate::Outcome;
+use anyhow::Result;
 use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ pub struct Identity {
 impl Identity {
     /// Adds to the files that servers and clients read. All that moves is encrypted: that asks most of a
     /// client.
-    pub(super) fn secure(&self, conf: &Path, more: &[(String, String)]) -> Outcome<()> {
+    pub(super) fn secure(&self, conf: &Path, more: &[(String, String)]) -> Result<()> {
         let (principal, keytab) = (&self.principal, &self.keytab.display().to_string());
         let group = format!("{}=supergroup", self.superuser);
         let mut all = vec![

@@ -1,9 +1,10 @@
 //! The certified provider `oidc-provider`, installed once under `target/services`.
 
+use crate::ports;
 use crate::program::target;
 use crate::running::{Running, run};
 use crate::services::{conda, listens, serving};
-use crate::{Outcome, ports};
+use anyhow::Result;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -18,7 +19,7 @@ const LOCK: &str = include_str!("package-lock.json");
 ///
 /// # Errors
 /// Node.js or the package cannot be installed.
-pub fn install(say: &mut dyn FnMut(&str)) -> Outcome<Command> {
+pub fn install(say: &mut dyn FnMut(&str)) -> Result<Command> {
     let program = conda::program("nodejs=22", "node", say)?;
     let folder = target().join("services/oidc-provider");
     let node = || {
@@ -47,7 +48,7 @@ pub fn install(say: &mut dyn FnMut(&str)) -> Outcome<Command> {
 ///
 /// # Errors
 /// It cannot be installed, or does not start.
-pub async fn start(folder: &Path, console: &str) -> Outcome<(String, Running)> {
+pub async fn start(folder: &Path, console: &str) -> Result<(String, Running)> {
     let address = SocketAddr::from(([127, 0, 0, 1], ports::free(1)?[0]));
     let mut node = install(&mut |_| ())?;
     node.args([

@@ -1,7 +1,7 @@
 //! What a server needs so that clients reach it with TLS, and show who they are by SASL.
 
 use super::super::jars::Jar;
-use crate::{Outcome, trouble};
+use anyhow::{Result, bail};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -69,7 +69,7 @@ pub(super) fn prepare(
     java: &Path,
     folder: &Path,
     address: SocketAddr,
-) -> Outcome<(Secured, String)> {
+) -> Result<(Secured, String)> {
     let store = folder.join("key.p12");
     let host = format!("san=ip:{},dns:zookeeper.test", address.ip());
     let made = [
@@ -129,7 +129,7 @@ pub(super) fn users(folder: &Path) -> PathBuf {
 }
 
 /// Every Java has it beside it.
-fn keytool(java: &Path, store: &Path, arguments: &[&str]) -> Outcome<Vec<u8>> {
+fn keytool(java: &Path, store: &Path, arguments: &[&str]) -> Result<Vec<u8>> {
     let output = Command::new(java.with_file_name("keytool"))
         .args(arguments)
         .args([
@@ -145,7 +145,7 @@ fn keytool(java: &Path, store: &Path, arguments: &[&str]) -> Outcome<Vec<u8>> {
         .output()?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stdout);
-        return Err(trouble(format!("keytool {}: {said}", arguments[0])));
+        bail!("keytool {}: {said}", arguments[0]);
     }
     Ok(output.stdout)
 }

@@ -1,7 +1,7 @@
 //! A small disk that can be filled.
 
-use crate::Outcome;
 use crate::running::run;
+use anyhow::Result;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ const MARGIN_BYTES: u64 = 2 << 20;
 pub(super) struct Disk(PathBuf);
 
 impl Disk {
-    pub(super) fn mount(folder: PathBuf) -> Outcome<Self> {
+    pub(super) fn mount(folder: PathBuf) -> Result<Self> {
         fs::create_dir_all(&folder)?;
         let options = ["-t", "tmpfs", "-o", "mode=0700", "tmpfs"];
         run(Command::new("mount").args(options).arg(&folder))?;
@@ -26,22 +26,22 @@ impl Disk {
         Ok(disk)
     }
 
-    fn resize(&self, bytes: u64) -> Outcome<()> {
+    fn resize(&self, bytes: u64) -> Result<()> {
         let options = format!("remount,size={bytes}");
         run(Command::new("mount").args(["-o", &options]).arg(&self.0)).map(drop)
     }
 
     /// Shrinks it first, so that filling takes little time and memory.
-    pub(super) fn fill(&self) -> Outcome<()> {
+    pub(super) fn fill(&self) -> Result<()> {
         let space = rustix::fs::statvfs(&self.0)?;
         self.resize((space.f_blocks - space.f_bfree) * space.f_frsize + MARGIN_BYTES)?;
         match io::copy(&mut io::repeat(0), &mut File::create(self.0.join(FILLER))?) {
             Err(error) if error.kind() == ErrorKind::StorageFull => Ok(()),
-            other => other.map(drop),
+            other => Ok(other.map(drop)?),
         }
     }
 
-    pub(super) fn free(&self) -> Outcome<()> {
+    pub(super) fn free(&self) -> Result<()> {
         fs::remove_file(self.0.join(FILLER))?;
         self.resize(SIZE_BYTES)
     }

@@ -4,7 +4,8 @@ use crate::api::Api;
 use crate::hosts::Way;
 use crate::running::{Running, tail};
 use crate::site::{Site, Who};
-use crate::{Outcome, trouble, wait};
+use crate::wait;
+use anyhow::{Result, bail, ensure};
 use serde_json::Value;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -101,7 +102,7 @@ impl Site {
         &mut self,
         fault: InfrastructureFault,
         host: usize,
-    ) -> Outcome<()> {
+    ) -> Result<()> {
         let gateway = self.store_hosts.start;
         match fault {
             InfrastructureFault::SilentCommit => self.silence_commit(host).await,
@@ -130,9 +131,9 @@ impl Site {
         &mut self,
         fault: InfrastructureFault,
         host: usize,
-    ) -> Outcome<()> {
+    ) -> Result<()> {
         if let Err(error) = self.check(fault, host).await {
-            let violation = format!("during {}: {error}", fault.name());
+            let violation = format!("during {}: {error:#}", fault.name());
             self.infrastructure()?.violations.push(violation);
         }
         self.network.heal()?;
@@ -167,11 +168,11 @@ impl Site {
         };
         let closed = wait::until("the store closes silent connections", SOON, are_closed).await;
         let mut violations = infrastructure.violations.clone();
-        violations.extend(closed.err().map(|error| error.to_string()));
+        violations.extend(closed.err().map(|error| format!("{error:#}")));
         violations
     }
 
-    async fn check(&mut self, fault: InfrastructureFault, host: usize) -> Outcome<()> {
+    async fn check(&mut self, fault: InfrastructureFault, host: usize) -> Result<()> {
         let address = self.cluster.server(host).address();
         match fault {
             InfrastructureFault::SilentCommit | InfrastructureFault::PowerOffInCommit => {
@@ -188,17 +189,17 @@ impl Site {
             InfrastructureFault::StoreOutage => self.until_named("store-unavailable", "").await,
             InfrastructureFault::Drain => match self.run_new_contexts(host).await? {
                 0 => self.until_named("host-drained", &address).await,
-                drivers => Err(trouble(format!("the server has {drivers} drivers"))),
+                drivers => bail!("the server has {drivers} drivers"),
             },
             InfrastructureFault::OutdatedPassword => self.until_named("login-refused", "").await,
             InfrastructureFault::DeadStandby => match self.database()?.primary.backends("true")? {
                 ..=CONNECTIONS_MAX => self.until_named("standby-missing", "").await,
-                count => Err(trouble(format!("the site holds {count} connections"))),
+                count => bail!("the site holds {count} connections"),
             },
         }
     }
 
-    async fn silence_commit(&mut self, host: usize) -> Outcome<()> {
+    async fn silence_commit(&mut self, host: usize) -> Result<()> {
         let host = self.network.host(host).clone();
         self.infrastructure()?
             .front
@@ -206,7 +207,7 @@ impl Site {
             .await
     }
 
-    async fn drain(&self, host: usize, flag: &str) -> Outcome<()> {
+    async fn drain(&self, host: usize, flag: &str) -> Result<()> {
         let server = self.cluster.server(host);
         let url = self.api_beside(host).client().url("");
         let mut command = Command::new(&server.program);
@@ -217,12 +218,12 @@ impl Site {
             return Ok(());
         }
         let output = tail(&(running.stdout() + &running.stderr()), 10);
-        Err(trouble(format!("doyen drain {flag}: {status}\n{output}")))
+        bail!("doyen drain {flag}: {status}\n{output}")
     }
 
     /// Runs a job in as many new contexts as there are servers, so that placement considers each.
     /// Returns how many drivers this host had meanwhile.
-    async fn run_new_contexts(&self, host: usize) -> Outcome<usize> {
+    async fn run_new_contexts(&self, host: usize) -> Result<usize> {
         let api = self.api_beside(host);
         let names = Vec::from_iter((0..self.cluster.len()).map(|index| format!("{PROBE}-{index}")));
         let run_all = async {
@@ -240,7 +241,7 @@ impl Site {
         Ok(drivers?.len())
     }
 
-    async fn until_named(&self, cause: &str, words: &str) -> Outcome<()> {
+    async fn until_named(&self, cause: &str, words: &str) -> Result<()> {
         wait::until(&format!("/readyz names {cause}"), SOON, async || {
             let evidence = self.evidence(cause).await;
             let is_named = evidence.iter().any(|text| text.contains(words));
@@ -251,7 +252,7 @@ impl Site {
         .await
     }
 
-    async fn until_gone(&self, cause: &str) -> Outcome<()> {
+    async fn until_gone(&self, cause: &str) -> Result<()> {
         let is_gone = async || self.evidence(cause).await.pop().map_or(Ok(()), Err);
         wait::until(&format!("{cause} ends"), SOON, is_gone).await
     }
@@ -270,14 +271,12 @@ impl Site {
     }
 
     /// A degraded server counts as Up, so that does not show the end of an outage.
-    async fn until_writable(&mut self) -> Outcome<()> {
+    async fn until_writable(&mut self) -> Result<()> {
         wait::until("all servers have the store again", SOON, async || {
             self.cluster.restart_ended()?;
             for index in 0..self.cluster.len() {
                 let reply = self.cluster.api(index).get("/readyz").await?;
-                if reply.json()["status"] != "ready" {
-                    return Err(trouble(reply.text()));
-                }
+                ensure!(reply.json()["status"] == "ready", reply.text());
             }
             Ok(())
         })
@@ -290,7 +289,7 @@ impl Site {
 }
 
 /// The content is new each time, so no host has it in its cache.
-async fn upload_probe(api: &Api) -> Outcome<()> {
+async fn upload_probe(api: &Api) -> Result<()> {
     let script = format!("#!/bin/sh\n# {:?}\necho true >&3\n", Instant::now());
     api.upload_executable(PROBE, script).await
 }

@@ -2,8 +2,9 @@
 //!
 //! The store's end of that connection stays open and answers keep-alives, as behind a pooler.
 
-use crate::Outcome;
 use crate::hosts::Host;
+use anyhow::Result;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -35,7 +36,7 @@ struct Shared {
 
 impl Front {
     /// Forwards a new port of this host to a server of the store, and returns the port.
-    pub(super) fn forward(&mut self, host: &Host, server: SocketAddr) -> Outcome<u16> {
+    pub(super) fn forward(&mut self, host: &Host, server: SocketAddr) -> Result<u16> {
         let listener = host.within(|| std::net::TcpListener::bind((host.address(), 0)))?;
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
@@ -50,7 +51,7 @@ impl Front {
     }
 
     /// Withholds the end of the next commit from this host, and all that follows on its connection.
-    pub(super) async fn silence_commit(&self, host: &Host, limit: Duration) -> Outcome<()> {
+    pub(super) async fn silence_commit(&self, host: &Host, limit: Duration) -> Result<()> {
         self.shared.victim.send_replace(Some(host.address().into()));
         let is_taken = async || self.shared.victim.borrow().map_or(Ok(()), Err);
         crate::wait::until("the host sends a commit", limit, is_taken).await
@@ -67,7 +68,7 @@ impl Front {
     }
 }
 
-async fn serve(mut client: TcpStream, server: SocketAddr, shared: Arc<Shared>) -> Outcome<()> {
+async fn serve(mut client: TcpStream, server: SocketAddr, shared: Arc<Shared>) -> io::Result<()> {
     let mut server = TcpStream::connect(server).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
@@ -79,7 +80,7 @@ async fn serve(mut client: TcpStream, server: SocketAddr, shared: Arc<Shared>) -
         loop {
             let length = requests.read(&mut buffer).await?;
             if length == 0 {
-                return Outcome::Err(std::io::ErrorKind::UnexpectedEof.into());
+                return io::Result::Err(io::ErrorKind::UnexpectedEof.into());
             }
             let bytes = &buffer[..length];
             let take = |victim: &mut Option<IpAddr>| {

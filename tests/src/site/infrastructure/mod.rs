@@ -15,7 +15,7 @@ use crate::hosts::{Host, Network};
 use crate::services::names;
 use crate::services::postgres::Postgres;
 use crate::services::zookeeper::{self, ZooKeeper};
-use crate::{Outcome, trouble};
+use anyhow::{Context, Result};
 use disk::Disk;
 use front::Front;
 use std::fs;
@@ -57,7 +57,7 @@ struct Database {
 }
 
 impl Database {
-    async fn start() -> Outcome<Self> {
+    async fn start() -> Result<Self> {
         let primary = Postgres::start().await?;
         let mut database = Self {
             standby: primary.synchronous_standby(primary.port).await?,
@@ -70,13 +70,14 @@ impl Database {
         Ok(database)
     }
 
-    fn change_password(&mut self) -> Outcome<()> {
+    fn change_password(&mut self) -> Result<()> {
         self.password += 1;
         self.primary.set_password(ROLE, &self.password.to_string())
     }
 
-    fn write_password_file(&self) -> Outcome<()> {
-        fs::write(&self.password_file, self.password.to_string())
+    fn write_password_file(&self) -> Result<()> {
+        fs::write(&self.password_file, self.password.to_string())?;
+        Ok(())
     }
 }
 
@@ -85,7 +86,7 @@ impl Site {
     ///
     /// # Errors
     /// The machine allows no namespaces or mounts, or something does not come up.
-    pub async fn start_with_infrastructure(mut options: Options, store: Store) -> Outcome<Self> {
+    pub async fn start_with_infrastructure(mut options: Options, store: Store) -> Result<Self> {
         let servers = options.servers;
         let network = Network::create(u8::try_from(servers + 2).unwrap_or(u8::MAX))?;
         options.hosts = network.hosts()[..servers].to_vec();
@@ -96,7 +97,7 @@ impl Site {
             network.use_name_servers(host, &name_hosts.map(Host::address))?;
         }
         let mut front = Front::default();
-        let mut forward = |to| Outcome::Ok(format!("{STORE_NAME}:{}", front.forward(gateway, to)?));
+        let mut forward = |to| anyhow::Ok(format!("{STORE_NAME}:{}", front.forward(gateway, to)?));
         let (zookeeper, database) = match store {
             Store::ZooKeeper(servers) => {
                 let wanted = zookeeper::Options {
@@ -108,7 +109,7 @@ impl Site {
                     .servers()
                     .iter()
                     .map(|server| forward(server.address()));
-                options.use_zookeeper(&fronts.collect::<Outcome<Vec<_>>>()?.join(","));
+                options.use_zookeeper(&fronts.collect::<Result<Vec<_>>>()?.join(","));
                 (Some(zookeeper), None)
             }
             Store::Postgres => {
@@ -128,7 +129,7 @@ impl Site {
             (0..servers).map(|host| Disk::mount(cluster.path().join(format!("host-{host}"))));
         let infrastructure = Infrastructure {
             front,
-            disks: disks.collect::<Outcome<_>>()?,
+            disks: disks.collect::<Result<_>>()?,
             database,
             violations: Vec::new(),
             _name_servers: name_servers,
@@ -145,19 +146,19 @@ impl Site {
         })
     }
 
-    fn infrastructure(&mut self) -> Outcome<&mut Infrastructure> {
+    fn infrastructure(&mut self) -> Result<&mut Infrastructure> {
         let infrastructure = self.infrastructure.as_mut();
-        infrastructure.ok_or_else(|| trouble("this site was not started for that fault"))
+        infrastructure.context("this site was not started for that fault")
     }
 
-    fn database(&mut self) -> Outcome<&mut Database> {
+    fn database(&mut self) -> Result<&mut Database> {
         let database = self.infrastructure()?.database.as_mut();
-        database.ok_or_else(|| trouble("this site has no PostgreSQL"))
+        database.context("this site has no PostgreSQL")
     }
 }
 
 /// Runs a name server on each host. They know only the store's name.
-fn serve_names(hosts: [&Host; 2], store: Ipv4Addr) -> Outcome<JoinSet<()>> {
+fn serve_names(hosts: [&Host; 2], store: Ipv4Addr) -> Result<JoinSet<()>> {
     let mut tasks = JoinSet::new();
     for host in hosts {
         let socket = host.within(|| std::net::UdpSocket::bind((host.address(), 53)))?;

@@ -150,7 +150,7 @@ async fn each_right_holds_on_every_door() {
             .alice
             .context_state("common")
             .await
-            .map_err(|e| e.to_string())?;
+            .map_err(|error| format!("{error:#}"))?;
         (state == "RUNNING").then_some(()).ok_or(state)
     });
     common.await.unwrap();

@@ -68,7 +68,11 @@ impl Site {
     async fn ended(&self, body: impl ToString, status: &str) -> Value {
         let id = self.submit(body).await;
         let job = wait::until("the query ends", SPARK_SOON, async || {
-            let job = self.api.job(&id).await.map_err(|error| error.to_string())?;
+            let job = self
+                .api
+                .job(&id)
+                .await
+                .map_err(|error| format!("{error:#}"))?;
             match job["status"].as_str() {
                 Some("FINISHED" | "ERROR" | "KILLED") => Ok(job),
                 _ => Err(job.to_string()),

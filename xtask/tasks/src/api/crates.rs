@@ -1,6 +1,6 @@
 //! Rustdoc's JSON of several crates, and the public paths that lead to each item.
 
-use doyen_tests::{Outcome, trouble};
+use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -54,7 +54,7 @@ pub(super) struct Crates {
 
 impl Crates {
     /// Reads `NAME.json` in the folder for each name, and the other crates in it for re-exports.
-    pub(super) fn read(folder: &Path, names: &[&str], hidden: Hidden) -> Outcome<Self> {
+    pub(super) fn read(folder: &Path, names: &[&str], hidden: Hidden) -> Result<Self> {
         let (mut crates, mut defined) = (Vec::new(), BTreeMap::new());
         let mut all: Vec<String> = names.iter().map(ToString::to_string).collect();
         for file in fs::read_dir(folder)? {
@@ -65,15 +65,15 @@ impl Crates {
         all[names.len()..].sort();
         for (position, name) in all.iter().enumerate() {
             let file = folder.join(format!("{name}.json"));
-            let at = |error: String| trouble(format!("{}: {error}", file.display()));
-            let json = fs::read(&file).map_err(|error| at(error.to_string()))?;
-            let read: Crate = serde_json::from_slice(&json).map_err(|e| at(e.to_string()))?;
-            if read.format_version != FORMAT {
-                let found = read.format_version;
-                return Err(at(format!(
-                    "format {found}: adapt xtask/tasks/src/api to it"
-                )));
-            }
+            let place = || file.display().to_string();
+            let json = fs::read(&file).with_context(place)?;
+            let read: Crate = serde_json::from_slice(&json).with_context(place)?;
+            ensure!(
+                read.format_version == FORMAT,
+                "{}: format {}: adapt xtask/tasks/src/api to it",
+                file.display(),
+                read.format_version
+            );
             let own = read.paths.iter().filter(|(_, at)| at.path[0] == *name);
             defined.extend(own.map(|(id, at)| (at.clone(), Id(position, *id))));
             crates.push(read);

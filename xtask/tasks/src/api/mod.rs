@@ -10,9 +10,10 @@ mod tests;
 mod types;
 
 use crate::{Verdict, ci, say};
+use anyhow::{Result, ensure};
 use clap::Args;
 use crates::{Crates, Hidden};
-use doyen_tests::{Outcome, program, trouble};
+use doyen_tests::program;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,7 +34,7 @@ pub(crate) struct Options {
 
 /// # Errors
 /// The crates do not compile, or a file cannot be read or written.
-pub(crate) fn run(options: &Options) -> Outcome<Verdict> {
+pub(crate) fn run(options: &Options) -> Result<Verdict> {
     let json = options.rustdoc.clone().map_or_else(document, Ok)?;
     let snapshots = program::root().join(SNAPSHOTS);
     if let Some(version) = &options.record {
@@ -42,11 +43,9 @@ pub(crate) fn run(options: &Options) -> Outcome<Verdict> {
         return Ok(Verdict::Good);
     }
     let crates = Crates::read(&json, &CRATES, Hidden::Include)?;
-    let mut files = fs::read_dir(snapshots)?.collect::<Outcome<Vec<_>>>()?;
+    let mut files = fs::read_dir(snapshots)?.collect::<Result<Vec<_>, _>>()?;
     files.sort_by_key(fs::DirEntry::file_name);
-    if files.is_empty() {
-        return Err(trouble(format!("{SNAPSHOTS} has no snapshot")));
-    }
+    ensure!(!files.is_empty(), "{SNAPSHOTS} has no snapshot");
     let mut is_kept = true;
     for file in files {
         let name = format!("{SNAPSHOTS}/{}", file.file_name().display());
@@ -64,7 +63,7 @@ pub(crate) fn run(options: &Options) -> Outcome<Verdict> {
 }
 
 /// Has rustdoc describe the crates, and returns the folder of its JSON.
-fn document() -> Outcome<PathBuf> {
+fn document() -> Result<PathBuf> {
     let folder = program::target().join("api");
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
@@ -74,7 +73,7 @@ fn document() -> Outcome<PathBuf> {
 }
 
 /// What a release promises. Hidden items are not part of that, but hidden top-level modules are.
-fn snapshot(json: &Path, names: &[&str]) -> Outcome<String> {
+fn snapshot(json: &Path, names: &[&str]) -> Result<String> {
     let crates = Crates::read(json, names, Hidden::Exclude)?;
     Ok(facts::describe(&crates, "").join("\n") + "\n")
 }

@@ -3,8 +3,8 @@
 
 use super::secure::Secure;
 use super::stats::Times;
+use anyhow::{Context, Result, bail};
 use doyen_tests::load::millis;
-use doyen_tests::{Outcome, trouble};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl Post {
         self,
         clients: usize,
         goes_on: impl Fn(usize) -> bool + Clone + Send + 'static,
-    ) -> Outcome<Asked> {
+    ) -> Result<Asked> {
         let post = Arc::new(self);
         let start = Instant::now();
         let mut asking = JoinSet::new();
@@ -71,14 +71,14 @@ impl Post {
         }
         let mut asked = Asked::default();
         while let Some(times) = asking.join_next().await {
-            let times = times.map_err(|error| trouble(error.to_string()))?;
+            let times = times?;
             times?.into_iter().for_each(|ms| asked.times.add(ms));
         }
         asked.took = start.elapsed();
         Ok(asked)
     }
 
-    fn ask_alone(&self, goes_on: impl Fn(usize) -> bool) -> Outcome<Vec<f64>> {
+    fn ask_alone(&self, goes_on: impl Fn(usize) -> bool) -> Result<Vec<f64>> {
         let stream = TcpStream::connect(self.to)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(ANSWER_MAX))?;
@@ -96,7 +96,7 @@ impl Post {
         stream: impl Read + Write,
         headers: &str,
         goes_on: impl Fn(usize) -> bool,
-    ) -> Outcome<Vec<f64>> {
+    ) -> Result<Vec<f64>> {
         let mut stream = BufReader::new(stream);
         let request = format!(
             "POST {} HTTP/1.1\r\nHost: {}\r\n{headers}Content-Length: 0\r\n\r\n",
@@ -110,9 +110,7 @@ impl Post {
             times.push(millis(sent.elapsed()));
             if status != self.expects.0 || !body.contains(self.expects.1) {
                 let path = &self.path;
-                return Err(trouble(format!(
-                    "POST {path} was answered {status}: {body}"
-                )));
+                bail!("POST {path} was answered {status}: {body}");
             }
         }
         Ok(times)
@@ -120,11 +118,11 @@ impl Post {
 }
 
 /// The status and the body of an answer that says how long it is.
-fn answer(from: &mut impl BufRead) -> Outcome<(u16, String)> {
+fn answer(from: &mut impl BufRead) -> Result<(u16, String)> {
     let mut line = String::new();
     from.read_line(&mut line)?;
     let status = line.split(' ').nth(1).and_then(|code| code.parse().ok());
-    let status = status.ok_or_else(|| trouble(format!("`{line}` begins no answer")))?;
+    let status = status.with_context(|| format!("`{line}` begins no answer"))?;
     let mut length = None;
     while !line.trim_end().is_empty() {
         line.clear();
@@ -136,7 +134,7 @@ fn answer(from: &mut impl BufRead) -> Outcome<(u16, String)> {
         }
     }
     let length = length.filter(|length| *length <= BODY_MAX);
-    let length = length.ok_or_else(|| trouble("an answer does not say its length"))?;
+    let length = length.context("an answer does not say its length")?;
     let mut body = vec![0; length];
     from.read_exact(&mut body)?;
     Ok((status, String::from_utf8_lossy(&body).into_owned()))

@@ -2,8 +2,8 @@
 //! peer sees the connection reset, dials again, is refused, commits once (an append and an
 //! `fdatasync`), and answers the next call of a client that calls every 10 ms.
 
+use anyhow::{Result, anyhow, bail, ensure};
 use doyen_tests::load::millis;
-use doyen_tests::{Outcome, trouble};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -23,7 +23,7 @@ const ROUND_MAX: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// No port, or nobody reads where it listens.
-pub(crate) fn hold() -> Outcome<()> {
+pub(crate) fn hold() -> Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut output = std::io::stdout().lock();
     writeln!(output, "{}", listener.local_addr()?.port())?;
@@ -43,7 +43,7 @@ type Office = Arc<(Mutex<bool>, Condvar)>;
 ///
 /// # Errors
 /// The round could not be set up, or took too long.
-pub(super) fn round(folder: &Path, phase: Duration) -> Outcome<f64> {
+pub(super) fn round(folder: &Path, phase: Duration) -> Result<f64> {
     let (mut holder, port) = start_holder()?;
     let outcome = measure(&mut holder, port, folder, phase);
     let _ = holder.kill();
@@ -51,7 +51,7 @@ pub(super) fn round(folder: &Path, phase: Duration) -> Outcome<f64> {
     outcome
 }
 
-fn start_holder() -> Outcome<(Child, u16)> {
+fn start_holder() -> Result<(Child, u16)> {
     let mut command = Command::new(std::env::current_exe()?);
     command
         .arg("bare-holder")
@@ -67,12 +67,12 @@ fn start_holder() -> Outcome<(Child, u16)> {
         Err(_) => {
             let _ = holder.kill();
             let _ = holder.wait();
-            Err(trouble("the bare holder did not say where it listens"))
+            bail!("the bare holder did not say where it listens")
         }
     }
 }
 
-fn measure(holder: &mut Child, port: u16, folder: &Path, phase: Duration) -> Outcome<f64> {
+fn measure(holder: &mut Child, port: u16, folder: &Path, phase: Duration) -> Result<f64> {
     let link = TcpStream::connect(("127.0.0.1", port))?;
     let log = File::options()
         .create(true)
@@ -105,13 +105,13 @@ fn measure(holder: &mut Child, port: u16, folder: &Path, phase: Duration) -> Out
     drop(client);
     let ended = [claimant.join(), answering.join()];
     for outcome in ended {
-        outcome.map_err(|_| trouble("a thread of the bare round ended badly"))??;
+        outcome.map_err(|_| anyhow!("a thread of the bare round ended badly"))??;
     }
     Ok(took)
 }
 
 /// The peer: sees the end of the connection, dials again until refused, commits.
-fn claim(mut link: TcpStream, port: u16, mut log: &File, office: &Office) -> Outcome<()> {
+fn claim(mut link: TcpStream, port: u16, mut log: &File, office: &Office) -> Result<()> {
     // An end of file and a reset are the same news.
     let _ = link.read(&mut [0]);
     while TcpStream::connect(("127.0.0.1", port)).is_ok() {}
@@ -124,7 +124,7 @@ fn claim(mut link: TcpStream, port: u16, mut log: &File, office: &Office) -> Out
 }
 
 /// Holds each call until the office is claimed, then answers it.
-fn answer(mut gateway: TcpStream, office: &Office) -> Outcome<()> {
+fn answer(mut gateway: TcpStream, office: &Office) -> Result<()> {
     let (claimed, changed) = &**office;
     while gateway.read(&mut [0])? == 1 {
         let mut is_claimed = claimed.lock().unwrap_or_else(PoisonError::into_inner);
@@ -132,9 +132,7 @@ fn answer(mut gateway: TcpStream, office: &Office) -> Outcome<()> {
             let waited = changed.wait_timeout(is_claimed, ROUND_MAX);
             let (guard, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
             is_claimed = guard;
-            if timeout.timed_out() {
-                return Err(trouble("the bare claim was never made"));
-            }
+            ensure!(!timeout.timed_out(), "the bare claim was never made");
         }
         drop(is_claimed);
         gateway.write_all(b"!")?;

@@ -1,8 +1,8 @@
 //! How long a disk may take for a single small write, with nothing else to do: nobody who answers
 //! after a write is faster.
 
+use anyhow::Result;
 use doyen_tests::load::millis;
-use doyen_tests::{Outcome, trouble};
 use std::io::{Seek, SeekFrom, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ const PAGE: [u8; 4096] = [1; 4096];
 ///
 /// # Errors
 /// The folder cannot be written into.
-pub(super) async fn longest_sync_ms(folder: PathBuf) -> Outcome<f64> {
+pub(super) async fn longest_sync_ms(folder: PathBuf) -> Result<f64> {
     let longest = tokio::task::spawn_blocking(move || {
         let mut file = tempfile::tempfile_in(folder)?;
         file.write_all(&PAGE)?;
@@ -34,5 +34,5 @@ pub(super) async fn longest_sync_ms(folder: PathBuf) -> Outcome<f64> {
         }
         Ok(millis(longest))
     });
-    longest.await.map_err(|e| trouble(e.to_string()))?
+    longest.await?
 }

@@ -9,13 +9,14 @@ use super::stats::{Times, rounded};
 use super::{bare, keep_logs, report, start_cluster_on, stop_cluster};
 use crate::say::{self, Step};
 use crate::{BenchCommon, Verdict};
+use anyhow::{Result, anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
 use doyen_tests::cluster::{Cluster, STOP_WITHIN};
 use doyen_tests::events::{Event, now_ms};
 use doyen_tests::hosts::Way;
 use doyen_tests::load::{Kind, Load, Plan, Sample, gap_ms, longest_silence_ms, millis, sum_up};
 use doyen_tests::running::Fault;
-use doyen_tests::{Outcome, trouble, wait};
+use doyen_tests::wait;
 use serde_json::{Map, Value};
 use std::time::{Duration, Instant};
 
@@ -146,13 +147,13 @@ impl Totals {
 
 /// # Errors
 /// The cluster does not come up, a round never ends, or processes do not do as told.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let servers = usize::try_from(options.servers).unwrap_or(usize::MAX);
     let ground = match (options.fault, options.store) {
         (FaultKind::Cut, StoreKind::Zookeeper) => Ground::Hosts,
         (FaultKind::Cut, _) => {
             let why = "`--fault cut` cuts a host off, and hosts share no embedded store";
-            return Err(trouble(format!("{why}: add `--store zookeeper`")));
+            bail!("{why}: add `--store zookeeper`");
         }
         (_, store) => Ground::Loopback(store),
     };
@@ -182,9 +183,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
             let folder = cluster.path().to_path_buf();
             let phase = Duration::from_micros(number * 3_700 % 10_000);
             let bare = tokio::task::spawn_blocking(move || bare::round(&folder, phase)).await;
-            totals
-                .limits
-                .add(bare.map_err(|e| trouble(e.to_string()))??);
+            totals.limits.add(bare??);
         }
         step.progress(&format!(
             "{} of {}: {:.1} ms",
@@ -251,7 +250,7 @@ fn begin(
     beside: &mut Beside,
     fault: FaultKind,
     victim: usize,
-) -> Outcome<Instant> {
+) -> Result<Instant> {
     let start = Instant::now();
     match fault {
         FaultKind::Kill => cluster.fault(victim, Fault::Kill)?,
@@ -267,7 +266,7 @@ fn begin(
 }
 
 /// Calls as those of a round, and no fault: Java begins at a tenth of its speed, which would be measured.
-async fn keep_busy(cluster: &Cluster) -> Outcome<()> {
+async fn keep_busy(cluster: &Cluster) -> Result<()> {
     let all: Vec<usize> = (0..cluster.len()).collect();
     let load = Load::start(&cluster.targets(&all), &PLAN, "warm");
     tokio::time::sleep(COMPILE).await;
@@ -281,15 +280,13 @@ pub(super) async fn gap_after_kill(
     beside: &mut Beside,
     number: u64,
     deciding: Duration,
-) -> Outcome<f64> {
+) -> Result<f64> {
     let plan = Plan { deciding, ..PLAN };
     let round = round(cluster, beside, FaultKind::Kill, number, &plan).await?;
     match (sum_up(&round.samples).failures.first(), round.downed) {
         (None, 0) => Ok(round.gap_ms),
-        (Some(failure), _) => Err(trouble(format!(
-            "a request failed in a failover: {failure}"
-        ))),
-        (None, _) => Err(trouble("a server was downed in a failover")),
+        (Some(failure), _) => bail!("a request failed in a failover: {failure}"),
+        (None, _) => bail!("a server was downed in a failover"),
     }
 }
 
@@ -299,7 +296,7 @@ async fn round(
     fault: FaultKind,
     number: u64,
     plan: &Plan,
-) -> Outcome<Round> {
+) -> Result<Round> {
     let victim = cluster.holder().await?;
     let survivors = cluster.others(victim);
     let epoch = cluster.state(survivors[0]).await?.epoch;
@@ -320,7 +317,7 @@ async fn round(
     });
     let gap = gap
         .await
-        .map_err(|e| trouble(format!("{e}\n{}", cluster.logs(30))))?;
+        .map_err(|e| anyhow!("{e:#}\n{}", cluster.logs(30)))?;
     let mut round = Round {
         gap_ms: gap,
         ..Round::default()
@@ -379,7 +376,7 @@ fn is_claim(event: &Event, epoch: u64) -> bool {
 }
 
 /// Until each survivor answers deciding calls and contexts come and go.
-async fn warm_up(load: &Load, survivors: &[usize]) -> Outcome<()> {
+async fn warm_up(load: &Load, survivors: &[usize]) -> Result<()> {
     wait::until(
         "calls succeed before the fault",
         Duration::from_secs(20),
@@ -412,16 +409,14 @@ async fn recover(
     fault: FaultKind,
     victim: usize,
     start: Instant,
-) -> Outcome<Instant> {
+) -> Result<Instant> {
     match fault {
         FaultKind::Kill | FaultKind::Graceful => {
             let status = cluster.reap(victim, STOP_WITHIN).await?;
             let end = Instant::now();
             if fault == FaultKind::Graceful && status.code() != Some(0) {
                 let logs = cluster.logs(20);
-                return Err(trouble(format!(
-                    "asked to stop, the holder ended with {status}\n{logs}"
-                )));
+                bail!("asked to stop, the holder ended with {status}\n{logs}");
             }
             cluster.start_server(victim)?;
             Ok(end)
@@ -438,17 +433,16 @@ async fn recover(
 }
 
 /// The old holder, continued, serves as an ordinary member.
-async fn check_ordinary(cluster: &Cluster, victim: usize) -> Outcome<()> {
+async fn check_ordinary(cluster: &Cluster, victim: usize) -> Result<()> {
     let api = cluster.api(victim);
     api.delete_context("absent-after-stop")
         .await?
         .expect(&[404])?;
     let holder = api.cluster().await?.holder;
-    if holder == Some(cluster.server(victim).address()) {
-        return Err(trouble(
-            "the paused server still holds the singleton, or holds it again",
-        ));
-    }
+    ensure!(
+        holder != Some(cluster.server(victim).address()),
+        "the paused server still holds the singleton, or holds it again"
+    );
     Ok(())
 }
 

@@ -6,8 +6,8 @@ use super::stats::rounded;
 use super::{report, start_cluster, stop_cluster};
 use crate::say::{self, Step};
 use crate::{BenchCommon, Verdict};
+use anyhow::Result;
 use clap::Args;
-use doyen_tests::Outcome;
 use doyen_tests::load::{Load, Plan, sum_up};
 use doyen_tests::procfs::MachineTicks;
 use serde_json::{Map, Value};
@@ -31,7 +31,7 @@ pub(crate) struct Options {
 
 /// # Errors
 /// The cluster does not come up, or no server answers any more.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let mut cluster = start_cluster(&options.common, 3).await?;
     let machine = Machine::before();
     let first = cluster.state(0).await?.epoch;

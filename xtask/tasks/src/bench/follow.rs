@@ -8,6 +8,7 @@ use super::stats::rounded;
 use super::{report, stop_cluster};
 use crate::say;
 use crate::{BenchCommon, Verdict};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{self, Cluster};
@@ -15,7 +16,6 @@ use doyen_tests::fixtures::executable;
 use doyen_tests::follow::Follower;
 use doyen_tests::procfs::{processor_time, resident_bytes};
 use doyen_tests::program::{Profile, build_doyen};
-use doyen_tests::{Outcome, trouble};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -43,7 +43,7 @@ pub(crate) struct Options {
 
 /// # Errors
 /// The server does not come up, or a follower is cut off or gets nothing.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let program = build_doyen(Profile::from(options.common.profile))?;
     let mut site = cluster::Options::new(&program, 1);
     site.extra = format!(
@@ -52,7 +52,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     );
     let cluster = say::step("start a server", Cluster::start(site)).await?;
     let (api, server) = (cluster.api(0), cluster.server(0).pid());
-    let server = server.ok_or_else(|| trouble("the server has ended"))?;
+    let server = server.context("the server has ended")?;
     let jobs = say::step("start the jobs", start_jobs(&api, options.logs)).await?;
 
     let machine = Machine::before();
@@ -73,13 +73,13 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
             peak = peak.max(resident_bytes(server)?);
             sleep(SUBMIT_INTERVAL).await;
         }
-        Outcome::Ok(())
+        anyhow::Ok(())
     };
     say::step(format!("follow for {} s", options.seconds), load).await?;
     let busy = processor_time(server)?.saturating_sub(busy_before);
     let busy = busy.as_secs_f64() * 100.0 / begun.elapsed().as_secs_f64();
     let received = followers.join_all().await.into_iter();
-    let received: u64 = received.sum::<Outcome<u64>>()?;
+    let received: u64 = received.sum::<Result<u64>>()?;
 
     let mut result = Map::new();
     let values: [(&str, Value); 7] = [
@@ -99,7 +99,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     Ok(Verdict::Good)
 }
 
-async fn start_jobs(api: &Api, count: u16) -> Outcome<Vec<String>> {
+async fn start_jobs(api: &Api, count: u16) -> Result<Vec<String>> {
     api.upload_executable("chatty", CHATTY_JOB).await?;
     api.upload_executable("quick", executable("quick_job")?)
         .await?;
@@ -112,18 +112,16 @@ async fn start_jobs(api: &Api, count: u16) -> Outcome<Vec<String>> {
 }
 
 /// Reads until `end`; returns how many bytes came.
-async fn follow(mut follower: Follower, end: Instant) -> Outcome<u64> {
+async fn follow(mut follower: Follower, end: Instant) -> Result<u64> {
     let mut bytes = 0;
     while let Ok(more) = timeout_at(end, follower.read()).await {
-        if !more? {
-            return Err(trouble("a follower's response ended early"));
-        }
+        ensure!(more?, "a follower's response ended early");
         bytes += std::mem::take(&mut follower.received).len() as u64;
     }
     // The first event alone is shorter.
     (bytes > 100)
         .then_some(bytes)
-        .ok_or_else(|| trouble("a follower got nothing"))
+        .context("a follower got nothing")
 }
 
 fn mib(bytes: u64) -> Value {

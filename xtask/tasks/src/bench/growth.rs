@@ -9,11 +9,12 @@ use super::stats::{Times, rounded};
 use super::{built_servers, keep_logs, report, stop_cluster};
 use crate::say::{self, Step};
 use crate::{BenchCommon, DriverAccess, Verdict};
+use anyhow::{Result, ensure};
 use clap::Args;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::load::millis;
 use doyen_tests::procfs::resident_bytes;
-use doyen_tests::{Outcome, trouble, wait};
+use doyen_tests::wait;
 use serde_json::{Map, Value, json};
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -71,7 +72,7 @@ struct Site<'a> {
 
 /// # Errors
 /// The site does not come up or grow, or a request fails.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let axes = [
         (Axis::Contexts, "contexts", options.contexts),
         (Axis::Jobs, "jobs", options.jobs),
@@ -103,9 +104,10 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
             }));
         }
     }
-    if rows.is_empty() {
-        return Err(trouble("--contexts and --jobs are both 0: nothing grows"));
-    }
+    ensure!(
+        !rows.is_empty(),
+        "--contexts and --jobs are both 0: nothing grows"
+    );
     result.insert("rounds".to_owned(), options.rounds.into());
     result.insert("probe_ms".to_owned(), options.probe_ms.into());
     result.insert("rows".to_owned(), rows.into());
@@ -117,7 +119,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
 
 impl<'a> Site<'a> {
     /// Three servers and one context, which has run more than a page of jobs.
-    async fn start(options: &'a Options) -> Outcome<Self> {
+    async fn start(options: &'a Options) -> Result<Self> {
         let ground = Ground::Loopback(options.store);
         let mut servers = built_servers(&options.common, SERVERS)?;
         servers.extra.push_str(options.driver_access.settings());
@@ -140,7 +142,7 @@ impl<'a> Site<'a> {
         Ok(site)
     }
 
-    async fn grow(&mut self, axis: Axis, sizes: Range<u32>) -> Outcome<()> {
+    async fn grow(&mut self, axis: Axis, sizes: Range<u32>) -> Result<()> {
         if axis == Axis::Jobs {
             let (common, more) = (&self.options.common, sizes.end - sizes.start);
             return add_history(common, &self.cluster, more, HISTORY_HOURS).await;
@@ -160,7 +162,7 @@ impl<'a> Site<'a> {
     }
 
     /// Each of [`MEASURES`].
-    async fn measure(&mut self) -> Outcome<[f64; 5]> {
+    async fn measure(&mut self) -> Result<[f64; 5]> {
         // Before the restarts too: a server that has just started holds nothing of the growth.
         let grown_mib = self.largest_server_mib()?;
         let (mut failovers, mut starts) = (Times::default(), Times::default());
@@ -190,7 +192,7 @@ impl<'a> Site<'a> {
     }
 
     /// Jobs that do nothing, one after another, each until its result.
-    async fn submissions(&self) -> Outcome<Times> {
+    async fn submissions(&self) -> Result<Times> {
         let (api, context, mut times) = (self.cluster.api(0), context(0), Times::default());
         for _ in 0..REQUESTS {
             let asked = Instant::now();
@@ -203,7 +205,7 @@ impl<'a> Site<'a> {
 
     /// Stops a server that does not hold the singleton. Returns the time from its start until it
     /// is ready.
-    async fn restart(&mut self) -> Outcome<f64> {
+    async fn restart(&mut self) -> Result<f64> {
         let index = (self.cluster.holder().await? + 1) % SERVERS;
         self.cluster.stop(index).await?;
         let begun = Instant::now();
@@ -220,21 +222,21 @@ impl<'a> Site<'a> {
     }
 
     /// Until every driver is connected to every server, as on a site that has run for a while.
-    async fn wait_for_drivers(&self) -> Outcome<()> {
+    async fn wait_for_drivers(&self) -> Result<()> {
         let wanted = SERVERS + self.contexts as usize;
         for api in (0..SERVERS).map(|index| self.cluster.api(index)) {
             wait::until("all drivers are connected", RECONNECT_MAX, async || {
-                let cluster = api.get("/cluster").await.map_err(|e| e.to_string())?.json();
+                let cluster = api.get("/cluster").await?.json();
                 let members = cluster["members"].as_array().map_or(0, Vec::len);
-                let all = (members >= wanted).then_some(());
-                all.ok_or_else(|| format!("{members} of {wanted} members"))
+                ensure!(members >= wanted, "{members} of {wanted} members");
+                Ok(())
             })
             .await?;
         }
         Ok(())
     }
 
-    fn largest_server_mib(&self) -> Outcome<f64> {
+    fn largest_server_mib(&self) -> Result<f64> {
         let mut largest = 0;
         for pid in (0..SERVERS).filter_map(|index| self.cluster.server(index).pid()) {
             largest = largest.max(resident_bytes(pid)? / 1024);
@@ -242,7 +244,7 @@ impl<'a> Site<'a> {
         Ok(u32::try_from(largest).map_or(f64::INFINITY, f64::from) / 1024.0)
     }
 
-    async fn stop(self) -> Outcome<()> {
+    async fn stop(self) -> Result<()> {
         let step = Step::begin(format!("delete {} contexts", self.contexts));
         let api = self.cluster.api(0);
         for number in 0..self.contexts {

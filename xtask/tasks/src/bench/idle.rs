@@ -5,10 +5,10 @@ use super::stats::rounded;
 use super::{report, start_cluster, stop_cluster};
 use crate::say::Step;
 use crate::{BenchCommon, Verdict};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use doyen_tests::leftovers::{self, Leftover};
 use doyen_tests::procfs::{processor_time, resident_bytes};
-use doyen_tests::{Outcome, trouble};
 use serde_json::{Map, Value, json};
 use std::time::{Duration, Instant};
 
@@ -33,7 +33,7 @@ struct Subject {
 
 /// # Errors
 /// The cluster does not come up, or one of its processes ends meanwhile.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let cluster = start_cluster(&options.common, 3).await?;
     let api = cluster.api(0);
     for name in ["rest-one", "rest-two"] {
@@ -48,11 +48,12 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let subjects = leftovers::of_folder(cluster.path())
         .iter()
         .map(|found| Subject::look(found, &servers))
-        .collect::<Outcome<Vec<_>>>()?;
+        .collect::<Result<Vec<_>>>()?;
     for what in ["driver", "store"] {
-        if !subjects.iter().any(|subject| subject.what == what) {
-            return Err(trouble(format!("no {what} process found")));
-        }
+        ensure!(
+            subjects.iter().any(|subject| subject.what == what),
+            "no {what} process found"
+        );
     }
     let step = Step::begin(format!("{} s of rest", options.seconds));
     tokio::time::sleep(Duration::from_secs(options.seconds)).await;
@@ -60,7 +61,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let rows = subjects
         .iter()
         .map(|subject| subject.row(seconds))
-        .collect::<Outcome<Vec<_>>>()?;
+        .collect::<Result<Vec<_>>>()?;
     step.done("");
     let worst = |name: &str| {
         rounded(
@@ -85,7 +86,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
 }
 
 impl Subject {
-    fn look(found: &Leftover, servers: &[u32]) -> Outcome<Self> {
+    fn look(found: &Leftover, servers: &[u32]) -> Result<Self> {
         let verb = |verb: &str| found.command.split(' ').nth(1) == Some(verb);
         let what = if servers.contains(&found.pid) {
             "server"
@@ -104,12 +105,12 @@ impl Subject {
         })
     }
 
-    fn row(&self, seconds: f64) -> Outcome<Value> {
-        let ended = |e| trouble(format!("{} {} ended at rest: {e}", self.what, self.pid));
+    fn row(&self, seconds: f64) -> Result<Value> {
+        let ended = || format!("{} {} ended at rest", self.what, self.pid);
         let used = processor_time(self.pid)
-            .map_err(ended)?
+            .with_context(ended)?
             .saturating_sub(self.before);
-        let resident = resident_bytes(self.pid).map_err(ended)?;
+        let resident = resident_bytes(self.pid).with_context(ended)?;
         // Exact enough: memory in KiB is far below 2^32.
         let mib =
             u32::try_from(resident / 1024).map_or(f64::INFINITY, |kib| f64::from(kib) / 1024.0);

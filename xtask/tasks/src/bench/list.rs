@@ -7,12 +7,12 @@ use super::stats::{Times, rounded};
 use super::{report, start_cluster_on, stop_cluster};
 use crate::say;
 use crate::{BenchCommon, Verdict};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::load::millis;
 use doyen_tests::program::{Profile, build_example, root};
-use doyen_tests::{Outcome, trouble};
 use serde_json::{Map, Value};
 use std::time::Instant;
 use tokio::process::Command;
@@ -37,7 +37,7 @@ pub(crate) struct Options {
 
 /// # Errors
 /// The server does not come up, its store cannot be filled, or a page is not what it should be.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let common = &options.common;
     let ground = Ground::Loopback(options.store);
     let (mut cluster, beside) = start_cluster_on(ground, common, 1).await?;
@@ -95,8 +95,8 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
 }
 
 /// An executable that does nothing.
-pub(super) fn quick_job() -> Outcome<Vec<u8>> {
-    std::fs::read(root().join("demo/jobs/quick_job"))
+pub(super) fn quick_job() -> Result<Vec<u8>> {
+    Ok(std::fs::read(root().join("demo/jobs/quick_job"))?)
 }
 
 /// Stores so many copies of the last job that ended, over the last hours.
@@ -105,54 +105,56 @@ pub(super) async fn add_history(
     cluster: &Cluster,
     jobs: u32,
     hours: u32,
-) -> Outcome<()> {
+) -> Result<()> {
     let mut command = Command::new(build_example(Profile::from(common.profile), "history")?);
     command.arg(&cluster.server(0).config);
     command.args([jobs.to_string(), hours.to_string()]);
     let fill = async {
         let ended = command.status().await?;
         let good = ended.success().then_some(());
-        good.ok_or_else(|| trouble(format!("the store is not filled: {ended}")))
+        good.with_context(|| format!("the store is not filled: {ended}"))
     };
     say::step(format!("make {jobs} final jobs"), fill).await
 }
 
 /// A filtered page in the middle of the history, and how many jobs are on it and behind it.
-async fn deep_page(api: &Api, errors: u32) -> Outcome<(String, u32)> {
+async fn deep_page(api: &Api, errors: u32) -> Result<(String, u32)> {
     const FILTER: &str = "/jobs?status=ERROR&context=past&user=anonymous";
     let skipped = (errors / 2).clamp(1, 10_000);
     let first = api.get(format!("{FILTER}&limit={skipped}")).await?;
     let cursor = first.headers.get("doyen-next-cursor");
     let cursor = cursor.and_then(|cursor| cursor.to_str().ok());
-    let cursor = cursor.ok_or_else(|| trouble(format!("no cursor in {}", first.brief())))?;
+    let cursor = cursor.with_context(|| format!("no cursor in {}", first.brief()))?;
     Ok((format!("{FILTER}&cursor={cursor}"), errors - skipped))
 }
 
 /// Asks for a page again and again, which has 50 of `all` jobs.
-pub(super) async fn pages(api: &Api, path: &str, all: u32, rounds: usize) -> Outcome<Times> {
+pub(super) async fn pages(api: &Api, path: &str, all: u32, rounds: usize) -> Result<Times> {
     let mut times = Times::default();
     for _ in 0..rounds {
         let asked = Instant::now();
         let page = api.get(path).await?.expect(&[200])?.json();
         times.add(millis(asked.elapsed()));
         let listed = page.as_array().map_or(0, Vec::len);
-        if listed != 50.min(all as usize) {
-            return Err(trouble(format!("a page of {path} has {listed} jobs")));
-        }
+        ensure!(
+            listed == 50.min(all as usize),
+            "a page of {path} has {listed} jobs"
+        );
     }
     Ok(times)
 }
 
 /// Requests a page of the console repeatedly. It must link to a job.
-async fn console_pages(api: &Api, path: &str) -> Outcome<Times> {
+async fn console_pages(api: &Api, path: &str) -> Result<Times> {
     let mut times = Times::default();
     for _ in 0..PAGES {
         let asked = Instant::now();
         let page = api.get(path).await?.expect(&[200])?;
         times.add(millis(asked.elapsed()));
-        if !page.text().contains("href=\"/console/jobs/") {
-            return Err(trouble(format!("{path} shows no job")));
-        }
+        ensure!(
+            page.text().contains("href=\"/console/jobs/"),
+            "{path} shows no job"
+        );
     }
     Ok(times)
 }

@@ -29,7 +29,7 @@ pub(crate) mod upload;
 
 use crate::BenchCommon;
 use crate::say::{self, Step};
-use doyen_tests::Outcome;
+use anyhow::Result;
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::program::{Profile, build_doyen, target};
 use serde_json::{Map, Value};
@@ -37,7 +37,7 @@ pub(crate) use shared::name;
 use shared::{Beside, Ground, StoreKind};
 
 /// Builds the program and starts `servers` servers with the embedded store.
-async fn start_cluster(common: &BenchCommon, servers: usize) -> Outcome<Cluster> {
+async fn start_cluster(common: &BenchCommon, servers: usize) -> Result<Cluster> {
     let ground = Ground::Loopback(StoreKind::Embedded);
     let (cluster, _) = start_cluster_on(ground, common, servers).await?;
     Ok(cluster)
@@ -48,12 +48,12 @@ async fn start_cluster_on(
     ground: Ground,
     common: &BenchCommon,
     servers: usize,
-) -> Outcome<(Cluster, Beside)> {
+) -> Result<(Cluster, Beside)> {
     ground.start(built_servers(common, servers)?).await
 }
 
 /// Builds the program, and returns the options for so many servers of it.
-fn built_servers(common: &BenchCommon, servers: usize) -> Outcome<Options> {
+fn built_servers(common: &BenchCommon, servers: usize) -> Result<Options> {
     let profile = Profile::from(common.profile);
     let step = Step::begin(format!("build doyen ({})", profile.folder()));
     let program = build_doyen(profile)?;
@@ -62,7 +62,7 @@ fn built_servers(common: &BenchCommon, servers: usize) -> Outcome<Options> {
 }
 
 /// Ends a bench: stops everything in order, and says if something was left over.
-async fn stop_cluster(mut cluster: Cluster) -> Outcome<()> {
+async fn stop_cluster(mut cluster: Cluster) -> Result<()> {
     let step = Step::begin("stop all");
     let left = cluster.stop_all().await?;
     for leftover in &left {
@@ -79,7 +79,7 @@ fn keep_logs(cluster: &Cluster, bench: &str) {
     let folder = target().join("bench").join(bench).join(run);
     say::note(match cluster.save_logs(&folder) {
         Ok(()) => format!("the servers' logs: {}", folder.display()),
-        Err(error) => format!("cannot keep the logs in {}: {error}", folder.display()),
+        Err(error) => format!("cannot keep the logs in {}: {error:#}", folder.display()),
     });
 }
 

@@ -8,12 +8,12 @@ use super::shared::{Ground, StoreKind, name};
 use super::stats::rounded;
 use crate::say::{self, Step};
 use crate::{BenchCommon, Verdict};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use doyen_tests::api::{Api, path};
 use doyen_tests::cluster::{Cluster, Options as Servers};
 use doyen_tests::program::{Profile, build_doyen, root};
 use doyen_tests::services::debian;
-use doyen_tests::{Outcome, trouble};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -50,7 +50,7 @@ struct Rate {
 
 /// # Errors
 /// The server or `wrk` is not there, or a request is not answered as it should be.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let wrk = debian::tool("wrk", "wrk", &mut |text| say::note(text))?;
     let step = Step::begin("build doyen");
     let mut servers = Servers::new(&build_doyen(Profile::from(options.common.profile))?, 1);
@@ -84,7 +84,7 @@ async fn measure(
     wrk: &debian::Tool,
     servers: Servers,
     secure: Option<&Arc<Secure>>,
-) -> Outcome<[Rate; 3]> {
+) -> Result<[Rate; 3]> {
     let (cluster, beside) = Ground::Loopback(options.store).start(servers).await?;
     let api = cluster.api(0);
     for (job, file) in [("quick", "quick_job"), ("long", "long_job")] {
@@ -136,7 +136,7 @@ async fn reads(
     url: &str,
     secure: Option<&Arc<Secure>>,
     seconds: u64,
-) -> Outcome<Rate> {
+) -> Result<Rate> {
     let mut command = tokio::process::Command::from(wrk.command());
     command.args(["-t1", "--latency", "-c", &CONNECTIONS.to_string()]);
     if let Some(secure) = secure {
@@ -150,15 +150,15 @@ async fn reads(
         rest.split_whitespace().next()
     };
     if let Some(bad) = after("Non-2xx or 3xx responses:") {
-        return Err(trouble(format!("{bad} reads were not answered with 200")));
+        bail!("{bad} reads were not answered with 200");
     }
     if let Some((_, errors)) = said.split_once("Socket errors:") {
         let errors = errors.lines().next().unwrap_or_default().trim();
-        return Err(trouble(format!("reads were not answered: {errors}")));
+        bail!("reads were not answered: {errors}");
     }
     let rate = after("Requests/sec:").and_then(|rate| rate.parse().ok());
     Ok(Rate {
-        per_second: rate.ok_or_else(|| trouble(format!("wrk said: {said}")))?,
+        per_second: rate.with_context(|| format!("wrk said: {said}"))?,
         p99_ms: after("99%").and_then(in_millis).map(rounded).into(),
     })
 }
@@ -177,7 +177,7 @@ fn in_millis(text: &str) -> Option<f64> {
 
 /// Fills queues of contexts whose slots are taken, one after the other. The first one warms up the
 /// store: ZooKeeper compiles what it does often.
-async fn submits(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration) -> Outcome<Rate> {
+async fn submits(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration) -> Result<Rate> {
     let mut all = Asked::default();
     for round in 0.. {
         let context = format!("full-{round}");
@@ -214,7 +214,7 @@ async fn submits(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration
 }
 
 /// Makes a context that runs as many jobs as it may; one of them.
-async fn fill_slots(api: &Api, context: &str) -> Outcome<String> {
+async fn fill_slots(api: &Api, context: &str) -> Result<String> {
     api.create_process_context(context).await?;
     let config = json!({"seconds": 3_600});
     let mut running = String::new();
@@ -225,7 +225,7 @@ async fn fill_slots(api: &Api, context: &str) -> Outcome<String> {
 }
 
 /// Jobs that do nothing, from the request to its result, on all slots.
-async fn lives(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration) -> Outcome<Rate> {
+async fn lives(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration) -> Result<Rate> {
     let query = [
         ("cp", "quick"),
         ("mainClass", "quick"),

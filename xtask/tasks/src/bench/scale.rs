@@ -6,12 +6,13 @@ use super::stats::rounded;
 use super::{report, start_cluster, stop_cluster};
 use crate::say::Step;
 use crate::{BenchCommon, Verdict};
+use anyhow::{Result, bail};
 use clap::Args;
 use doyen_tests::api::MemberState;
 use doyen_tests::cluster::{Cluster, STOP_WITHIN};
 use doyen_tests::procfs::{loopback_bytes, resident_bytes};
 use doyen_tests::running::Fault;
-use doyen_tests::{Outcome, wait};
+use doyen_tests::wait;
 use serde_json::Map;
 use std::time::{Duration, Instant};
 
@@ -32,7 +33,7 @@ pub(crate) struct Options {
 
 /// # Errors
 /// The cluster does not come up, or does not settle after a change.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let members = usize::from(options.members);
     let mut cluster = start_cluster(&options.common, members).await?;
     let machine = Machine::before();
@@ -45,7 +46,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let resident = (0..members)
         .filter_map(|index| cluster.server(index).pid())
         .map(resident_bytes)
-        .collect::<Outcome<Vec<u64>>>()?;
+        .collect::<Result<Vec<u64>>>()?;
 
     let (mut leave, mut crash, mut join) = (Duration::ZERO, Duration::ZERO, Duration::ZERO);
     let step = Step::begin(format!("{} rounds of coming and going", options.rounds));
@@ -82,16 +83,16 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
 
 /// Ends a server; how long until no other one lists it as reachable. One that crashed stays listed for
 /// `stable-after`.
-async fn gone(cluster: &mut Cluster, victim: usize, fault: Fault) -> Outcome<Duration> {
+async fn gone(cluster: &mut Cluster, victim: usize, fault: Fault) -> Result<Duration> {
     let address = cluster.server(victim).address();
     let start = Instant::now();
     cluster.fault(victim, fault)?;
     let is_it = |member: &MemberState| member.address == address && member.reachable;
     wait::until("all know", STOP_WITHIN, async || {
         for index in cluster.others(victim) {
-            let state = cluster.state(index).await.map_err(|e| e.to_string())?;
+            let state = cluster.state(index).await?;
             if state.members.iter().any(is_it) {
-                return Err(format!("server {index} takes it for reachable"));
+                bail!("server {index} takes it for reachable");
             }
         }
         Ok(())
@@ -103,7 +104,7 @@ async fn gone(cluster: &mut Cluster, victim: usize, fault: Fault) -> Outcome<Dur
 }
 
 /// Starts it again; how long until all see all Up.
-async fn back(cluster: &mut Cluster, victim: usize) -> Outcome<Duration> {
+async fn back(cluster: &mut Cluster, victim: usize) -> Result<Duration> {
     let start = Instant::now();
     cluster.start_server(victim)?;
     let all: Vec<usize> = (0..cluster.len()).collect();

@@ -1,13 +1,13 @@
 //! What the servers of a bench stand on: the store that they share, and their hosts.
 
 use crate::say::{self, Step};
+use anyhow::{Context, Result};
 use clap::ValueEnum;
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::hosts::Network;
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use doyen_tests::site::Site;
-use doyen_tests::{Outcome, trouble};
 use std::any::Any;
 
 /// ZooKeeper is three servers, as in production; one lone job server has one.
@@ -53,9 +53,9 @@ impl Beside {
     ///
     /// # Errors
     /// They are on loopback.
-    pub(super) fn network(&mut self) -> Outcome<&mut Network> {
+    pub(super) fn network(&mut self) -> Result<&mut Network> {
         let network = self.network.as_mut();
-        network.ok_or_else(|| trouble("these servers have no hosts of their own"))
+        network.context("these servers have no hosts of their own")
     }
 }
 
@@ -64,7 +64,7 @@ impl Ground {
     ///
     /// # Errors
     /// Something does not come up.
-    pub(super) async fn start(self, options: Options) -> Outcome<(Cluster, Beside)> {
+    pub(super) async fn start(self, options: Options) -> Result<(Cluster, Beside)> {
         self.start_for(options, 0).await
     }
 
@@ -73,7 +73,7 @@ impl Ground {
         self,
         mut options: Options,
         drivers: u32,
-    ) -> Outcome<(Cluster, Beside)> {
+    ) -> Result<(Cluster, Beside)> {
         let title = format!("start {} servers", options.servers);
         let mut store: Option<Box<dyn Any + Send>> = None;
         match self {

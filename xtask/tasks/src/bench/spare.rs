@@ -7,10 +7,11 @@ use super::sql::{CONTEXT, submit};
 use super::stats::{Times, rounded};
 use crate::say::Step;
 use crate::{Verdict, python};
+use anyhow::{Result, ensure};
 use doyen_core::records::spare::START_TIMEOUT;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::Cluster;
-use doyen_tests::{Outcome, trouble, wait};
+use doyen_tests::wait;
 use serde_json::{Map, Value, json};
 use std::fs;
 use std::time::Instant;
@@ -20,7 +21,7 @@ const QUERY: &str = "SELECT id % 10 AS digit, sum(id * 2) AS total FROM range(10
 
 /// # Errors
 /// PySpark is not there, or a context gets no spare.
-pub(crate) async fn run(options: ContextOptions) -> Outcome<Verdict> {
+pub(crate) async fn run(options: ContextOptions) -> Result<Verdict> {
     let python = python::spark_python()?;
     let pool = "doyen.spares.bench.size = 1\n";
     let (cluster, _) = start_with(&options.common, Some(&python), pool).await?;
@@ -42,9 +43,11 @@ pub(crate) async fn run(options: ContextOptions) -> Outcome<Verdict> {
         let rows = submit(&api, QUERY).await?;
         api.get(rows).await?.expect(&[200])?;
         own.add(in_ms(begun));
-        if reply.json().get("warnings").is_some() {
-            return Err(trouble(format!("no spare was taken: {}", reply.brief())));
-        }
+        ensure!(
+            reply.json().get("warnings").is_none(),
+            "no spare was taken: {}",
+            reply.brief()
+        );
         delete(&api, CONTEXT).await?;
     }
     step.done("");
@@ -60,19 +63,20 @@ pub(crate) async fn run(options: ContextOptions) -> Outcome<Verdict> {
     end(cluster, machine, &options.common, result).await
 }
 
-pub(super) async fn wait_for_spare(api: &Api) -> Outcome<()> {
+pub(super) async fn wait_for_spare(api: &Api) -> Result<()> {
     wait_for(api, "a spare is ready", |pools| pools[0]["ready"] == 1).await
 }
 
-async fn wait_for(api: &Api, what: &str, holds: impl Fn(&Value) -> bool) -> Outcome<()> {
+async fn wait_for(api: &Api, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
     let reached = wait::until(what, START_TIMEOUT, async || {
-        let pools = api.get("/spares").await.map_err(|e| e.to_string())?.json();
-        holds(&pools).then_some(()).ok_or_else(|| pools.to_string())
+        let pools = api.get("/spares").await?.json();
+        ensure!(holds(&pools), "{pools}");
+        Ok(())
     });
     reached.await
 }
 
-pub(super) async fn without_pool(mut cluster: Cluster) -> Outcome<Cluster> {
+pub(super) async fn without_pool(mut cluster: Cluster) -> Result<Cluster> {
     cluster.stop(0).await?;
     let file = cluster.server(0).config.clone();
     fs::write(

@@ -6,13 +6,14 @@ use super::stats::{Times, rounded};
 use super::{name, report};
 use crate::say::{self, Step};
 use crate::{BenchCommon, DriverAccess, Verdict, python};
+use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options as Servers};
 use doyen_tests::fixtures::{self, prepare_process_context, prepare_spark_context};
+use doyen_tests::jvm;
 use doyen_tests::livy::Session;
 use doyen_tests::program::build_doyen;
-use doyen_tests::{Outcome, jvm, trouble};
 use serde_json::{Map, json};
 use std::path::Path;
 use std::process::Stdio;
@@ -79,16 +80,16 @@ enum Language {
 /// A job that does nothing: its context, binary and class.
 type Job = (&'static str, &'static str, &'static str);
 
-fn pause(text: &str) -> Outcome<Duration> {
+fn pause(text: &str) -> Result<Duration> {
     let number = |unit: &str| text.strip_suffix(unit)?.trim().parse().ok();
     let time = number("ms").map(Duration::from_millis);
     let time = time.or_else(|| number("s").map(Duration::from_secs));
-    time.ok_or_else(|| trouble("expected whole milliseconds or seconds, as 250ms or 1s"))
+    time.context("expected whole milliseconds or seconds, as 250ms or 1s")
 }
 
 /// # Errors
 /// PySpark is not there, or a context does not start.
-pub(crate) async fn context(options: ContextOptions) -> Outcome<Verdict> {
+pub(crate) async fn context(options: ContextOptions) -> Result<Verdict> {
     let python = python::spark_python()?;
     let (cluster, _) = start(&options.common, Some(&python)).await?;
     let machine = Machine::before();
@@ -114,7 +115,7 @@ pub(crate) async fn context(options: ContextOptions) -> Outcome<Verdict> {
 
 /// # Errors
 /// PySpark is not there, or a job fails.
-pub(crate) async fn job(options: JobOptions) -> Outcome<Verdict> {
+pub(crate) async fn job(options: JobOptions) -> Result<Verdict> {
     let has_spark = options.language != Language::Process;
     let python = has_spark.then(python::spark_python).transpose()?;
     let settings = options.driver_access.settings();
@@ -156,7 +157,7 @@ pub(crate) async fn job(options: JobOptions) -> Outcome<Verdict> {
 
 /// # Errors
 /// PySpark is not there, or a statement fails.
-pub(crate) async fn statement(options: StatementOptions) -> Outcome<Verdict> {
+pub(crate) async fn statement(options: StatementOptions) -> Result<Verdict> {
     let python = python::spark_python()?;
     let (cluster, _) = start(&options.common, Some(&python)).await?;
     let api = cluster.api(0);
@@ -182,7 +183,7 @@ pub(crate) async fn statement(options: StatementOptions) -> Outcome<Verdict> {
 }
 
 /// The times from each statement's POST until a GET has its output.
-async fn repeat_statement(session: &Session, length: Duration) -> Outcome<Times> {
+async fn repeat_statement(session: &Session, length: Duration) -> Result<Times> {
     let (mut times, begun) = (Times::default(), Instant::now());
     while begun.elapsed() < length {
         let start = Instant::now();
@@ -191,16 +192,17 @@ async fn repeat_statement(session: &Session, length: Duration) -> Outcome<Times>
         while statement["output"].is_null() && start.elapsed() < START_WITHIN {
             statement = session.get(&path).await?;
         }
-        if statement["output"]["status"] != "ok" {
-            return Err(trouble(format!("a statement has failed: {statement}")));
-        }
+        ensure!(
+            statement["output"]["status"] == "ok",
+            "a statement has failed: {statement}"
+        );
         times.add(in_ms(start));
     }
     Ok(times)
 }
 
 /// Runs a job again and again; the times, and how many ran a second.
-async fn repeat(api: &Api, job: Job, pause: Duration, length: Duration) -> Outcome<(Times, f64)> {
+async fn repeat(api: &Api, job: Job, pause: Duration, length: Duration) -> Result<(Times, f64)> {
     let (context, binary, class) = job;
     let (mut times, begun) = (Times::default(), Instant::now());
     while begun.elapsed() < length {
@@ -219,7 +221,7 @@ async fn repeat(api: &Api, job: Job, pause: Duration, length: Duration) -> Outco
 pub(super) async fn start(
     common: &BenchCommon,
     python: Option<&Path>,
-) -> Outcome<(Cluster, Vec<u8>)> {
+) -> Result<(Cluster, Vec<u8>)> {
     start_with(common, python, "").await
 }
 
@@ -228,7 +230,7 @@ pub(super) async fn start_with(
     common: &BenchCommon,
     python: Option<&Path>,
     settings: &str,
-) -> Outcome<(Cluster, Vec<u8>)> {
+) -> Result<(Cluster, Vec<u8>)> {
     let step = Step::begin("build doyen");
     let program = build_doyen(common.profile.into())?;
     step.done("");
@@ -244,7 +246,7 @@ pub(super) async fn start_with(
 }
 
 /// Contexts then start as on a host that has served before.
-pub(super) fn archive_classes(program: &Path, python: &Path) -> Outcome<()> {
+pub(super) fn archive_classes(program: &Path, python: &Path) -> Result<()> {
     let step = Step::begin("archive Spark's classes (`doyen jvm install`)");
     step.done(jvm::install(program, python)?);
     Ok(())
@@ -255,25 +257,25 @@ pub(super) async fn end(
     machine: Machine,
     common: &BenchCommon,
     mut result: Map<String, serde_json::Value>,
-) -> Outcome<Verdict> {
+) -> Result<Verdict> {
     machine.after(common, &mut result);
     super::stop_cluster(cluster).await?;
     report(common, result);
     Ok(Verdict::Good)
 }
 
-pub(super) async fn delete(api: &Api, context: &str) -> Outcome<()> {
+pub(super) async fn delete(api: &Api, context: &str) -> Result<()> {
     let deleted = api.delete_context(context).await?;
     deleted.expect(&[200, 202]).map(drop)
 }
 
 /// From the start of Python until the session is there.
-pub(super) async fn bare_start(python: &Path) -> Outcome<f64> {
+pub(super) async fn bare_start(python: &Path) -> Result<f64> {
     bare_line(python, BARE).await
 }
 
 /// From the start of Python until this script prints a line.
-pub(super) async fn bare_line(python: &Path, script: &str) -> Outcome<f64> {
+pub(super) async fn bare_line(python: &Path, script: &str) -> Result<f64> {
     let begun = Instant::now();
     let mut process = Command::new(python)
         .args(["-c", script])
@@ -282,13 +284,13 @@ pub(super) async fn bare_line(python: &Path, script: &str) -> Outcome<f64> {
         .stderr(Stdio::null())
         .spawn()?;
     let output = process.stdout.take();
-    let output = output.ok_or_else(|| trouble("Python has no output"))?;
+    let output = output.context("Python has no output")?;
     let said = BufReader::new(output).lines().next_line().await?;
     let took = in_ms(begun);
     process.wait().await?;
     match said {
         Some(_) => Ok(took),
-        None => Err(trouble("Spark did not start by itself")),
+        None => bail!("Spark did not start by itself"),
     }
 }
 

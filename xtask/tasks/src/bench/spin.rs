@@ -1,6 +1,6 @@
 //! Processes that do nothing but keep a processor busy, at the nice value of everybody.
 
-use doyen_tests::Outcome;
+use anyhow::Result;
 use std::process::{Child, Command, Stdio};
 
 /// Busy processes; dropping ends them.
@@ -8,7 +8,7 @@ pub(super) struct Spinners(Vec<Child>);
 
 impl Spinners {
     /// Starts so many.
-    pub(super) fn start(count: usize) -> Outcome<Self> {
+    pub(super) fn start(count: usize) -> Result<Self> {
         let mut spinners = Self(Vec::new());
         for _ in 0..count {
             let mut shell = Command::new("sh");

@@ -6,12 +6,13 @@ use super::spark::{START_WITHIN, delete, end, in_ms, start};
 use super::stats::{Times, rounded};
 use crate::say;
 use crate::{BenchCommon, Verdict, python};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::create_spark_context;
 use doyen_tests::http::Call;
+use doyen_tests::procfs;
 use doyen_tests::services::spark::home;
-use doyen_tests::{Outcome, procfs, trouble};
 use serde_json::{Map, Value};
 use std::path::Path;
 use std::process::Stdio;
@@ -58,11 +59,11 @@ pub(crate) struct Options {
 
 /// # Errors
 /// PySpark is not there, or a query fails.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let python = python::spark_python()?;
     let (cluster, _) = start(&options.common, Some(&python)).await?;
     let (api, server) = (cluster.api(0), cluster.server(0));
-    let pid = server.pid().ok_or_else(|| trouble("the server is gone"))?;
+    let pid = server.pid().context("the server is gone")?;
     let context = create_spark_context(&api, CONTEXT, &[], START_WITHIN);
     say::step("start Spark", context).await?;
     say::step("warm up", small(&api, options.rounds)).await?;
@@ -101,7 +102,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
 }
 
 /// From the request until the row is read.
-async fn small(api: &Api, rounds: u32) -> Outcome<Times> {
+async fn small(api: &Api, rounds: u32) -> Result<Times> {
     let mut times = Times::default();
     for _ in 0..rounds {
         let begun = Instant::now();
@@ -113,18 +114,18 @@ async fn small(api: &Api, rounds: u32) -> Outcome<Times> {
 }
 
 /// Runs a query, and returns the path of its rows.
-pub(super) async fn submit(api: &Api, sql: &str) -> Outcome<String> {
+pub(super) async fn submit(api: &Api, sql: &str) -> Result<String> {
     let path = format!("/contexts/{CONTEXT}/sql?sync=true&timeout=39");
     let reply = api.call(Call::post(path, sql.to_owned())).await?;
     let job = reply.expect(&[200])?.json();
     match (job["jobId"].as_str(), job.get("status")) {
         (Some(id), None) => Ok(format!("/jobs/{id}/rows")),
-        _ => Err(trouble(format!("the query failed: {job}"))),
+        _ => bail!("the query failed: {job}"),
     }
 }
 
 /// Reads a response to its end without keeping it.
-async fn discard(mut connection: TcpStream, path: &str) -> Outcome<()> {
+async fn discard(mut connection: TcpStream, path: &str) -> Result<()> {
     const LAST_CHUNK: &[u8] = b"\r\n0\r\n\r\n";
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     connection.write_all(request.as_bytes()).await?;
@@ -136,12 +137,12 @@ async fn discard(mut connection: TcpStream, path: &str) -> Outcome<()> {
     // An error has a length, and no chunks.
     match tail.ends_with(LAST_CHUNK) {
         true => Ok(()),
-        false => Err(trouble("the rows were refused, or broke off")),
+        false => bail!("the rows were refused, or broke off"),
     }
 }
 
 /// The median milliseconds of `select 1`, and the seconds of the large result.
-async fn bare(python: &Path, rounds: u32, large: &str) -> Outcome<(f64, f64)> {
+async fn bare(python: &Path, rounds: u32, large: &str) -> Result<(f64, f64)> {
     let output = Command::new(python)
         .args([
             "-c",
@@ -157,5 +158,5 @@ async fn bare(python: &Path, rounds: u32, large: &str) -> Outcome<(f64, f64)> {
     let figures: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     let figures = figures["p50_ms"].as_f64().zip(figures["seconds"].as_f64());
     let errors = String::from_utf8_lossy(&output.stderr);
-    figures.ok_or_else(|| trouble(format!("Spark alone failed: {errors}")))
+    figures.with_context(|| format!("Spark alone failed: {errors}"))
 }

@@ -7,8 +7,8 @@ use super::shared::name;
 use super::stats::rounded;
 use super::{built_servers, keep_logs, report, stop_cluster};
 use crate::{BenchCommon, DriverAccess, Verdict, say};
+use anyhow::Result;
 use clap::{Args, value_parser};
-use doyen_tests::Outcome;
 use doyen_tests::api::path;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::services::delay::Delay;
@@ -45,7 +45,7 @@ pub(crate) struct Options {
 
 /// # Errors
 /// The site does not come up, or a job fails.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let mut servers = built_servers(&options.common, options.servers.into())?;
     let primary = say::step("start PostgreSQL", Postgres::start()).await?;
     let replication = Delay::start(primary.port).await?;
@@ -106,7 +106,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
 }
 
 /// Each client runs empty jobs one after another, each until its result.
-async fn run_jobs(cluster: &Cluster, contexts: &[String], span: Duration) -> Outcome<Asked> {
+async fn run_jobs(cluster: &Cluster, contexts: &[String], span: Duration) -> Result<Asked> {
     let began = Instant::now();
     let clients = (0..CLIENTS).map(|client| {
         let query = [

@@ -5,11 +5,12 @@ use super::stats::Times;
 use super::{report, start_cluster, stop_cluster};
 use crate::say::{self, Step};
 use crate::{BenchCommon, Verdict};
+use anyhow::{Result, anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
 use doyen_tests::cluster::Cluster;
 use doyen_tests::load::{Jobs, Load, Plan, Sample, gap_ms, sum_up};
 use doyen_tests::running::{Fault, send};
-use doyen_tests::{Outcome, leftovers, program, trouble, wait};
+use doyen_tests::{leftovers, program, wait};
 use serde_json::{Map, Value};
 use std::time::{Duration, Instant};
 
@@ -50,7 +51,7 @@ struct Totals {
 
 /// # Errors
 /// The cluster does not come up, or the store never comes back.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let cluster = start_cluster(&options.common, 3).await?;
     let api = cluster.api(0);
     let quick = std::fs::read(program::root().join("demo/jobs/quick_job"))?;
@@ -103,14 +104,14 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
 }
 
 /// The pid of the one store of this cluster.
-fn store_pid(cluster: &Cluster) -> Outcome<u32> {
+fn store_pid(cluster: &Cluster) -> Result<u32> {
     match leftovers::with_verb(cluster.path(), "store").as_slice() {
         [store] => Ok(store.pid),
-        others => Err(trouble(format!("{} stores: {others:?}", others.len()))),
+        others => bail!("{} stores: {others:?}", others.len()),
     }
 }
 
-async fn round(cluster: &Cluster, fault: FaultKind, number: u64) -> Outcome<(f64, Vec<Sample>)> {
+async fn round(cluster: &Cluster, fault: FaultKind, number: u64) -> Result<(f64, Vec<Sample>)> {
     let servers: Vec<usize> = (0..cluster.len()).collect();
     let targets = cluster.targets(&servers);
     let jobs = Jobs {
@@ -157,14 +158,10 @@ async fn round(cluster: &Cluster, fault: FaultKind, number: u64) -> Outcome<(f64
         gap_ms(&load.samples(), &servers, start).ok_or_else(|| "none yet".to_owned())
     })
     .await
-    .map_err(|e| trouble(format!("{e}\n{}", cluster.logs(30))))?;
+    .map_err(|e| anyhow!("{e:#}\n{}", cluster.logs(30)))?;
     wait::until("another store runs, and one only", AWAY_MAX, async || {
-        let pid = store_pid(cluster).map_err(|error| error.to_string())?;
-        if pid == old {
-            Err(format!("{old} is still there"))
-        } else {
-            Ok(())
-        }
+        ensure!(store_pid(cluster)? != old, "{old} is still there");
+        Ok(())
     })
     .await?;
     Ok((away, load.finish().await))
@@ -176,7 +173,7 @@ async fn lost_jobs(cluster: &Cluster, samples: &[Sample]) -> usize {
     let mut lost = 0;
     for job in samples.iter().filter_map(|sample| sample.job.as_deref()) {
         if let Err(error) = api.wait_job(job, "FINISHED", JOB_WITHIN).await {
-            say::note(format!("lost: {error}"));
+            say::note(format!("lost: {error:#}"));
             lost += 1;
         }
     }

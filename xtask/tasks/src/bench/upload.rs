@@ -5,13 +5,13 @@ use super::stats::rounded;
 use super::{report, stop_cluster};
 use crate::say::{self, Step};
 use crate::{BenchCommon, Verdict};
+use anyhow::{Context, Result, anyhow};
 use clap::{Args, ValueEnum};
 use doyen_tests::cluster::{self, Cluster};
 use doyen_tests::http::{Call, Client};
 use doyen_tests::procfs::{peak_bytes, resident_bytes};
 use doyen_tests::program::{Profile, build_doyen, build_example};
 use doyen_tests::services::hdfs::{self, Hdfs};
-use doyen_tests::{Outcome, trouble};
 use serde_json::{Map, Value};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -42,7 +42,7 @@ enum StoreKind {
 
 /// # Errors
 /// Server or HDFS do not come up, or the upload fails.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let profile = Profile::from(options.common.profile);
     let program = say::step("build doyen", async { build_doyen(profile) }).await?;
     let mut settings = cluster::Options::new(&program, 1);
@@ -89,12 +89,10 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
 }
 
 /// Seconds, and the most bytes of memory that the server took for it.
-async fn upload(cluster: &Cluster, mib: u64) -> Outcome<(f64, u64)> {
+async fn upload(cluster: &Cluster, mib: u64) -> Result<(f64, u64)> {
     let server = cluster.server(0);
-    let pid = server
-        .pid()
-        .ok_or_else(|| trouble("the server has ended"))?;
-    let bytes = usize::try_from(mib * MIB).map_err(|e| trouble(e.to_string()))?;
+    let pid = server.pid().context("the server has ended")?;
+    let bytes = usize::try_from(mib * MIB)?;
     let call = Call::post("/binaries/large", vec![0; bytes]);
     let call = call.header("content-type", "application/x-executable");
     let before = resident_bytes(pid)?;
@@ -107,7 +105,7 @@ async fn upload(cluster: &Cluster, mib: u64) -> Outcome<(f64, u64)> {
 }
 
 /// Seconds of the same bytes without a server.
-async fn bare(profile: Profile, hdfs: &Hdfs, mib: u64) -> Outcome<f64> {
+async fn bare(profile: Profile, hdfs: &Hdfs, mib: u64) -> Result<f64> {
     let mut command = Command::new(build_example(profile, "hdfs_put")?);
     command.env("HADOOP_CONF_DIR", hdfs.config_dir());
     command.args([format!("{}/bare", hdfs.url()), mib.to_string()]);
@@ -115,6 +113,6 @@ async fn bare(profile: Profile, hdfs: &Hdfs, mib: u64) -> Outcome<f64> {
     let text = String::from_utf8_lossy(&output.stdout);
     text.trim().parse().map_err(|_| {
         let words = String::from_utf8_lossy(&output.stderr);
-        trouble(format!("hdfs_put ended with {}: {words}", output.status))
+        anyhow!("hdfs_put ended with {}: {words}", output.status)
     })
 }

@@ -1,7 +1,7 @@
 //! Floods between the faults, and what they may not do.
 
 use super::plan::SERVERS;
-use doyen_tests::Outcome;
+use anyhow::Result;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::drivers;
 use doyen_tests::load::flood::{Exchange, count_answers, served};
@@ -36,7 +36,7 @@ impl Floods {
         cluster: &mut Cluster,
         auditor: &Auditor,
         per_second: u32,
-    ) -> Outcome<Past> {
+    ) -> Result<Past> {
         let name = format!("flood-{}", self.times.len());
         let servers: Vec<_> = (0..SERVERS).map(|index| cluster.api(index)).collect();
         let epoch = cluster.state(0).await?.epoch;

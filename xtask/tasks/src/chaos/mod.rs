@@ -8,12 +8,12 @@ mod scene;
 
 use crate::say::{self, Step};
 use crate::{BenchCommon, DriverAccess, Verdict, bench};
+use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use doyen_tests::built::build_package;
 use doyen_tests::load::{Account, Sample, longest_silence_ms, sum_up};
 use doyen_tests::program::{build_doyen, target};
 use doyen_tests::site::{InfrastructureFault, Past, Store};
-use doyen_tests::{Outcome, trouble};
 use floods::Floods;
 use plan::{Mode, Plan, Turn, ZOOKEEPERS};
 use scene::Scene;
@@ -98,7 +98,7 @@ impl Options {
 
 /// # Errors
 /// The site does not come up, or does not come back after a fault.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let step = Step::begin("build doyen and doyen-sim");
     let program = build_doyen(options.common.profile.into())?;
     let simulator = build_package("doyen-sim")?;
@@ -124,7 +124,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     result.extend(of_floods);
     wrong.extend(site.violations().await);
     wrong.extend(floods.wrong);
-    wrong.extend(stuck.map(|error| error.to_string()));
+    wrong.extend(stuck.map(|error| format!("{error:#}")));
     wrong.extend(account.lost.iter().chain(&account.doubled).cloned());
     wrong.extend(failures(start, &account.samples));
 
@@ -154,7 +154,7 @@ async fn inject(
     scene: &mut Scene,
     floods: &mut Floods,
     past: &mut Vec<Past>,
-) -> Outcome<()> {
+) -> Result<()> {
     let start = Instant::now();
     let mut note = |fault: Past| {
         let took = fault.up.duration_since(fault.over).as_secs_f64();
@@ -171,10 +171,10 @@ async fn inject(
         }
         if options.flood_rate > 0 && Floods::is_due(faults) {
             let flood = scene.flood(floods, options.flood_rate).await;
-            note(flood.map_err(|error| trouble(format!("after a flood: {error}")))?);
+            note(flood.context("after a flood")?);
         }
         let fault = scene.suffer(turn).await;
-        note(fault.map_err(|error| trouble(format!("after {}: {error}", turn.fault)))?);
+        note(fault.with_context(|| format!("after {}", turn.fault))?);
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use super::floods::{DRAIN, Floods, NO_RETRIES};
 use super::plan::{Mode, SERVERS, Turn, ZOOKEEPERS};
 use crate::{DriverAccess, python, say};
+use anyhow::{Result, ensure};
 use doyen_tests::api::Api;
 use doyen_tests::cluster::Options;
 use doyen_tests::http::Client;
@@ -10,7 +11,7 @@ use doyen_tests::jvm::JobApi;
 use doyen_tests::load::{Account, Auditor, ORDERS_SOURCE, Orders, Stream};
 use doyen_tests::services::haproxy::HaProxy;
 use doyen_tests::site::{Fault, Past, Site};
-use doyen_tests::{Outcome, trouble, wait};
+use doyen_tests::wait;
 use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -52,7 +53,7 @@ pub(super) struct Scene {
 }
 
 impl Scene {
-    pub(super) async fn start(program: &Path, mode: Mode, access: DriverAccess) -> Outcome<Self> {
+    pub(super) async fn start(program: &Path, mode: Mode, access: DriverAccess) -> Result<Self> {
         let mut options = Options::new(program, SERVERS);
         SETTINGS.clone_into(&mut options.extra);
         options.extra.push_str(access.settings());
@@ -113,7 +114,7 @@ impl Scene {
     }
 
     /// One fault, until the servers are back, the stream goes on, and the turn's rest is over.
-    pub(super) async fn suffer(&mut self, turn: Turn) -> Outcome<Past> {
+    pub(super) async fn suffer(&mut self, turn: Turn) -> Result<Past> {
         let restarts = self.restarts();
         let mut past = self.site.suffer(turn.fault, turn.lasts).await?;
         if turn.fault == Fault::KillAll {
@@ -135,9 +136,10 @@ impl Scene {
             past.what.push_str("; the context restarted");
             past.up = Instant::now();
             self.restarts.push(past.from..past.up);
-            if matches!(turn.fault, Fault::Infrastructure(fault) if !fault.may_restart()) {
-                return Err(trouble("the context restarted, although its host was well"));
-            }
+            ensure!(
+                !matches!(turn.fault, Fault::Infrastructure(fault) if !fault.may_restart()),
+                "the context restarted, although its host was well"
+            );
         }
         tokio::time::sleep(turn.rest).await;
         Ok(past)
@@ -145,7 +147,7 @@ impl Scene {
 
     /// The requests that waited during an outage arrive like a flood. Waits until the proxy repeats
     /// requests again, which the next fault needs.
-    async fn wait_for_backlog(&mut self, past: &mut Past) -> Outcome<()> {
+    async fn wait_for_backlog(&mut self, past: &mut Past) -> Result<()> {
         let limit = past.up + BACKLOG_MAX;
         loop {
             let samples = self.orders.samples();
@@ -160,7 +162,7 @@ impl Scene {
         }
     }
 
-    pub(super) async fn flood(&mut self, floods: &mut Floods, per_second: u32) -> Outcome<Past> {
+    pub(super) async fn flood(&mut self, floods: &mut Floods, per_second: u32) -> Result<Past> {
         floods
             .run(&mut self.site.cluster, &self.auditor, per_second)
             .await
@@ -173,7 +175,7 @@ impl Scene {
     }
 
     /// Accounts for all jobs. The text is the history of the clients.
-    pub(super) async fn finish(self) -> Outcome<(Site, Account, String)> {
+    pub(super) async fn finish(self) -> Result<(Site, Account, String)> {
         let server = self.site.cluster.api(0);
         let mut account = self.orders.finish(&server, DONE_WITHIN).await?;
         let history = self.auditor.finish(&server).await?;

@@ -3,7 +3,8 @@
 use super::Steps;
 use super::call::Call;
 use crate::say;
-use doyen_tests::{Outcome, program, trouble};
+use anyhow::{Result, anyhow};
+use doyen_tests::program;
 use std::fs;
 use std::path::PathBuf;
 use std::thread::{self, JoinHandle};
@@ -16,7 +17,7 @@ pub(super) struct Beside(JoinHandle<Vec<Made>>);
 struct Made {
     name: String,
     took: Duration,
-    outcome: Outcome<()>,
+    outcome: Result<()>,
     said: PathBuf,
 }
 
@@ -25,7 +26,7 @@ impl Beside {
     ///
     /// # Errors
     /// There can be no files for what they say.
-    pub(super) fn begin(calls: Vec<(String, Call)>) -> Outcome<Self> {
+    pub(super) fn begin(calls: Vec<(String, Call)>) -> Result<Self> {
         let folder = program::target().join("ci");
         fs::create_dir_all(&folder)?;
         let calls = calls.into_iter().map(move |(name, call)| {
@@ -46,8 +47,8 @@ impl Beside {
     ///
     /// # Errors
     /// The first that failed.
-    pub(super) fn end(self, steps: &mut Steps) -> Outcome<()> {
-        let made = self.0.join().map_err(|_| trouble("a call panicked"))?;
+    pub(super) fn end(self, steps: &mut Steps) -> Result<()> {
+        let made = self.0.join().map_err(|_| anyhow!("a call panicked"))?;
         for one in made {
             let said = fs::read_to_string(&one.said)?;
             say::note(format!("\n== {} (beside others)\n{said}", one.name));

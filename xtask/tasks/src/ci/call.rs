@@ -1,6 +1,7 @@
 //! A call of a program in the repository.
 
-use doyen_tests::{Outcome, program, trouble};
+use anyhow::{Context, Result, ensure};
+use doyen_tests::program;
 use std::ffi::OsString;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -70,7 +71,7 @@ impl Call {
     ///
     /// # Errors
     /// The program cannot be run, or fails.
-    pub(super) fn run(&self) -> Outcome<()> {
+    pub(super) fn run(&self) -> Result<()> {
         let mut command = Command::new(&self.program);
         self.end(command.args(&self.arguments))
     }
@@ -79,7 +80,7 @@ impl Call {
     ///
     /// # Errors
     /// The program cannot be run, or fails.
-    pub(super) fn run_idle(&self, said: &Path) -> Outcome<()> {
+    pub(super) fn run_idle(&self, said: &Path) -> Result<()> {
         let mut command = Command::new(IDLE[0]);
         command.args(&IDLE[1..]).arg(&self.program);
         let said = File::create(said)?;
@@ -91,14 +92,14 @@ impl Call {
     ///
     /// # Errors
     /// The program cannot be run, or fails.
-    pub(super) fn output(&self) -> Outcome<String> {
+    pub(super) fn output(&self) -> Result<String> {
         let file = tempfile::NamedTempFile::new()?;
         let mut command = Command::new(&self.program);
         self.end(command.args(&self.arguments).stdout(file.reopen()?))?;
-        std::fs::read_to_string(file)
+        Ok(std::fs::read_to_string(file)?)
     }
 
-    fn end(&self, command: &mut Command) -> Outcome<()> {
+    fn end(&self, command: &mut Command) -> Result<()> {
         // Nextest's filters fill pages.
         let shown = self.arguments.iter().filter(|word| !word.starts_with("-E"));
         let shown: Vec<&str> = shown.map(String::as_str).collect();
@@ -108,12 +109,9 @@ impl Call {
             .current_dir(&self.folder)
             .envs(environment)
             .status()
-            .map_err(|e| trouble(format!("cannot run `{what}`: {e}")))?;
-        if status.success() {
-            Ok(())
-        } else {
-            Err(trouble(format!("`{what}`: {status}")))
-        }
+            .with_context(|| format!("cannot run `{what}`"))?;
+        ensure!(status.success(), "`{what}`: {status}");
+        Ok(())
     }
 }
 

@@ -3,8 +3,9 @@
 use super::call::Call;
 use crate::declarations::test_functions;
 use crate::tidy;
+use anyhow::{Context, Result};
 use doyen_tests::needs::Need;
-use doyen_tests::{Outcome, program, trouble};
+use doyen_tests::program;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -69,7 +70,7 @@ struct FilterMatch {
 }
 
 /// The tests that a call of `nextest list` matches, without their needs.
-pub(super) fn list(mut call: Call) -> Outcome<Vec<Test>> {
+pub(super) fn list(mut call: Call) -> Result<Vec<Test>> {
     call.arguments.insert(2, "--message-format=json".to_owned());
     let json = call.output()?;
     let listing: Listing = serde_json::from_str(&json)?;
@@ -100,15 +101,15 @@ pub(super) fn list(mut call: Call) -> Outcome<Vec<Test>> {
 }
 
 /// The needs that the repository's tests state, by [`Test::source_path`].
-pub(super) fn declared_needs() -> Outcome<BTreeMap<String, Vec<Need>>> {
+pub(super) fn declared_needs() -> Result<BTreeMap<String, Vec<Need>>> {
     let mut declared = BTreeMap::new();
     for source in tidy::sources(&program::root())? {
         if Path::new(&source.path).extension() != Some("rs".as_ref()) {
             continue;
         }
         for test in test_functions(&source.text) {
-            let at = |error| trouble(format!("{}:{}: {error}", source.path, test.line));
-            let needs = test.needs().map_err(at)?;
+            let at = || format!("{}:{}", source.path, test.line);
+            let needs = test.needs().with_context(at)?;
             if !needs.is_empty() {
                 declared.insert(source_path(&source.path, &test.name), needs);
             }

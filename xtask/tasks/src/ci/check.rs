@@ -6,9 +6,9 @@ use super::needs::{Provided, Scope};
 use super::runner::{Lints, Runner};
 use super::{Steps, Tools, simulations, summarised};
 use crate::{Verdict, say};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use doyen_tests::needs::Need;
-use doyen_tests::{Outcome, trouble};
 
 /// The whole-program tests that it runs.
 const MODULES: [&str; 3] = ["basics::", "doors::", "failover::"];
@@ -33,7 +33,7 @@ pub(super) fn includes(test: &Test) -> bool {
 
 /// # Errors
 /// The step that failed, and why.
-pub(crate) fn run(options: &Options) -> Outcome<Verdict> {
+pub(crate) fn run(options: &Options) -> Result<Verdict> {
     let scope = Scope {
         full: false,
         without_spark: options.without_spark,
@@ -51,18 +51,18 @@ pub(crate) fn run(options: &Options) -> Outcome<Verdict> {
     Ok(verdict)
 }
 
-fn run_tests(steps: &mut Steps, runner: &Runner, scope: Scope) -> Outcome<()> {
+fn run_tests(steps: &mut Steps, runner: &Runner, scope: Scope) -> Result<()> {
     let ours = runner.tests.iter().filter(|test| includes(test));
     let has_tests = |module: &str| {
         ours.clone()
             .any(|test| test.is_whole_program() && test.name.starts_with(module))
     };
     if let Some(module) = MODULES.into_iter().find(|module| !has_tests(module)) {
-        return Err(trouble(format!("no test is named {module}…")));
+        bail!("no test is named {module}…");
     }
     let provided = steps.step("prerequisites", || Provided::for_tests(ours, scope))?;
     let tests = runner.select(includes, "waiting", &provided, steps)?;
-    let tests = tests.ok_or_else(|| trouble("no test is selected"))?;
+    let tests = tests.context("no test is selected")?;
     steps.require_prerequisites_if_asked()?;
     steps.step("tests", || tests.run())
 }

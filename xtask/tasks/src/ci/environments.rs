@@ -1,7 +1,7 @@
 //! The Python environment that provides each need.
 
 use crate::python::{self, CONNECT};
-use doyen_tests::Outcome;
+use anyhow::Result;
 use doyen_tests::needs::Need;
 use std::path::PathBuf;
 use xtask::venv::{Environment, PYSPARK};
@@ -91,7 +91,7 @@ impl Packages {
     }
 
     /// Returns their Python.
-    pub(super) fn install(&self) -> Outcome<PathBuf> {
+    pub(super) fn install(&self) -> Result<PathBuf> {
         match &self.spark {
             Some(spark) => python::with_spark(&self.own, &python::install(spark)?.join("python")),
             None => Ok(python::install(&self.own)?.join("python")),

@@ -2,7 +2,8 @@
 
 use super::Steps;
 use super::call::{Call, cargo};
-use doyen_tests::{Outcome, program, trouble};
+use anyhow::{Context, Result};
+use doyen_tests::program;
 use serde::Deserialize;
 use std::fs;
 
@@ -19,7 +20,7 @@ struct Target {
     name: String,
 }
 
-pub(super) fn run(steps: &mut Steps) -> Outcome<()> {
+pub(super) fn run(steps: &mut Steps) -> Result<()> {
     let build = cargo("build --locked --package doyen-fuzz --features libfuzzer --bins");
     let wrapper = program::root().join(".ci/rustc-fuzz");
     let build = build.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
@@ -29,14 +30,13 @@ pub(super) fn run(steps: &mut Steps) -> Outcome<()> {
     super::first_failure(outcomes)
 }
 
-fn targets() -> Outcome<Vec<String>> {
+fn targets() -> Result<Vec<String>> {
     let text = fs::read_to_string(program::root().join("fuzz/Cargo.toml"))?;
-    let manifest: Manifest =
-        toml::from_str(&text).map_err(|error| trouble(format!("fuzz/Cargo.toml: {error}")))?;
+    let manifest: Manifest = toml::from_str(&text).context("fuzz/Cargo.toml")?;
     Ok(manifest.bin.into_iter().map(|bin| bin.name).collect())
 }
 
-fn fuzz(name: &str) -> Outcome<()> {
+fn fuzz(name: &str) -> Result<()> {
     let findings = program::target().join("ci/fuzz");
     let corpus = findings.join(name);
     fs::create_dir_all(&corpus)?;
@@ -47,7 +47,7 @@ fn fuzz(name: &str) -> Outcome<()> {
         .argument(&corpus.display().to_string())
         .argument(&format!("fuzz/seeds/{name}"))
         .run()
-        .map_err(|error| trouble(format!("the input is in {prefix}*: {error}")))
+        .with_context(|| format!("the input is in {prefix}*"))
 }
 
 #[cfg(test)]

@@ -4,10 +4,10 @@ use super::Steps;
 use super::call::{Call, cargo};
 use super::needs::install_packages;
 use crate::python;
+use anyhow::{Context, Result, bail};
 use doyen_tests::program::{self, Profile, build_doyen};
 use doyen_tests::running::run as output_of;
 use doyen_tests::services::{conda, spark};
-use doyen_tests::{Outcome, trouble};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -25,12 +25,12 @@ const PACKAGES: [&str; 8] = [
 ];
 
 /// Builds the guest, with the image's layers that need no program.
-pub(super) fn build(steps: &mut Steps) -> Outcome<()> {
+pub(super) fn build(steps: &mut Steps) -> Result<()> {
     steps.step("prerequisites", prerequisites)?;
     steps.step("the guest", || call("guest").run())
 }
 
-pub(super) fn check(steps: &mut Steps, name: &str) -> Outcome<()> {
+pub(super) fn check(steps: &mut Steps, name: &str) -> Result<()> {
     steps.step("prerequisites", prerequisites)?;
     let doyen = steps.step("the release build", || build_doyen(Profile::Release))?;
     let folder = tempfile::tempdir()?;
@@ -44,16 +44,16 @@ fn call(check: &str) -> Call {
     Call::new(Path::new("python3"), &line).env("PYTHONPATH", "server/clients/python")
 }
 
-fn prerequisites() -> Outcome<()> {
+fn prerequisites() -> Result<()> {
     if !rustix::process::geteuid().is_root() || std::env::consts::ARCH != "x86_64" {
-        return Err(trouble("the guest needs root on an x86-64 Debian"));
+        bail!("the guest needs root on an x86-64 Debian");
     }
     conda::has_micromamba()?;
     install_packages(&PACKAGES)
 }
 
 /// Unpacks the tarball in `folder/package`, and adds what the image would fetch or compile.
-fn package(doyen: &Path, folder: &Path) -> Outcome<()> {
+fn package(doyen: &Path, folder: &Path) -> Result<()> {
     let scratch = tempfile::tempdir()?;
     // No check runs the simulator, so a debug build will do.
     cargo("build --locked --workspace --all-targets").run()?;
@@ -70,7 +70,7 @@ fn package(doyen: &Path, folder: &Path) -> Outcome<()> {
     ]);
     let printed = output_of(xtask.current_dir(&scratch))?;
     let tarball = printed.lines().find(|line| line.ends_with(".tar.gz"));
-    let tarball = tarball.ok_or_else(|| trouble(format!("no tarball in: {printed}")))?;
+    let tarball = tarball.with_context(|| format!("no tarball in: {printed}"))?;
     let package = folder.join("package");
     fs::create_dir(&package)?;
     let mut tar = Command::new("tar");

@@ -4,10 +4,11 @@ use super::catalog::Test;
 use super::environments::Packages;
 use super::steps::MISSING;
 use crate::say::Step;
+use anyhow::{Result, ensure};
+use doyen_tests::browser;
 use doyen_tests::needs::Need;
 use doyen_tests::program::{Profile, build_doyen};
 use doyen_tests::services::debian::apt;
-use doyen_tests::{Outcome, browser, trouble};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -42,7 +43,7 @@ impl Provided {
     pub(super) fn for_tests<'a>(
         tests: impl IntoIterator<Item = &'a Test>,
         scope: Scope,
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         let mut provided = Self {
             scope,
             ..Self::default()
@@ -72,7 +73,7 @@ impl Provided {
         Some(format!("{MISSING} {need:?}: {why}"))
     }
 
-    fn provide(&mut self, need: Need) -> Outcome<()> {
+    fn provide(&mut self, need: Need) -> Result<()> {
         if is_spark(need) {
             xtask::machine::require_java()?;
         }
@@ -101,7 +102,7 @@ impl Provided {
         match found {
             Ok(program) => self.environment.extend(need.variable().zip(program)),
             Err(why) => {
-                let why = why.to_string().replace('\n', " ");
+                let why = format!("{why:#}").replace('\n', " ");
                 self.missing.insert(need, why);
             }
         }
@@ -117,26 +118,26 @@ const fn is_spark(need: Need) -> bool {
     )
 }
 
-fn check_versions(need: Need, packages: &Packages) -> Outcome<()> {
+fn check_versions(need: Need, packages: &Packages) -> Result<()> {
     if need == Need::Connect {
         Need::Java17.check(&mut |_| ())?;
     }
-    packages.own.require_python()
+    packages.own.require_python()?;
+    Ok(())
 }
 
 /// Installs those of Debian's packages that are missing, if the user has asked for that. Other
 /// distributions have other names, so there the step that needs a package finds out.
-pub(super) fn install_packages(packages: &[&str]) -> Outcome<()> {
+pub(super) fn install_packages(packages: &[&str]) -> Result<()> {
     let status = Command::new("dpkg").arg("--status").args(packages).output();
     if !status.is_ok_and(|output| !output.status.success()) {
         return Ok(());
     }
     let command = format!("apt-get install {}", packages.join(" "));
-    if std::env::var_os(MAY_INSTALL).is_none() {
-        return Err(trouble(format!(
-            "packages are missing; remedy: {command}, or set {MAY_INSTALL}=1 as root"
-        )));
-    }
+    ensure!(
+        std::env::var_os(MAY_INSTALL).is_some(),
+        "packages are missing; remedy: {command}, or set {MAY_INSTALL}=1 as root"
+    );
     let step = Step::begin(command);
     let install = [&["install", "-y", "--no-install-recommends"], packages].concat();
     apt(&["update"], Path::new("."))?;
@@ -145,14 +146,14 @@ pub(super) fn install_packages(packages: &[&str]) -> Outcome<()> {
     Ok(())
 }
 
-fn optimised() -> Outcome<PathBuf> {
+fn optimised() -> Result<PathBuf> {
     let step = Step::begin("the release build");
     let program = build_doyen(Profile::Release)?;
     step.done("");
     Ok(program)
 }
 
-fn check(need: Need) -> Outcome<()> {
+fn check(need: Need) -> Result<()> {
     let step = Step::begin(format!("{need:?}"));
     let found = need.check(&mut |text| step.progress(text));
     match found {

@@ -6,10 +6,11 @@ use super::needs::{Provided, Scope, install_packages};
 use super::runner::{Lints, Runner};
 use super::{Steps, Tools, fuzz, guest, simulations, tables};
 use crate::sim::Flavour;
+use anyhow::{Result, anyhow, ensure};
 use clap::ValueEnum;
 use doyen_tests::cluster::DRIVER_ACCESS;
 use doyen_tests::needs::Need;
-use doyen_tests::{Outcome, program, trouble};
+use doyen_tests::program;
 use std::fmt;
 
 /// What the `kerberos` feature is built with.
@@ -149,7 +150,7 @@ impl Part {
     ///
     /// # Errors
     /// The first failure.
-    pub(super) fn run(self, steps: &mut Steps, tools: &Tools, scope: Scope) -> Outcome<()> {
+    pub(super) fn run(self, steps: &mut Steps, tools: &Tools, scope: Scope) -> Result<()> {
         match self {
             Self::Checks => super::check_sources(steps, &tools.deny),
             Self::Crates => {
@@ -205,7 +206,7 @@ impl Part {
         }
     }
 
-    fn run_tests(self, steps: &mut Steps, tools: &Tools, scope: Scope) -> Outcome<()> {
+    fn run_tests(self, steps: &mut Steps, tools: &Tools, scope: Scope) -> Result<()> {
         let runner = steps.step("lint and build", || {
             Runner::build(&tools.nextest, &[], Lints::On)
         })?;
@@ -214,9 +215,10 @@ impl Part {
             _ => Self::of(test) == self,
         };
         let ours = || runner.tests.iter().filter(|test| is_ours(test));
-        if ours().next().is_none() {
-            return Err(trouble(format!("no test belongs to the part {self}")));
-        }
+        ensure!(
+            ours().next().is_some(),
+            "no test belongs to the part {self}"
+        );
         let provided = steps.step("prerequisites", || Provided::for_tests(ours(), scope))?;
         let tests = runner.select(is_ours, "waiting", &provided, steps)?;
         let through_servers = (self == Self::DriverAccess).then_some((DRIVER_ACCESS, "servers"));
@@ -245,7 +247,7 @@ fn is_repeated_through_servers(test: &Test) -> bool {
         && (THROUGH_SERVERS.iter()).any(|module| test.name.starts_with(module))
 }
 
-fn soak(steps: &mut Steps, tools: &Tools) -> Outcome<()> {
+fn soak(steps: &mut Steps, tools: &Tools) -> Result<()> {
     steps.step("lint and build", || {
         Runner::build(&tools.nextest, &[], Lints::On)
     })?;
@@ -259,7 +261,7 @@ fn soak(steps: &mut Steps, tools: &Tools) -> Outcome<()> {
     soak("zookeeper-hdfs", "direct").and(soak("postgres-s3", "servers"))
 }
 
-fn features(steps: &mut Steps) -> Outcome<()> {
+fn features(steps: &mut Steps) -> Result<()> {
     let library = steps.step("the cluster library without the job server", || {
         cargo("check --locked --package doyen --no-default-features --example counter").run()
     });
@@ -269,7 +271,7 @@ fn features(steps: &mut Steps) -> Outcome<()> {
         let packages = KERBEROS_PACKAGES.join(" ");
         build
             .run()
-            .map_err(|error| trouble(format!("{error}; it needs `apt-get install {packages}`")))
+            .map_err(|error| anyhow!("{error:#}; it needs `apt-get install {packages}`"))
     });
     library.and(kerberos)
 }

@@ -3,10 +3,11 @@
 use super::Steps;
 use super::parts::Part;
 use crate::say;
+use anyhow::Result;
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
+use doyen_tests::program;
 use doyen_tests::running::run;
-use doyen_tests::{Outcome, program};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -42,7 +43,7 @@ pub(super) struct Results {
 
 impl Results {
     /// Opens those of the repository's current commit, which lie below `store`.
-    pub(super) fn open(repository: &Path, store: &Path) -> Outcome<Self> {
+    pub(super) fn open(repository: &Path, store: &Path) -> Result<Self> {
         let commit = commit(repository)?;
         let folder = store.join(commit.as_deref().unwrap_or("uncommitted"));
         if commit.is_none() && folder.exists() {
@@ -57,7 +58,7 @@ impl Results {
     }
 
     /// Those of this repository, in `target/ci/parts`.
-    pub(super) fn current() -> Outcome<Self> {
+    pub(super) fn current() -> Result<Self> {
         Self::open(&program::root(), &program::target().join("ci/parts"))
     }
 
@@ -65,8 +66,8 @@ impl Results {
     pub(super) fn run(
         &self,
         part: Part,
-        work: impl FnOnce(&mut Steps) -> Outcome<()>,
-    ) -> Outcome<()> {
+        work: impl FnOnce(&mut Steps) -> Result<()>,
+    ) -> Result<()> {
         say::note(format!("\n==== part {part}"));
         let (start, mut steps) = (Instant::now(), Steps::default());
         let write = |status, steps: &Steps, note: String| {
@@ -84,7 +85,7 @@ impl Results {
         steps.summary();
         let reasons: Vec<&str> = steps.skipped.keys().map(String::as_str).collect();
         let (status, note) = match outcome {
-            Err(error) => (Status::Failed, error.to_string()),
+            Err(error) => (Status::Failed, format!("{error:#}")),
             Ok(()) if commit(&self.repository)? != self.commit => {
                 (Status::Incomplete, "the working tree changed".to_owned())
             }
@@ -92,7 +93,7 @@ impl Results {
             Ok(()) => (Status::Passed, reasons.join("; ")),
         };
         say::note(format!("==== part {part}: {status:?} {note}"));
-        write(status, &steps, note)
+        Ok(write(status, &steps, note)?)
     }
 
     pub(super) fn has_passed(&self, part: Part) -> bool {
@@ -139,13 +140,13 @@ impl Results {
 }
 
 /// The checked-out commit; `None` if the working tree differs from it.
-fn commit(repository: &Path) -> Outcome<Option<String>> {
+fn commit(repository: &Path) -> Result<Option<String>> {
     let is_clean = git(repository, "status --porcelain")?.is_empty();
     let commit = git(repository, "rev-parse --short=12 HEAD")?;
     Ok(is_clean.then_some(commit))
 }
 
-fn git(repository: &Path, line: &str) -> Outcome<String> {
+fn git(repository: &Path, line: &str) -> Result<String> {
     let mut git = Command::new("git");
     let output = run(git.current_dir(repository).args(line.split(' ')))?;
     Ok(output.trim().to_owned())
@@ -154,7 +155,7 @@ fn git(repository: &Path, line: &str) -> Outcome<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use doyen_tests::trouble;
+    use anyhow::anyhow;
 
     #[doyen_tests::needs(Git)]
     #[test]
@@ -172,7 +173,7 @@ mod tests {
                 Ok(())
             }
         };
-        open().run(Part::Checks, |_| Err(trouble("bad"))).unwrap();
+        open().run(Part::Checks, |_| Err(anyhow!("bad"))).unwrap();
         open().run(Part::Crates, skip(true)).unwrap();
         open().run(Part::Spark, skip(false)).unwrap();
         let table = open().table();
@@ -189,7 +190,9 @@ mod tests {
         }
 
         let file = repository.path().join("file");
-        open().run(Part::Fuzz, |_| fs::write(&file, "")).unwrap();
+        open()
+            .run(Part::Fuzz, |_| Ok(fs::write(&file, "")?))
+            .unwrap();
         assert!(!open().has_passed(Part::Crates));
         open().run(Part::Heavy, |_| Ok(())).unwrap();
         assert!(!open().has_passed(Part::Heavy));

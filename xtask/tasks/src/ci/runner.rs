@@ -4,7 +4,8 @@ use super::Steps;
 use super::call::Call;
 use super::catalog::{self, Test};
 use super::needs::Provided;
-use doyen_tests::{Outcome, program, trouble};
+use anyhow::{Result, bail};
+use doyen_tests::program;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use xtask::build::LINTED;
@@ -44,7 +45,7 @@ impl Runner {
     ///
     /// # Errors
     /// The build fails, or a stated need cannot be assigned to a test.
-    pub(super) fn build(nextest: &Path, arguments: &[String], lints: Lints) -> Outcome<Self> {
+    pub(super) fn build(nextest: &Path, arguments: &[String], lints: Lints) -> Result<Self> {
         let mut runner = Self {
             nextest: nextest.to_owned(),
             arguments: arguments.to_vec(),
@@ -54,10 +55,10 @@ impl Runner {
         runner.tests = catalog::list(runner.call("list --run-ignored all"))?;
         let unmatched = catalog::assign(&mut runner.tests, catalog::declared_needs()?);
         if arguments.is_empty() && !unmatched.is_empty() {
-            return Err(trouble(format!(
+            bail!(
                 "these functions state needs, but no compiled test has their name: {unmatched:?}; \
                  name each module after its file"
-            )));
+            );
         }
         Ok(runner)
     }
@@ -73,7 +74,7 @@ impl Runner {
         profile: &str,
         provided: &Provided,
         steps: &mut Steps,
-    ) -> Outcome<Option<Call>> {
+    ) -> Result<Option<Call>> {
         let mut selected = Vec::new();
         for test in self.tests.iter().filter(|test| wanted(test)) {
             match provided.reason_to_skip(test) {
@@ -95,9 +96,7 @@ impl Runner {
         let listed_paths = listed.iter().map(|test| &test.source_path);
         if !listed_paths.eq(selected.iter().map(|test| &test.source_path)) {
             let (listed, selected) = (listed.len(), selected.len());
-            return Err(trouble(format!(
-                "the filters match {listed} tests, which are not the {selected} selected ones"
-            )));
+            bail!("the filters match {listed} tests, which are not the {selected} selected ones");
         }
         steps.selected += selected.len();
         let mut call = filtered("run").envs(provided.environment.clone());
@@ -134,7 +133,7 @@ impl Runner {
 ///
 /// # Errors
 /// The number of processors is unknown.
-pub(super) fn with_threads(call: Call, per_processor: usize) -> Outcome<Call> {
+pub(super) fn with_threads(call: Call, per_processor: usize) -> Result<Call> {
     const VARIABLE: &str = "NEXTEST_TEST_THREADS";
     if std::env::var_os(VARIABLE).is_some() {
         return Ok(call);

@@ -3,7 +3,7 @@
 use super::Steps;
 use super::call::{Call, cargo};
 use crate::sim::Flavour;
-use doyen_tests::Outcome;
+use anyhow::Result;
 use std::path::Path;
 
 /// The simulator's checks of itself in `ci`, in a quick build with core's assertions: a name and the
@@ -85,7 +85,7 @@ pub(super) fn self_checks() -> [(String, Call); 5] {
 }
 
 /// Uses the same program. A slow machine runs fewer seeds.
-pub(super) fn short_madsim(steps: &mut Steps) -> Outcome<()> {
+pub(super) fn short_madsim(steps: &mut Steps) -> Result<()> {
     let run = (
         "simulate: madsim",
         "run --engine madsim --seeds 0..100 --for 20s",
@@ -94,7 +94,7 @@ pub(super) fn short_madsim(steps: &mut Steps) -> Outcome<()> {
 }
 
 /// Uses the `doyen-sim` that was built with the workspace's tests.
-pub(super) fn short_direct(steps: &mut Steps) -> Outcome<()> {
+pub(super) fn short_direct(steps: &mut Steps) -> Result<()> {
     let run = ("simulate: direct", "run --seeds 0..1000 --for 40s");
     let damage = (
         "simulate: damage",
@@ -104,18 +104,18 @@ pub(super) fn short_direct(steps: &mut Steps) -> Outcome<()> {
 }
 
 /// Uses an optimised build.
-pub(super) fn long(steps: &mut Steps, simulations: &[(&str, &str)]) -> Outcome<()> {
+pub(super) fn long(steps: &mut Steps, simulations: &[(&str, &str)]) -> Result<()> {
     build_optimised(steps)?;
     simulate(steps, &Flavour::Madsim.program(), simulations)
 }
 
-pub(super) fn build_optimised(steps: &mut Steps) -> Outcome<()> {
+pub(super) fn build_optimised(steps: &mut Steps) -> Result<()> {
     let build = cargo("build --profile sim --locked --package doyen-sim");
     let build = build.envs(Flavour::Madsim.environment());
     steps.step("build the simulator", || build.run())
 }
 
-fn simulate(steps: &mut Steps, program: &Path, all: &[(&str, &str)]) -> Outcome<()> {
+fn simulate(steps: &mut Steps, program: &Path, all: &[(&str, &str)]) -> Result<()> {
     let run = |(name, line): &(&str, &str)| steps.step(name, || Call::new(program, line).run());
     super::first_failure(all.iter().map(run))
 }

@@ -2,7 +2,7 @@
 
 use super::call::Call;
 use crate::say;
-use doyen_tests::{Outcome, trouble};
+use anyhow::{Context, Result, bail};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ pub(super) struct Steps {
 }
 
 impl Steps {
-    pub(super) fn step<T>(&mut self, name: &str, work: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
+    pub(super) fn step<T>(&mut self, name: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
         say::note(format!("\n== {name}"));
         let start = Instant::now();
         let outcome = work();
@@ -30,25 +30,19 @@ impl Steps {
     }
 
     /// Makes each call as a step of that name, also after a failure.
-    pub(super) fn calls(&mut self, calls: &[(String, Call)]) -> Outcome<()> {
+    pub(super) fn calls(&mut self, calls: &[(String, Call)]) -> Result<()> {
         let run = |(name, call): &(String, Call)| self.step(name, || call.run());
         first_failure(calls.iter().map(run))
     }
 
     /// Records a step that is over.
-    pub(super) fn over<T>(
-        &mut self,
-        name: &str,
-        took: Duration,
-        outcome: Outcome<T>,
-    ) -> Outcome<T> {
+    pub(super) fn over<T>(&mut self, name: &str, took: Duration, outcome: Result<T>) -> Result<T> {
         let failed = if outcome.is_ok() { "" } else { ": FAILED" };
         self.done.push((format!("{name}{failed}"), took));
         say::note(format!("== {name}: {:.1} s{failed}", took.as_secs_f64()));
-        outcome.map_err(|error| {
-            say::note(error.to_string());
-            trouble(format!("`{name}` failed: {error}"))
-        })
+        outcome
+            .inspect_err(|error| say::note(format!("{error:#}")))
+            .with_context(|| format!("`{name}` failed"))
     }
 
     /// Counts a test or a check that is left out. One that `is_ignored` never runs.
@@ -59,14 +53,14 @@ impl Steps {
 
     /// # Errors
     /// `DOYEN_TEST_REQUIRE_ALL` is set, and something was skipped for a missing prerequisite.
-    pub(super) fn require_prerequisites_if_asked(&self) -> Outcome<()> {
+    pub(super) fn require_prerequisites_if_asked(&self) -> Result<()> {
         std::env::var_os("DOYEN_TEST_REQUIRE_ALL").map_or(Ok(()), |_| self.require_prerequisites())
     }
 
-    fn require_prerequisites(&self) -> Outcome<()> {
+    fn require_prerequisites(&self) -> Result<()> {
         let missing = self.skipped.keys().find(|why| why.starts_with(MISSING));
         missing.map_or(Ok(()), |why| {
-            Err(trouble(format!("DOYEN_TEST_REQUIRE_ALL is set, and {why}")))
+            bail!("DOYEN_TEST_REQUIRE_ALL is set, and {why}")
         })
     }
 
@@ -85,7 +79,7 @@ impl Steps {
 }
 
 /// Runs all steps, also after a failure.
-pub(super) fn first_failure(outcomes: impl IntoIterator<Item = Outcome<()>>) -> Outcome<()> {
+pub(super) fn first_failure(outcomes: impl IntoIterator<Item = Result<()>>) -> Result<()> {
     let outcomes: Vec<_> = outcomes.into_iter().collect();
     outcomes.into_iter().collect()
 }
@@ -93,6 +87,7 @@ pub(super) fn first_failure(outcomes: impl IntoIterator<Item = Outcome<()>>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use anyhow::anyhow;
 
     #[test]
     fn only_a_missing_prerequisite_fails_a_run_that_requires_all() {
@@ -101,15 +96,15 @@ mod tests {
         assert!(steps.require_prerequisites().is_ok());
         steps.skip(format!("{MISSING} Root: be root"), false);
         let error = steps.require_prerequisites().unwrap_err();
-        assert!(error.to_string().contains("be root"), "{error}");
+        assert!(format!("{error:#}").contains("be root"), "{error:#}");
     }
 
     #[test]
     fn later_steps_run_and_the_first_failure_is_named() {
         let mut steps = Steps::default();
-        let fail = |name| steps.step(name, || Err(trouble("broken")));
+        let fail = |name| steps.step(name, || Err(anyhow!("broken")));
         let error = first_failure(["one", "two"].into_iter().map(fail)).unwrap_err();
-        assert_eq!(error.to_string(), "`one` failed: broken");
+        assert_eq!(format!("{error:#}"), "`one` failed: broken");
         assert_eq!(steps.done.len(), 2);
     }
 }

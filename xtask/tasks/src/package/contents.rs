@@ -1,9 +1,10 @@
 //! What both packages hold, and where it goes below the prefix.
 
-use super::tree::{Tree, named};
+use super::tree::Tree;
 use super::{PROGRAMS, VERSION, licenses};
+use anyhow::{Context, Result, ensure};
+use doyen_tests::program;
 use doyen_tests::running::run;
-use doyen_tests::{Outcome, program, trouble};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -80,7 +81,7 @@ impl Contents {
         programs: &[PathBuf; 2],
         spark_homes: &[PathBuf],
         scratch: &Path,
-    ) -> Outcome<Self> {
+    ) -> Result<Self> {
         let contents = Self {
             common: Tree::new(scratch.join("common")),
         };
@@ -105,7 +106,7 @@ impl Contents {
     }
 
     /// Puts them into the tree of a package.
-    pub(super) fn lay_out(&self, tree: &Tree, layout: &Layout) -> Outcome<()> {
+    pub(super) fn lay_out(&self, tree: &Tree, layout: &Layout) -> Result<()> {
         let Layout { prefix, zsh, .. } = layout;
         tree.copy(self.common.root(), prefix)?;
         for name in PROGRAMS {
@@ -134,22 +135,20 @@ impl Contents {
         Command::new(self.common.root().join("bin").join(name))
     }
 
-    fn add_program(&self, name: &str, file: &Path) -> Outcome<()> {
-        if !file.is_file() {
-            return Err(trouble(format!(
-                "{} does not exist: build it, or leave out --programs",
-                file.display()
-            )));
-        }
+    fn add_program(&self, name: &str, file: &Path) -> Result<()> {
+        ensure!(
+            file.is_file(),
+            "{} does not exist: build it, or leave out --programs",
+            file.display()
+        );
         self.common.copy(file, &format!("bin/{name}"))?;
         let found = run(self.command(name).arg("--version"))?;
-        if found.trim() != format!("{name} {VERSION}") {
-            return Err(trouble(format!(
-                "{} is `{}`, but this source is {name} {VERSION}: build it again",
-                file.display(),
-                found.trim()
-            )));
-        }
+        ensure!(
+            found.trim() == format!("{name} {VERSION}"),
+            "{} is `{}`, but this source is {name} {VERSION}: build it again",
+            file.display(),
+            found.trim()
+        );
         let mut strip = Command::new("strip");
         strip.args(["--remove-section=.comment", "--remove-section=.note"]);
         run(strip.arg(self.command(name).get_program())).map(drop)
@@ -157,7 +156,7 @@ impl Contents {
 
     /// The API links against Spark's internals and so fits one exact version. Hosts compile it with
     /// Spark's own compiler; the package carries what would need a network, for all Scala versions.
-    fn add_job_api(&self, spark_homes: &[PathBuf]) -> Outcome<()> {
+    fn add_job_api(&self, spark_homes: &[PathBuf]) -> Result<()> {
         let install = |folder: &Path| {
             let mut command = self.command("doyen");
             command.args(["jvm", "install", "--dir"]).arg(folder);
@@ -179,13 +178,11 @@ impl Contents {
 }
 
 /// A file of the repository with some texts replaced.
-fn adapted(source: &str, replacements: &[(&str, &str)]) -> Outcome<String> {
+fn adapted(source: &str, replacements: &[(&str, &str)]) -> Result<String> {
     let file = program::root().join(source);
-    let mut text = fs::read_to_string(&file).map_err(|error| named(&file, &error))?;
+    let mut text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
     for (old, new) in replacements {
-        if !text.contains(old) {
-            return Err(trouble(format!("{source} no longer contains `{old}`")));
-        }
+        ensure!(text.contains(old), "{source} no longer contains `{old}`");
         text = text.replace(old, new);
     }
     Ok(text)

@@ -3,8 +3,9 @@
 use super::contents::{CONFIGURATION, Layout};
 use super::tree::{Tree, files_below};
 use super::{PROGRAMS, Packaging, VERSION};
+use anyhow::{Context, Result};
+use doyen_tests::program;
 use doyen_tests::running::run;
-use doyen_tests::{Outcome, program, trouble};
 use std::fs;
 use std::process::Command;
 
@@ -35,7 +36,7 @@ const SCRIPTS: [(&str, &str); 3] = [
 ];
 
 /// Writes it into the scratch folder; its file name.
-pub(super) fn write(packaging: &Packaging<'_>) -> Outcome<String> {
+pub(super) fn write(packaging: &Packaging<'_>) -> Result<String> {
     let version = format!("{VERSION}-{}", packaging.options.revision);
     let architecture = run(Command::new("dpkg").arg("--print-architecture"))?;
     let architecture = architecture.trim();
@@ -85,7 +86,7 @@ pub(super) fn write(packaging: &Packaging<'_>) -> Outcome<String> {
     Ok(file)
 }
 
-fn add_changelogs(tree: &Tree, version: &str, epoch: u64) -> Outcome<()> {
+fn add_changelogs(tree: &Tree, version: &str, epoch: u64) -> Result<()> {
     let at = format!("--date=@{epoch}");
     let date = run(Command::new("date").args(["--rfc-email", "--utc", &at]))?;
     let entry = format!(
@@ -114,7 +115,7 @@ fn maintainer() -> String {
 }
 
 /// The packages of the shared libraries that the programs link, with the versions that they need.
-fn libraries(packaging: &Packaging<'_>, tree: &Tree) -> Outcome<String> {
+fn libraries(packaging: &Packaging<'_>, tree: &Tree) -> Result<String> {
     // dpkg-shlibdeps runs only in a source package.
     let source = "Source: doyen\n\nPackage: doyen\nArchitecture: any\n";
     fs::write(packaging.scratch.join("debian/control"), source)?;
@@ -123,6 +124,6 @@ fn libraries(packaging: &Packaging<'_>, tree: &Tree) -> Outcome<String> {
     command.arg("-O").args(programs);
     let printed = run(command.current_dir(packaging.scratch))?;
     let found = printed.trim().strip_prefix("shlibs:Depends=");
-    let unexpected = || trouble(format!("dpkg-shlibdeps names no library: {printed}"));
-    found.map(str::to_owned).ok_or_else(unexpected)
+    let unexpected = || format!("dpkg-shlibdeps names no library: {printed}");
+    found.map(str::to_owned).with_context(unexpected)
 }

@@ -1,8 +1,8 @@
 //! The licences of the crates in the programs, most of which must accompany a binary.
 
 use super::{PROGRAMS, cargo};
+use anyhow::{Context, Result};
 use doyen_tests::running::run;
-use doyen_tests::{Outcome, trouble};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -33,7 +33,7 @@ struct Crate {
 }
 
 /// A list of the crates, then each distinct licence text with the crates that have it.
-pub(super) fn third_party() -> Outcome<String> {
+pub(super) fn third_party() -> Result<String> {
     let mut tree = cargo();
     tree.args(["tree", "--locked", "--edges=normal,no-proc-macro"]);
     tree.args(["--prefix=none", "--format={p}"]);
@@ -42,8 +42,8 @@ pub(super) fn third_party() -> Outcome<String> {
     let mut metadata = cargo();
     metadata.args(["metadata", "--locked", "--format-version=1"]);
     let metadata = run(metadata.arg("--filter-platform=host-tuple"))?;
-    let metadata: Metadata = serde_json::from_str(&metadata)
-        .map_err(|error| trouble(format!("cannot read cargo's metadata: {error}")))?;
+    let metadata: Metadata =
+        serde_json::from_str(&metadata).context("cannot read cargo's metadata")?;
 
     let mut notices = format!("{PREFACE}\n");
     let mut crates_by_text: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -65,7 +65,7 @@ pub(super) fn third_party() -> Outcome<String> {
     Ok(notices)
 }
 
-fn license_texts(folder: &Path) -> Outcome<BTreeSet<String>> {
+fn license_texts(folder: &Path) -> Result<BTreeSet<String>> {
     let mut texts = BTreeSet::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;

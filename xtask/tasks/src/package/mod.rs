@@ -12,10 +12,11 @@ mod tree;
 use crate::Verdict;
 use crate::say::{self, Step};
 use crate::sim::Flavour;
+use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use contents::Contents;
+use doyen_tests::program;
 use doyen_tests::running::run as output_of;
-use doyen_tests::{Outcome, program, trouble};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -89,14 +90,14 @@ struct Packaging<'a> {
 
 /// # Errors
 /// A tool is missing, a build or a download fails, or the packages cannot be written.
-pub(crate) fn run(options: &Options) -> Outcome<Verdict> {
+pub(crate) fn run(options: &Options) -> Result<Verdict> {
     check_tools(&options.format)?;
     let epoch = epoch()?;
     let out = options.out.clone();
     let out = std::path::absolute(out.unwrap_or_else(|| program::target().join("package")))?;
-    fs::create_dir_all(&out).map_err(|error| tree::named(&out, &error))?;
+    fs::create_dir_all(&out).with_context(|| out.display().to_string())?;
     // Beside the packages, so that a finished one is moved into place and never seen in part.
-    let scratch = tempfile::tempdir_in(&out).map_err(|error| tree::named(&out, &error))?;
+    let scratch = tempfile::tempdir_in(&out).with_context(|| out.display().to_string())?;
     let programs = match &options.programs {
         Some(folder) => PROGRAMS.map(|name| folder.join(name)),
         None => step("build the programs, optimised (several minutes)", build)?,
@@ -126,7 +127,7 @@ pub(crate) fn run(options: &Options) -> Outcome<Verdict> {
     Ok(Verdict::Good)
 }
 
-fn step<T>(name: &str, work: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
+fn step<T>(name: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let step = Step::begin(name);
     let outcome = work();
     match &outcome {
@@ -137,7 +138,7 @@ fn step<T>(name: &str, work: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
 }
 
 /// Reports a missing tool before the long build.
-fn check_tools(formats: &[Format]) -> Outcome<()> {
+fn check_tools(formats: &[Format]) -> Result<()> {
     for format in [Format::Tar].iter().chain(formats) {
         for (tool, package) in format.tools() {
             if output_of(Command::new(tool).arg("--version")).is_err() {
@@ -145,9 +146,7 @@ fn check_tools(formats: &[Format]) -> Outcome<()> {
                     Format::Tar => "",
                     Format::Deb => ", or build only the tarball with `--format tar`",
                 };
-                return Err(trouble(format!(
-                    "cannot run `{tool}`: install the package {package}{other}"
-                )));
+                bail!("cannot run `{tool}`: install the package {package}{other}");
             }
         }
     }
@@ -155,25 +154,23 @@ fn check_tools(formats: &[Format]) -> Outcome<()> {
 }
 
 /// Builds [`PROGRAMS`], each with the profile that it is measured in.
-fn build() -> Outcome<[PathBuf; 2]> {
+fn build() -> Result<[PathBuf; 2]> {
     let target = program::target();
     for (package, profile) in [("doyen", "release"), ("doyen-sim", "sim")] {
         let mut cargo = cargo();
         cargo.args(["build", "--locked", "--profile", profile]);
         cargo.args(["--package", package, "--bin", package, "--target-dir"]);
         let status = cargo.arg(&target).status()?;
-        if !status.success() {
-            return Err(trouble(format!("cargo cannot build {package}: {status}")));
-        }
+        ensure!(status.success(), "cargo cannot build {package}: {status}");
     }
     Ok([target.join("release/doyen"), Flavour::Direct.program()])
 }
 
 /// `SOURCE_DATE_EPOCH`, else the time of the last commit, else now.
-fn epoch() -> Outcome<u64> {
+fn epoch() -> Result<u64> {
     if let Ok(text) = std::env::var("SOURCE_DATE_EPOCH") {
         let expected = format!("SOURCE_DATE_EPOCH is `{text}`; expected seconds since 1970");
-        return text.parse().map_err(|_| trouble(expected));
+        return text.parse().ok().context(expected);
     }
     let mut git = Command::new("git");
     git.args(["log", "-1", "--format=%ct"]);

@@ -3,8 +3,9 @@
 use super::contents::Layout;
 use super::tree::Tree;
 use super::{Packaging, VERSION};
+use anyhow::Result;
+use doyen_tests::program;
 use doyen_tests::running::run;
-use doyen_tests::{Outcome, program};
 use std::process::Command;
 
 const LAYOUT: Layout = Layout {
@@ -15,7 +16,7 @@ const LAYOUT: Layout = Layout {
 };
 
 /// Writes it into the scratch folder; its file name.
-pub(super) fn write(packaging: &Packaging<'_>) -> Outcome<String> {
+pub(super) fn write(packaging: &Packaging<'_>) -> Result<String> {
     let name = format!("doyen-{VERSION}-linux-{}", std::env::consts::ARCH);
     let tree = Tree::new(packaging.scratch.join(&name));
     packaging.contents.lay_out(&tree, &LAYOUT)?;

@@ -1,7 +1,8 @@
 //! A folder that becomes a package. Its modes do not depend on the builder's umask.
 
-use doyen_tests::{Outcome, trouble};
+use anyhow::{Context, Result};
 use std::fs::{self, Permissions};
+use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -24,17 +25,17 @@ impl Tree {
         &self.root
     }
 
-    pub(super) fn write(&self, path: &str, content: impl AsRef<[u8]>) -> Outcome<()> {
+    pub(super) fn write(&self, path: &str, content: impl AsRef<[u8]>) -> Result<()> {
         self.put(path, FILE, |file| fs::write(file, content))
     }
 
-    pub(super) fn write_script(&self, path: &str, text: &str) -> Outcome<()> {
+    pub(super) fn write_script(&self, path: &str, text: &str) -> Result<()> {
         self.put(path, EXECUTABLE, |file| fs::write(file, text))
     }
 
     /// Copies a file, or the [`files_below`] a folder.
-    pub(super) fn copy(&self, source: &Path, path: &str) -> Outcome<()> {
-        let metadata = fs::metadata(source).map_err(|error| named(source, &error))?;
+    pub(super) fn copy(&self, source: &Path, path: &str) -> Result<()> {
+        let metadata = fs::metadata(source).with_context(|| source.display().to_string())?;
         if metadata.is_dir() {
             let copy = |file: &String| self.copy(&source.join(file), &format!("{path}/{file}"));
             return files_below(source)?.iter().try_for_each(copy);
@@ -44,7 +45,12 @@ impl Tree {
         self.put(path, mode, |file| fs::copy(source, file).map(drop))
     }
 
-    fn put(&self, path: &str, mode: u32, write: impl FnOnce(&Path) -> Outcome<()>) -> Outcome<()> {
+    fn put(
+        &self,
+        path: &str,
+        mode: u32,
+        write: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> Result<()> {
         let file = self.root.join(path);
         let put = || {
             fs::create_dir_all(file.parent().unwrap_or(&self.root))?;
@@ -55,14 +61,14 @@ impl Tree {
             write(&file)?;
             fs::set_permissions(&file, Permissions::from_mode(mode))
         };
-        put().map_err(|error| named(&file, &error))
+        put().with_context(|| file.display().to_string())
     }
 }
 
 /// The relative paths of the files below a folder, sorted, without hidden files and build output.
-pub(super) fn files_below(folder: &Path) -> Outcome<Vec<String>> {
+pub(super) fn files_below(folder: &Path) -> Result<Vec<String>> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder).map_err(|error| named(folder, &error))? {
+    for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.starts_with('.') || name.ends_with(".egg-info") || BUILD_OUTPUT.contains(&&*name) {
@@ -77,8 +83,4 @@ pub(super) fn files_below(folder: &Path) -> Outcome<Vec<String>> {
     }
     files.sort();
     Ok(files)
-}
-
-pub(super) fn named(path: &Path, error: &std::io::Error) -> std::io::Error {
-    trouble(format!("{}: {error}", path.display()))
 }

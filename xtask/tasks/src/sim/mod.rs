@@ -5,9 +5,10 @@ mod mutants;
 mod tuned;
 
 use crate::{Verdict, say};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, Parser};
+use doyen_tests::program;
 use doyen_tests::program::Profile;
-use doyen_tests::{Outcome, program, trouble};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -82,7 +83,7 @@ impl Flavour {
     }
 
     /// Builds `doyen-sim` in this flavour and says where it is.
-    fn build(self) -> Outcome<PathBuf> {
+    fn build(self) -> Result<PathBuf> {
         compile(self.features(), self.environment())?;
         Ok(self.program())
     }
@@ -102,18 +103,17 @@ impl Flavour {
 fn compile(
     arguments: &[&str],
     variables: impl IntoIterator<Item = (&'static str, String)>,
-) -> Outcome<()> {
+) -> Result<()> {
     let mut build = xtask::build::cargo();
     build.args(["build", "--profile", PROFILE]);
     build.args(["--package", "doyen-sim"]);
     let status = build.args(arguments).envs(variables).status();
-    let status = status.map_err(|error| trouble(format!("cargo: {error}")))?;
-    let failed = || {
-        trouble(format!(
-            "cargo could not build doyen-sim {arguments:?}: {status}"
-        ))
-    };
-    status.success().then_some(()).ok_or_else(failed)
+    let status = status.context("cargo")?;
+    ensure!(
+        status.success(),
+        "cargo could not build doyen-sim {arguments:?}: {status}"
+    );
+    Ok(())
 }
 
 /// The value of a flag: `--engine madsim` or `--engine=madsim`.
@@ -137,8 +137,8 @@ fn backend_of_suite(arguments: &[String]) -> Option<String> {
 ///
 /// # Errors
 /// It cannot be built, or the folder not be written to.
-pub(crate) fn install(folder: &Path, tuned: bool) -> Outcome<Verdict> {
-    std::fs::create_dir_all(folder).map_err(|error| named(folder, &error))?;
+pub(crate) fn install(folder: &Path, tuned: bool) -> Result<Verdict> {
+    std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     let flavours = [
         (Flavour::Direct, "doyen-sim"),
         (Flavour::Madsim, "doyen-sim-madsim"),
@@ -150,17 +150,13 @@ pub(crate) fn install(folder: &Path, tuned: bool) -> Outcome<Verdict> {
             Flavour::Direct if tuned => tuned::build()?,
             _ => flavour.build()?,
         };
-        std::fs::copy(built, &program).map_err(|error| named(&program, &error))?;
+        std::fs::copy(built, &program).with_context(|| program.display().to_string())?;
     }
     Ok(Verdict::of(true))
 }
 
-fn named(path: &Path, error: &std::io::Error) -> std::io::Error {
-    trouble(format!("{}: {error}", path.display()))
-}
-
 /// Builds `doyen` if the simulator will ask it to read a server's configuration.
-fn doyen_for(arguments: &[String]) -> Outcome<Option<PathBuf>> {
+fn doyen_for(arguments: &[String]) -> Result<Option<PathBuf>> {
     let doyen = value_of("--config", arguments).map(|_| program::build_doyen(Profile::Debug));
     doyen.transpose()
 }
@@ -178,10 +174,10 @@ pub(crate) fn main(options: &Options) -> ExitCode {
             let mut simulator = Command::new(&program);
             simulator.envs(doyen.map(|doyen| ("DOYEN_BIN", doyen)));
             simulator.current_dir(program::root()).args(arguments);
-            named(&program, &simulator.exec())
+            anyhow!(simulator.exec()).context(program.display().to_string())
         }
     };
-    say::note(format!("error: {error}"));
+    say::note(format!("error: {error:#}"));
     ExitCode::from(FAULT)
 }
 

@@ -1,8 +1,9 @@
 //! Profile-guided optimisation of the direct simulator: an instrumented build runs some hundred
 //! schedules, and the final build is optimised with their profile.
 
-use super::{PROFILE, compile, named};
-use doyen_tests::{Outcome, program, trouble};
+use super::{PROFILE, compile};
+use anyhow::{Context, Result, bail, ensure};
+use doyen_tests::program;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
@@ -11,14 +12,14 @@ use std::process::{Command, ExitStatus, Stdio};
 const TRAINING: [&str; 3] = ["run", "--seeds", "0..600"];
 
 /// Builds it and says where it is.
-pub(super) fn build() -> Outcome<PathBuf> {
+pub(super) fn build() -> Result<PathBuf> {
     let tools = Tools::find()?;
     let folder = std::path::absolute(program::target().join("tuned"));
-    let folder = folder.map_err(|error| trouble(format!("the target folder: {error}")))?;
+    let folder = folder.context("the target folder")?;
     let (profiles, merged) = (folder.join("profiles"), folder.join("merged.profdata"));
     match std::fs::remove_dir_all(&profiles) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
-            return Err(named(&profiles, &error));
+            return Err(error).context(profiles.display().to_string());
         }
         _ => {}
     }
@@ -31,20 +32,24 @@ pub(super) fn build() -> Outcome<PathBuf> {
         .arg(&merged)
         .arg(&profiles)
         .status();
-    if !status.as_ref().is_ok_and(ExitStatus::success) {
-        return Err(trouble(format!("{}: {status:?}", tools.profdata.display())));
-    }
+    ensure!(
+        status.as_ref().is_ok_and(ExitStatus::success),
+        "{}: {status:?}",
+        tools.profdata.display()
+    );
     tools.compile(&folder, &format!("-Cprofile-use={}", merged.display()))
 }
 
 /// Runs the instrumented simulator in this folder. A violation is reported and kept there, and does
 /// not spoil the profile.
-fn train(program: &Path, folder: &Path) -> Outcome<()> {
+fn train(program: &Path, folder: &Path) -> Result<()> {
     let mut schedules = Command::new(program);
     // Its JSON summary is of no use here.
     schedules.args(TRAINING).stdout(Stdio::null());
     let status = schedules.current_dir(folder).status();
-    status.map(drop).map_err(|error| named(program, &error))
+    status
+        .map(drop)
+        .with_context(|| program.display().to_string())
 }
 
 struct Tools {
@@ -55,25 +60,23 @@ struct Tools {
 }
 
 impl Tools {
-    fn find() -> Outcome<Self> {
+    fn find() -> Result<Self> {
         let about = asked(&["-vV"])?;
         let mut lines = about.lines();
         let host = lines.find_map(|line| line.strip_prefix("host: "));
-        let host = host.ok_or_else(|| trouble("`rustc -vV` names no host"))?;
+        let host = host.context("`rustc -vV` names no host")?;
         let host = host.to_owned();
         let root = asked(&["--print", "sysroot"])?;
         let programs = Path::new(root.trim()).join("lib/rustlib").join(&host);
         let profdata = programs.join("bin/llvm-profdata");
         if !profdata.is_file() {
             let missing = profdata.display();
-            return Err(trouble(format!(
-                "--tuned needs {missing}: run `rustup component add llvm-tools`"
-            )));
+            bail!("--tuned needs {missing}: run `rustup component add llvm-tools`");
         }
         Ok(Self { host, profdata })
     }
 
-    fn compile(&self, folder: &Path, option: &str) -> Outcome<PathBuf> {
+    fn compile(&self, folder: &Path, option: &str) -> Result<PathBuf> {
         let variables = [
             ("CARGO_TARGET_DIR", folder.display().to_string()),
             ("CARGO_ENCODED_RUSTFLAGS", option.to_owned()),
@@ -84,8 +87,8 @@ impl Tools {
     }
 }
 
-fn asked(arguments: &[&str]) -> Outcome<String> {
+fn asked(arguments: &[&str]) -> Result<String> {
     let output = Command::new("rustc").args(arguments).output();
-    let output = output.map_err(|error| trouble(format!("rustc: {error}")))?;
-    String::from_utf8(output.stdout).map_err(|error| trouble(format!("rustc: {error}")))
+    let output = output.context("rustc")?;
+    String::from_utf8(output.stdout).context("rustc")
 }

@@ -1,7 +1,7 @@
 //! What was checked, and what was lost, doubled or wrong.
 
 use crate::say;
-use doyen_tests::Outcome;
+use anyhow::Result;
 use serde_json::{Map, Value, json};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -28,6 +28,12 @@ pub(super) enum Failure {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         Self::Wrong(error.to_string())
+    }
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Wrong(format!("{error:#}"))
     }
 }
 
@@ -60,7 +66,7 @@ pub(super) struct Account {
 }
 
 impl Account {
-    pub(super) fn create(folder: &Path) -> Outcome<Self> {
+    pub(super) fn create(folder: &Path) -> Result<Self> {
         let ledger = folder.join("ledger");
         File::create(&ledger)?;
         Ok(Self {
@@ -111,7 +117,7 @@ impl Account {
         self.find(kind, format!("{work}, order {order}: {failure}"));
     }
 
-    pub(super) fn report(&self, result: &mut Map<String, Value>) -> Outcome<()> {
+    pub(super) fn report(&self, result: &mut Map<String, Value>) -> Result<()> {
         for text in doubled(&fs::read_to_string(&self.ledger)?) {
             self.find("doubled", text);
         }

@@ -1,6 +1,6 @@
 //! Receives the callbacks of jobs.
 
-use doyen_tests::Outcome;
+use anyhow::Result;
 use serde_json::Value;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ pub(super) struct Receiver {
 }
 
 impl Receiver {
-    pub(super) async fn bind() -> Outcome<Self> {
+    pub(super) async fn bind() -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let url = format!("http://{}/", listener.local_addr()?);
         Ok(Self {
@@ -28,7 +28,7 @@ impl Receiver {
         })
     }
 
-    pub(super) async fn serve(&self) -> Outcome<Infallible> {
+    pub(super) async fn serve(&self) -> Result<Infallible> {
         loop {
             let (stream, _) = self.listener.accept().await?;
             // The servers repeat a delivery that a fault breaks off.
@@ -41,7 +41,7 @@ impl Receiver {
         self.results.borrow_mut().remove(job)
     }
 
-    async fn receive(&self, mut stream: TcpStream) -> Outcome<()> {
+    async fn receive(&self, mut stream: TcpStream) -> Result<()> {
         let mut request = Vec::new();
         while stream.read_buf(&mut request).await? > 0 {
             if let Some((_, body)) = String::from_utf8_lossy(&request).split_once("\r\n\r\n")
@@ -51,9 +51,10 @@ impl Receiver {
                 self.results
                     .borrow_mut()
                     .insert(job.to_owned(), body["result"].clone());
-                return stream
+                stream
                     .write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
-                    .await;
+                    .await?;
+                return Ok(());
             }
         }
         Ok(())

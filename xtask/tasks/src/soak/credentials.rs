@@ -2,7 +2,7 @@
 
 use super::periods::Periods;
 use super::team::TEAMS;
-use doyen_tests::Outcome;
+use anyhow::Result;
 use doyen_tests::certificates::{Authority, Issued};
 use doyen_tests::cluster::Options;
 use doyen_tests::running::run;
@@ -41,7 +41,7 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
-    pub(super) fn new(doyen: &Path, periods: Periods) -> Outcome<Self> {
+    pub(super) fn new(doyen: &Path, periods: Periods) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let authority = Authority::new(folder.path(), "ca")?;
         let credentials = Self {
@@ -60,7 +60,7 @@ impl Credentials {
     }
 
     /// Turns on logins, and TLS for all ports.
-    pub(super) fn secure(&self, servers: &mut Options) -> Outcome<()> {
+    pub(super) fn secure(&self, servers: &mut Options) -> Result<()> {
         let (ca_file, tokens) = (self.ca_file(), self.token_file());
         servers.extra += &self.issued.https_settings();
         servers.extra += &self.issued.settings("doyen.cluster-tls");
@@ -72,7 +72,7 @@ impl Credentials {
         Ok(())
     }
 
-    pub(super) async fn keep_renewing(&self) -> Outcome<Infallible> {
+    pub(super) async fn keep_renewing(&self) -> Result<Infallible> {
         loop {
             sleep(self.periods.day - SPREAD).await;
             let tokens = self.renew()?;
@@ -102,7 +102,7 @@ impl Credentials {
         )
     }
 
-    fn renew(&self) -> Outcome<Vec<Token>> {
+    fn renew(&self) -> Result<Vec<Token>> {
         self.authority.renew(CERTIFICATE, self.periods.lifetime())?;
         let expiry = format!("--expires-in={}s", self.periods.lifetime().as_secs());
         let create = |team| {
@@ -112,7 +112,7 @@ impl Credentials {
         TEAMS.into_iter().map(create).collect()
     }
 
-    fn command(&self, arguments: &[&str]) -> Outcome<String> {
+    fn command(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(&self.doyen);
         run(command
             .arg("token")

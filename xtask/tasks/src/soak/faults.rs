@@ -2,8 +2,8 @@
 //! process would hide the leaks of the old one.
 
 use super::site::Site;
+use anyhow::{Context, Result};
 use doyen_tests::running::{Fault as Signal, send};
-use doyen_tests::{Outcome, trouble};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -33,7 +33,7 @@ impl Fault {
     ];
 
     /// Returns once all servers are Up again.
-    pub(super) async fn inject(self, site: &mut Site) -> Outcome<()> {
+    pub(super) async fn inject(self, site: &mut Site) -> Result<()> {
         let (cluster, victim) = (&mut site.cluster, site.first_holder);
         match self {
             Self::KillServer => {
@@ -54,7 +54,7 @@ impl Fault {
             Self::KillDriver => {
                 let driver = site.drivers().remove(RESTARTED);
                 send(
-                    driver.ok_or_else(|| trouble(format!("{RESTARTED} has no driver")))?,
+                    driver.with_context(|| format!("{RESTARTED} has no driver"))?,
                     Signal::Kill,
                 )?;
             }

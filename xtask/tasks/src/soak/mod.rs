@@ -16,10 +16,10 @@ mod work;
 
 use crate::{BenchCommon, DriverAccess, Verdict, bench, say};
 use account::Account;
+use anyhow::{Context, Result};
 use callbacks::Receiver;
 use clap::Args;
 use doyen_tests::program::target;
-use doyen_tests::{Outcome, trouble};
 use faults::Fault;
 use futures_util::future::join_all;
 use periods::Periods;
@@ -66,7 +66,7 @@ struct Run {
 
 /// # Errors
 /// The site does not come up.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     // Servers are not dumpable, so nobody else can count their descriptors.
     if !rustix::process::geteuid().is_root() {
         say::note(
@@ -99,14 +99,14 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let soak = async {
         let mut site = say::step("start the site", Site::start(&options, &run, &output)).await?;
         if let Err(error) = soak(&options, &run, &mut site, &mut samples).await {
-            run.account.wrong(format!("the run ended early: {error}"));
+            run.account.wrong(format!("the run ended early: {error:#}"));
         }
-        Outcome::Ok(())
+        anyhow::Ok(())
     };
     tokio::select! {
         biased;
-        Err(error) = run.credentials.keep_renewing() => run.account.wrong(error.to_string()),
-        Err(error) = run.receiver.serve() => run.account.wrong(error.to_string()),
+        Err(error) = run.credentials.keep_renewing() => run.account.wrong(format!("{error:#}")),
+        Err(error) = run.receiver.serve() => run.account.wrong(format!("{error:#}")),
         outcome = soak => outcome?,
     }
 
@@ -133,14 +133,10 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     Ok(Verdict::of(is_good))
 }
 
-async fn soak(options: &Options, run: &Run, site: &mut Site, samples: &mut Samples) -> Outcome<()> {
+async fn soak(options: &Options, run: &Run, site: &mut Site, samples: &mut Samples) -> Result<()> {
     let teams = [0, 1].map(|index| Team::new(run, index, site.doors(), options.leak && index == 0));
     for (team, name) in teams.iter().zip(TEAMS) {
-        let contexts = async {
-            team.set_up()
-                .await
-                .map_err(|error| trouble(error.to_string()))
-        };
+        let contexts = async { team.set_up().await.map_err(anyhow::Error::msg) };
         site.contexts
             .extend(say::step(format!("start the contexts of {name}"), contexts).await?);
     }
@@ -156,7 +152,7 @@ async fn soak(options: &Options, run: &Run, site: &mut Site, samples: &mut Sampl
 }
 
 /// Takes samples, and injects a fault now and then between two of them.
-async fn operate(run: &Run, site: &mut Site, samples: &mut Samples, start: Instant) -> Outcome<()> {
+async fn operate(run: &Run, site: &mut Site, samples: &mut Samples, start: Instant) -> Result<()> {
     let mut ticks = interval(run.periods.sample_interval());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut faults = Fault::ALL.into_iter().cycle();
@@ -173,7 +169,7 @@ async fn operate(run: &Run, site: &mut Site, samples: &mut Samples, start: Insta
         }
         match probes::read(site).await {
             Ok(sample) => samples.add(now, sample)?,
-            Err(error) => run.account.note(&format!("no sample: {error}")),
+            Err(error) => run.account.note(&format!("no sample: {error:#}")),
         }
         if now >= last_fault + run.periods.fault_interval()
             && let Some(fault) = faults.next()
@@ -182,7 +178,7 @@ async fn operate(run: &Run, site: &mut Site, samples: &mut Samples, start: Insta
             run.account.note(&format!("fault: {fault:?}"));
             samples.mark_fault(start.elapsed());
             let injected = fault.inject(site).await;
-            injected.map_err(|error| trouble(format!("after {fault:?}: {error}")))?;
+            injected.with_context(|| format!("after {fault:?}"))?;
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use super::series::Samples;
 use super::trend::{Trend, WARM_UP};
+use anyhow::Result;
 use plotters::prelude::*;
-use std::error::Error;
 use std::path::Path;
 
 const FONT: &str = "sans-serif";
@@ -11,7 +11,7 @@ const COLUMNS: usize = 4;
 const TITLE: &str =
     "By minute. Red: growing. Orange: rising to a known bound. Grey: warm-up and faults.";
 
-pub(super) fn draw(file: &Path, samples: &Samples) -> Result<(), Box<dyn Error>> {
+pub(super) fn draw(file: &Path, samples: &Samples) -> Result<()> {
     let mut all: Vec<_> = samples.trends().collect();
     all.sort_by_key(|(key, _, trend)| !matches!((trend, key.bound), (Trend::Growing(_), None)));
     let rows = all.len().div_ceil(COLUMNS);

@@ -2,8 +2,9 @@
 
 use super::series::{Measure, Sample};
 use super::site::Site;
+use anyhow::{Context, Result, anyhow};
 use doyen_tests::services::java_program;
-use doyen_tests::{Outcome, leftovers, procfs, trouble};
+use doyen_tests::{leftovers, procfs};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use tokio::time::timeout;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(90);
 
-pub(super) async fn read(site: &Site) -> Outcome<Sample> {
+pub(super) async fn read(site: &Site) -> Result<Sample> {
     let mut sample = Sample::default();
     timeout(READ_TIMEOUT, processes(site, &mut sample)).await??;
     timeout(READ_TIMEOUT, site.stores.read(&mut sample)).await??;
@@ -27,7 +28,7 @@ pub(super) async fn read(site: &Site) -> Outcome<Sample> {
 pub(super) struct Tree(Vec<(u32, u32)>);
 
 impl Tree {
-    pub(super) fn read() -> Outcome<Self> {
+    pub(super) fn read() -> Result<Self> {
         let with_parent = |pid| Some((pid, procfs::parent(pid).ok()?));
         Ok(Self(
             procfs::pids()?
@@ -45,7 +46,7 @@ impl Tree {
     }
 }
 
-async fn processes(site: &Site, sample: &mut Sample) -> Outcome<()> {
+async fn processes(site: &Site, sample: &mut Sample) -> Result<()> {
     let all = leftovers::of_folder(site.cluster.path());
     sample.add("site", Measure::Processes, all.len() as u64);
     for index in 0..site.cluster.len() {
@@ -56,7 +57,7 @@ async fn processes(site: &Site, sample: &mut Sample) -> Outcome<()> {
     let (tree, drivers) = (Tree::read()?, site.drivers());
     for name in site.contexts.keys() {
         let driver = drivers.get(name.as_str());
-        let driver = *driver.ok_or_else(|| trouble(format!("{name} has no driver")))?;
+        let driver = *driver.with_context(|| format!("{name} has no driver"))?;
         let mut family = tree.family(driver);
         sample.add(name, Measure::Processes, family.len() as u64);
         process(&format!("{name} driver"), family.remove(0), None, sample);
@@ -126,7 +127,7 @@ pub(super) fn process(
 }
 
 /// Heap and metaspace after a full collection.
-pub(super) async fn jvm(subject: &str, pid: u32, sample: &mut Sample) -> Outcome<()> {
+pub(super) async fn jvm(subject: &str, pid: u32, sample: &mut Sample) -> Result<()> {
     let (mut socket, mut text) = (attach(pid).await?, String::new());
     socket
         .write_all(b"1\0jcmd\0GC.run\nGC.heap_info\0\0\0")
@@ -138,8 +139,7 @@ pub(super) async fn jvm(subject: &str, pid: u32, sample: &mut Sample) -> Outcome
         (Measure::Metaspace, "Metaspace"),
     ] {
         let used = used_kib(&text, area);
-        let used =
-            used.ok_or_else(|| trouble(format!("jcmd has no {area} of {subject}: {text}")))?;
+        let used = used.with_context(|| format!("jcmd has no {area} of {subject}: {text}"))?;
         sample.add(subject, measure, used);
     }
     Ok(())
@@ -147,7 +147,7 @@ pub(super) async fn jvm(subject: &str, pid: u32, sample: &mut Sample) -> Outcome
 
 /// Connects as `jcmd` does, which is too costly to start for each sample. Its first call makes the
 /// JVM listen.
-async fn attach(pid: u32) -> Outcome<UnixStream> {
+async fn attach(pid: u32) -> Result<UnixStream> {
     let path = format!("/tmp/.java_pid{pid}");
     if let Ok(socket) = UnixStream::connect(&path).await {
         return Ok(socket);
@@ -155,14 +155,9 @@ async fn attach(pid: u32) -> Outcome<UnixStream> {
     let mut jcmd = Command::new(java_program().with_file_name("jcmd"));
     jcmd.args(["-J-XX:TieredStopAtLevel=1", &pid.to_string(), "VM.version"]);
     let output = jcmd.kill_on_drop(true).output().await;
-    let output =
-        output.map_err(|error| trouble(format!("cannot run jcmd; install a JDK: {error}")))?;
+    let output = output.context("cannot run jcmd; install a JDK")?;
     let socket = UnixStream::connect(&path).await;
-    socket.map_err(|error| {
-        trouble(format!(
-            "cannot attach to {path}: {error}; jcmd: {output:?}"
-        ))
-    })
+    socket.map_err(|error| anyhow!("cannot attach to {path}: {error}; jcmd: {output:?}"))
 }
 
 fn used_kib(heap_info: &str, area: &str) -> Option<u64> {

@@ -4,7 +4,7 @@ use super::account::Account;
 use super::plot;
 use super::trend::{self, Noise, Trend};
 use crate::say;
-use doyen_tests::Outcome;
+use anyhow::Result;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -123,7 +123,7 @@ pub(super) struct Samples {
 }
 
 impl Samples {
-    pub(super) fn create(folder: &Path) -> Outcome<Self> {
+    pub(super) fn create(folder: &Path) -> Result<Self> {
         Ok(Self {
             series: BTreeMap::new(),
             faults: Vec::new(),
@@ -134,7 +134,7 @@ impl Samples {
         })
     }
 
-    pub(super) fn add(&mut self, at: Duration, mut sample: Sample) -> Outcome<()> {
+    pub(super) fn add(&mut self, at: Duration, mut sample: Sample) -> Result<()> {
         let mut line = json!({"seconds": at.as_secs()});
         self.end = at.as_secs_f64() / 60.0;
         // A kind of record or a folder may be absent for a while. A process may not.
@@ -153,7 +153,8 @@ impl Samples {
         if self.times.len().is_multiple_of(10) {
             self.draw();
         }
-        self.file.write_all(format!("{line}\n").as_bytes())
+        self.file.write_all(format!("{line}\n").as_bytes())?;
+        Ok(())
     }
 
     pub(super) fn mark_fault(&mut self, at: Duration) {
@@ -205,7 +206,7 @@ impl Samples {
         if self.times.len() > 1
             && let Err(error) = plot::draw(&self.drawing, self)
         {
-            say::note(format!("cannot draw {}: {error}", self.drawing.display()));
+            say::note(format!("cannot draw {}: {error:#}", self.drawing.display()));
         }
     }
 }

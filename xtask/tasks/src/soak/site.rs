@@ -3,10 +3,11 @@
 use super::stores::Stores;
 use super::{Options, Run};
 use crate::{python, say};
+use anyhow::Result;
 use doyen_tests::cluster::{self, Cluster};
 use doyen_tests::jvm::{self, Classes, JobApi};
 use doyen_tests::program::{Profile, build_doyen};
-use doyen_tests::{Outcome, leftovers, ports};
+use doyen_tests::{leftovers, ports};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write;
@@ -45,7 +46,7 @@ pub(super) struct Tools {
 }
 
 impl Tools {
-    pub(super) fn prepare(profile: Profile) -> Outcome<Self> {
+    pub(super) fn prepare(profile: Profile) -> Result<Self> {
         let (doyen, python) = (build_doyen(profile)?, python::connect_python()?);
         jvm::install_connect(&doyen, &python)?;
         let classes =
@@ -78,7 +79,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) async fn start(options: &Options, run: &Run, output: &Path) -> Outcome<Self> {
+    pub(super) async fn start(options: &Options, run: &Run, output: &Path) -> Result<Self> {
         let mut servers = cluster::Options::new(&run.tools.doyen, SERVERS);
         servers.use_spark(&run.tools.python)?;
         servers.extra += SETTINGS;
@@ -123,7 +124,7 @@ impl Site {
         found.collect()
     }
 
-    fn save_logs(&self) -> Outcome<()> {
+    fn save_logs(&self) -> Result<()> {
         self.cluster.save_logs(&self.output)?;
         for (name, id) in &self.contexts {
             for log in ["driver.log", "engine.log"] {
@@ -137,7 +138,8 @@ impl Site {
         for (path, bytes) in super::probes::entries(self.cluster.path()) {
             listing += &format!("{bytes} {}\n", path.display());
         }
-        fs::write(self.output.join("files.txt"), listing)
+        fs::write(self.output.join("files.txt"), listing)?;
+        Ok(())
     }
 }
 
@@ -145,7 +147,7 @@ impl Drop for Site {
     fn drop(&mut self) {
         if let Err(error) = self.save_logs() {
             say::note(format!(
-                "cannot keep the logs in {}: {error}",
+                "cannot keep the logs in {}: {error:#}",
                 self.output.display()
             ));
         }

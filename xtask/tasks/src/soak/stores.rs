@@ -3,14 +3,15 @@
 use super::faults::OUTAGE;
 use super::probes::{self, entries};
 use super::series::{Measure, Sample};
+use anyhow::{Context, Result};
 use clap::ValueEnum;
 use doyen_tests::cluster::Options;
+use doyen_tests::leftovers;
 use doyen_tests::running::{Fault, send};
 use doyen_tests::services::hdfs::{self, Hdfs, Node};
 use doyen_tests::services::minio::{BUCKET, Minio};
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
-use doyen_tests::{Outcome, leftovers, trouble};
 use futures_util::future::join_all;
 use std::path::Path;
 use tempfile::TempDir;
@@ -36,7 +37,7 @@ pub(super) enum Stores {
 
 impl Stores {
     /// Starts them, and names them in the servers' options.
-    pub(super) async fn start(pair: Pair, servers: &mut Options) -> Outcome<Self> {
+    pub(super) async fn start(pair: Pair, servers: &mut Options) -> Result<Self> {
         match pair {
             Pair::ZookeeperHdfs => {
                 let parent = tempfile::Builder::new().prefix("doyen-stores-").tempdir()?;
@@ -69,7 +70,7 @@ impl Stores {
         }
     }
 
-    pub(super) async fn interrupt_metadata(&mut self) -> Outcome<()> {
+    pub(super) async fn interrupt_metadata(&mut self) -> Result<()> {
         match self {
             Self::ZookeeperHdfs(zookeeper, ..) => {
                 zookeeper.kill(0);
@@ -85,7 +86,7 @@ impl Stores {
         }
     }
 
-    pub(super) async fn interrupt_binaries(&mut self) -> Outcome<()> {
+    pub(super) async fn interrupt_binaries(&mut self) -> Result<()> {
         match self {
             Self::ZookeeperHdfs(_, hdfs, _) => {
                 hdfs.kill(Node::Name(0))?;
@@ -101,12 +102,10 @@ impl Stores {
         }
     }
 
-    pub(super) async fn read(&self, sample: &mut Sample) -> Outcome<()> {
+    pub(super) async fn read(&self, sample: &mut Sample) -> Result<()> {
         match self {
             Self::ZookeeperHdfs(zookeeper, hdfs, parent) => {
-                znodes(zookeeper, sample)
-                    .await
-                    .map_err(std::io::Error::other)?;
+                znodes(zookeeper, sample).await?;
                 hdfs_objects(hdfs, sample).await?;
                 sample.add("binaries", Measure::Size, block_bytes(parent.path()) / 1024);
                 for (name, class) in [
@@ -143,12 +142,12 @@ impl Stores {
     }
 }
 
-fn process(folder: &Path, command: &str) -> Outcome<u32> {
+fn process(folder: &Path, command: &str) -> Result<u32> {
     let mut all = leftovers::of_folder(folder).into_iter();
     let found = all.find(|process| process.command.contains(command));
     found
         .map(|process| process.pid)
-        .ok_or_else(|| trouble(format!("{command} does not run")))
+        .with_context(|| format!("{command} does not run"))
 }
 
 fn disk(subject: &str, folder: &Path, sample: &mut Sample) {
@@ -189,19 +188,19 @@ async fn znodes(zookeeper: &ZooKeeper, sample: &mut Sample) -> Result<(), zookee
     Ok(())
 }
 
-fn rows(postgres: &Postgres, sample: &mut Sample) -> Outcome<()> {
+fn rows(postgres: &Postgres, sample: &mut Sample) -> Result<()> {
     let rows = postgres.query("SELECT folder, octet_length(value) FROM doyen_records")?;
     let mut bytes = 0;
     for (folder, length) in rows.lines().filter_map(|row| row.rsplit_once('|')) {
         count_record(folder, sample);
-        bytes += length.parse::<u64>().map_err(std::io::Error::other)?;
+        bytes += length.parse::<u64>()?;
     }
     sample.add("metadata", Measure::Size, bytes / 1024);
     Ok(())
 }
 
 /// Each object of a run has one block, in whichever folder it lies.
-async fn hdfs_objects(hdfs: &Hdfs, sample: &mut Sample) -> Outcome<()> {
+async fn hdfs_objects(hdfs: &Hdfs, sample: &mut Sample) -> Result<()> {
     /// Doyen's 256 subfolders, with their parents and with uploads in progress.
     const FOLDERS_MAX: u64 = 300;
     let (entries, blocks) = (

@@ -3,7 +3,7 @@
 use super::Run;
 use super::account::{Checked, Failure, same};
 use super::site::Doors;
-use doyen_tests::Outcome;
+use anyhow::Result;
 use doyen_tests::http::{Call, Client, Reply};
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
@@ -76,13 +76,13 @@ impl<'a> Team<'a> {
 
     /// Sends a request once. The error is a response that the manual tells clients to expect of a fault.
     pub(super) async fn attempt(&self, call: &Call, token: &str) -> Result<Reply, String> {
-        let client = self.client().map_err(|error| error.to_string())?;
+        let client = self.client().map_err(|error| format!("{error:#}"))?;
         let reply = client
             .authorized(&format!("Bearer {token}"))
             .call(call.clone())
             .await;
         let reply = reply.map_err(|error| {
-            let error = error.to_string();
+            let error = format!("{error:#}");
             if error.contains("InvalidCertificate") {
                 self.run.account.wrong(error.clone());
             }
@@ -102,7 +102,7 @@ impl<'a> Team<'a> {
     pub(super) async fn call(&self, call: Call, statuses: &[u16]) -> Checked<Reply> {
         let reply = patiently(async || self.attempt(&call, &self.token()).await).await;
         let reply = reply.map_err(Failure::Wrong)?.expect(statuses);
-        reply.map_err(|error| Failure::Wrong(format!("{} {}: {error}", call.method, call.path)))
+        reply.map_err(|error| Failure::Wrong(format!("{} {}: {error:#}", call.method, call.path)))
     }
 
     /// Reads something that the site has accepted.
@@ -170,7 +170,7 @@ impl<'a> Team<'a> {
         )
     }
 
-    fn client(&self) -> Outcome<Client> {
+    fn client(&self) -> Result<Client> {
         let address = self.next_server().http;
         if let Some(client) = self.clients.borrow().get(&address) {
             return Ok(client.clone());

@@ -1,7 +1,7 @@
 //! Dependencies between crates point one way, and core stays small.
 
 use super::Complaint;
-use doyen_tests::{Outcome, trouble};
+use anyhow::{Result, bail};
 use serde_json::Value;
 use std::path::Path;
 
@@ -52,7 +52,7 @@ const CORE_USES: [&str; 6] = [
 ///
 /// # Errors
 /// Cargo fails.
-pub(super) fn metadata(root: &Path) -> Outcome<Value> {
+pub(super) fn metadata(root: &Path) -> Result<Value> {
     let mut command = xtask::build::cargo();
     command
         .current_dir(root)
@@ -60,7 +60,7 @@ pub(super) fn metadata(root: &Path) -> Outcome<Value> {
     let output = command.output()?;
     if !output.status.success() {
         let words = String::from_utf8_lossy(&output.stderr).into_owned();
-        return Err(trouble(format!("cargo metadata failed: {words}")));
+        bail!("cargo metadata failed: {words}");
     }
     Ok(serde_json::from_slice(&output.stdout)?)
 }

@@ -10,7 +10,8 @@ mod source;
 
 use crate::Verdict;
 use crate::say::{self, Step};
-use doyen_tests::{Outcome, program};
+use anyhow::Result;
+use doyen_tests::program;
 use std::fmt;
 use std::fs;
 use std::path::Path;
@@ -68,7 +69,7 @@ pub(crate) const TOP_PAGES: [&str; 4] = [
 
 /// # Errors
 /// Files cannot be read, or cargo does not tell the dependencies.
-pub(crate) fn run() -> Outcome<Verdict> {
+pub(crate) fn run() -> Result<Verdict> {
     let step = Step::begin("tidy");
     let complaints = check(&program::root())?;
     for complaint in &complaints {
@@ -84,7 +85,7 @@ pub(crate) fn run() -> Outcome<Verdict> {
 }
 
 /// The Rust files and pages in the folders of sources.
-pub(crate) fn sources(root: &Path) -> Outcome<Vec<Source>> {
+pub(crate) fn sources(root: &Path) -> Result<Vec<Source>> {
     let mut sources = Vec::new();
     for folder in FOLDERS {
         if root.join(folder).is_dir() {
@@ -94,7 +95,7 @@ pub(crate) fn sources(root: &Path) -> Outcome<Vec<Source>> {
     Ok(sources)
 }
 
-fn check(root: &Path) -> Outcome<Vec<Complaint>> {
+fn check(root: &Path) -> Result<Vec<Complaint>> {
     let sources = sources(root)?;
     let rust: Vec<&Source> = sources.iter().filter(|s| s.path.ends_with(".rs")).collect();
     let mut complaints: Vec<Complaint> = rust.iter().flat_map(|s| source::check(s)).collect();
@@ -124,8 +125,8 @@ fn check(root: &Path) -> Outcome<Vec<Complaint>> {
     Ok(complaints)
 }
 
-fn collect(root: &Path, folder: &Path, sources: &mut Vec<Source>) -> Outcome<()> {
-    let mut entries = fs::read_dir(folder)?.collect::<Outcome<Vec<_>>>()?;
+fn collect(root: &Path, folder: &Path, sources: &mut Vec<Source>) -> Result<()> {
+    let mut entries = fs::read_dir(folder)?.collect::<Result<Vec<_>, _>>()?;
     entries.sort_by_key(fs::DirEntry::file_name);
     for entry in entries {
         let path = entry.path();

@@ -15,7 +15,7 @@ pub(super) fn check(source: &Source) -> Vec<Complaint> {
     let tests = test_functions(&source.text);
     for test in &tests {
         if let Err(error) = test.needs() {
-            complain(test.line, error.to_string());
+            complain(test.line, format!("{error:#}"));
         }
         for (index, line) in test.body.iter().enumerate() {
             if returns_nothing(code(line)) && !line.contains(ALLOWED) {

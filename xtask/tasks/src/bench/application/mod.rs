@@ -7,11 +7,11 @@ use super::spark::{delete, end, in_ms, start_with};
 use super::stats::{Times, rounded};
 use crate::say::Step;
 use crate::{BenchCommon, Verdict, python};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 use doyen_tests::program::{build_doyen, root};
 use doyen_tests::running::tail;
 use doyen_tests::services::spark;
-use doyen_tests::{Outcome, trouble};
 use serde_json::Map;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -50,7 +50,7 @@ struct Site<'a> {
 
 /// # Errors
 /// PySpark is not there, or a run fails or goes another way than it should.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let python = python::spark_python()?;
     let (cluster, _) = start_with(&options.common, Some(&python), POOL).await?;
     let api = cluster.api(0);
@@ -98,7 +98,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
 }
 
 impl Site<'_> {
-    async fn time(&self, way: Way) -> Outcome<f64> {
+    async fn time(&self, way: Way) -> Result<f64> {
         let mut command = self.command(way);
         command.arg(root().join(SCRIPT)).arg(&self.table);
         let begun = Instant::now();
@@ -108,18 +108,15 @@ impl Site<'_> {
         let log = String::from_utf8_lossy(&output.stderr);
         if !output.status.success() || printed != PRINTED {
             let log = tail(&log, 30);
-            return Err(trouble(format!(
-                "{way:?}: the script printed {printed:?}\n{log}"
-            )));
+            bail!("{way:?}: the script printed {printed:?}\n{log}");
         }
         let note = log
             .lines()
             .find(|line| line.starts_with("doyen: ") && line.contains("warm"));
-        if note.is_some_and(|note| note.contains("started in a warm JVM")) != (way == Way::Warm) {
-            return Err(trouble(format!(
-                "{way:?}: the run went another way: {note:?}"
-            )));
-        }
+        ensure!(
+            note.is_some_and(|note| note.contains("started in a warm JVM")) == (way == Way::Warm),
+            "{way:?}: the run went another way: {note:?}"
+        );
         std::fs::remove_dir_all(&self.table)?;
         Ok(took)
     }

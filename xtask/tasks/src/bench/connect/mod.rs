@@ -4,11 +4,12 @@ use super::machine::Machine;
 use super::stats::{Times, rounded};
 use crate::say::{self, Step};
 use crate::{BenchCommon, Verdict, python};
+use anyhow::{Result, anyhow, ensure};
 use clap::Args;
 use doyen_tests::cluster::{Cluster, Options as Servers};
 use doyen_tests::fixtures::create_spark_context;
 use doyen_tests::program::build_doyen;
-use doyen_tests::{Outcome, jvm, ports, trouble};
+use doyen_tests::{jvm, ports};
 use serde_json::{Map, json};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -33,7 +34,7 @@ pub(crate) struct Options {
 
 /// # Errors
 /// PySpark is not there, or a query fails.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let python = python::connect_python()?;
     let (cluster, gateway) = start(&options.common, &python).await?;
     let api = cluster.api(0);
@@ -74,7 +75,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
 }
 
 /// One server, and the URL of the context at its gateway.
-async fn start(common: &BenchCommon, python: &Path) -> Outcome<(Cluster, String)> {
+async fn start(common: &BenchCommon, python: &Path) -> Result<(Cluster, String)> {
     let step = Step::begin("build doyen, and install its JVM part");
     let program = build_doyen(common.profile.into())?;
     jvm::install_connect(&program, python)?;
@@ -93,7 +94,7 @@ fn measure<const N: usize>(
     rows: u32,
     rounds: u32,
     urls: [&String; N],
-) -> Outcome<[f64; N]> {
+) -> Result<[f64; N]> {
     let step = Step::begin(title);
     let mut command = Command::new(python);
     command.args(["-c", include_str!("client.py")]);
@@ -111,11 +112,9 @@ fn measure<const N: usize>(
         step.progress(&format!("{done} of {rounds}"));
     }
     let status = client.wait()?;
-    if !status.success() {
-        return Err(trouble(format!("the client has failed: {status}")));
-    }
+    ensure!(status.success(), "the client has failed: {status}");
     let medians = all.iter().filter_map(|times| times.percentile(50));
     let medians = medians.collect::<Vec<_>>().try_into();
     step.done("");
-    medians.map_err(|_| trouble("the client has not measured every port"))
+    medians.map_err(|_| anyhow!("the client has not measured every port"))
 }

@@ -8,8 +8,8 @@ use super::machine::Machine;
 use super::report;
 use super::shared::{StoreKind, name};
 use crate::{BenchCommon, Verdict, say};
+use anyhow::Result;
 use clap::{Args, ValueEnum, value_parser};
-use doyen_tests::Outcome;
 use doyen_tests::load::flood::count_answers;
 use doyen_tests::program::build_doyen;
 use phases::{Calibration, Point};
@@ -94,7 +94,7 @@ struct Figures {
 
 /// # Errors
 /// The servers do not come up, or fail requests before they are overloaded.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let build = async { build_doyen(options.common.profile.into()) };
     let program = say::step("build doyen", build).await?;
     let machine = Machine::before();

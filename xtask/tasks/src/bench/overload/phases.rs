@@ -5,10 +5,10 @@ use super::{Figures, Phase};
 use crate::bench::shared::name;
 use crate::bench::stats::{Times, rounded};
 use crate::say::{self, Step};
+use anyhow::{Result, ensure};
 use doyen_tests::load::flood::{self, Exchange, count_answers, goodput, offer, served};
 use doyen_tests::load::millis;
 use doyen_tests::services::throttle::Throttle;
-use doyen_tests::{Outcome, trouble};
 use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ pub(super) struct Point {
     answers: BTreeMap<String, usize>,
 }
 
-pub(super) async fn calibrate(site: &Site<'_>, workload: Workload) -> Outcome<Calibration> {
+pub(super) async fn calibrate(site: &Site<'_>, workload: Workload) -> Result<Calibration> {
     let step = Step::begin(format!("{}: cost", name(&workload)));
     sleep(SETTLE).await;
     let idle = store_rate(site, Throttle::requests, sleep(2 * SETTLE)).await;
@@ -65,22 +65,20 @@ pub(super) async fn calibrate(site: &Site<'_>, workload: Workload) -> Outcome<Ca
     let before = site.servers.throttle.requests();
     for number in 0..COST_REQUESTS {
         let answer = site.flooder.request(workload, number).await;
-        if !answer.is_served() {
-            return Err(trouble(format!(
-                "a request failed without any load: {answer}"
-            )));
-        }
+        ensure!(
+            answer.is_served(),
+            "a request failed without any load: {answer}"
+        );
     }
     // Some of a request's work follows its response.
     sleep(SETTLE).await;
     let requests = (site.servers.throttle.requests() - before) as f64;
     let requests = requests - idle * start.elapsed().as_secs_f64();
     let capacity = capacity(site, workload).await;
-    if !(1.0..=CAPACITY_MAX).contains(&capacity) {
-        return Err(trouble(format!(
-            "the capacity is {capacity:.1} requests a second, not 1 to {CAPACITY_MAX}: change --store-rate"
-        )));
-    }
+    ensure!(
+        (1.0..=CAPACITY_MAX).contains(&capacity),
+        "the capacity is {capacity:.1} requests a second, not 1 to {CAPACITY_MAX}: change --store-rate"
+    );
     let calibration = Calibration {
         capacity: rounded(capacity),
         store_requests: rounded(requests / COST_REQUESTS as f64),

@@ -4,19 +4,17 @@ use super::phases::FLOOD;
 use super::site::Workload;
 use super::{Figures, Options};
 use crate::bench::shared::name;
-use doyen_tests::{Outcome, trouble};
+use anyhow::{Context, Result};
 use plotters::prelude::*;
-use std::error::Error;
 use std::path::Path;
 
 const FONT: &str = "sans-serif";
 
-pub(super) fn save(file: &Path, options: &Options, all: &[Figures]) -> Outcome<()> {
-    draw(file, options, all)
-        .map_err(|error| trouble(format!("cannot draw {}: {error}", file.display())))
+pub(super) fn save(file: &Path, options: &Options, all: &[Figures]) -> Result<()> {
+    draw(file, options, all).with_context(|| format!("cannot draw {}", file.display()))
 }
 
-fn draw(file: &Path, options: &Options, all: &[Figures]) -> Result<(), Box<dyn Error>> {
+fn draw(file: &Path, options: &Options, all: &[Figures]) -> Result<()> {
     let root = SVGBackend::new(file, (800, 400)).into_drawing_area();
     root.fill(&WHITE)?;
     let points = all.iter().flat_map(|figures| &figures.curve);

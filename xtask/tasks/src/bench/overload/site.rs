@@ -5,6 +5,7 @@ use crate::bench::keep_logs;
 use crate::bench::secure::create_token;
 use crate::bench::shared::StoreKind;
 use crate::say;
+use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{self, Cluster, ThrottledCluster};
@@ -12,8 +13,8 @@ use doyen_tests::events::now_ms;
 use doyen_tests::fixtures::{drivers, executable};
 use doyen_tests::http::{Call, Client};
 use doyen_tests::load::flood::{Answer, Exchange};
+use doyen_tests::procfs;
 use doyen_tests::services::throttle::Protocol;
-use doyen_tests::{Outcome, procfs, trouble};
 use serde::Serialize;
 use std::path::Path;
 use std::time::Duration;
@@ -46,7 +47,7 @@ impl User {
         }
     }
 
-    async fn prepare(&self) -> Outcome<()> {
+    async fn prepare(&self) -> Result<()> {
         let api = Api::new(self.servers[0].clone());
         api.upload_executable(self.name, executable("quick_job")?)
             .await?;
@@ -104,7 +105,7 @@ pub(super) struct Site<'a> {
 }
 
 impl<'a> Site<'a> {
-    pub(super) async fn start(options: &'a Options, program: &Path) -> Outcome<Self> {
+    pub(super) async fn start(options: &'a Options, program: &Path) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let tokens = folder.path().join("tokens");
         let flooder = create_token(program, &tokens, "flooder")?;
@@ -140,12 +141,11 @@ impl<'a> Site<'a> {
     }
 
     /// Asks the logs and the kernel, since the servers may be in no state to answer.
-    pub(super) fn finish(mut self, totals: &mut Totals) -> Outcome<()> {
-        if self.servers.is_bypassed() {
-            return Err(trouble(
-                "the embedded store has ended, and the next one was not throttled",
-            ));
-        }
+    pub(super) fn finish(mut self, totals: &mut Totals) -> Result<()> {
+        ensure!(
+            !self.servers.is_bypassed(),
+            "the embedded store has ended, and the next one was not throttled"
+        );
         let cluster = &mut self.servers.cluster;
         let all: Vec<usize> = (0..cluster.len()).collect();
         let events = all

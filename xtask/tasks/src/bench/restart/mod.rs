@@ -8,13 +8,14 @@ use super::spark::{bare_start, in_ms};
 use super::stats::Times;
 use crate::say::{self, Step};
 use crate::{BenchCommon, Verdict, python};
+use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options as Servers};
 use doyen_tests::fixtures::{create_spark_context, drivers};
 use doyen_tests::program::build_doyen;
 use doyen_tests::running::{self, send};
-use doyen_tests::{Outcome, trouble, wait};
+use doyen_tests::wait;
 use serde_json::{Map, Value, json};
 use std::fs;
 use std::path::PathBuf;
@@ -82,7 +83,7 @@ struct Job {
 
 /// # Errors
 /// PySpark is not there, or the context does not come back.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let python = python::spark_python()?;
     let step = Step::begin("build doyen");
     let program = build_doyen(options.common.profile.into())?;
@@ -156,7 +157,7 @@ async fn lost_and_doubled(api: &Api, endless: &Job, finished: &[Job]) -> (u32, u
     (lost, overlaps + repeated)
 }
 
-async fn prepare(api: &Api, options: &Options) -> Outcome<()> {
+async fn prepare(api: &Api, options: &Options) -> Result<()> {
     api.upload("job", "text/x-python", JOB)
         .await?
         .expect(&[201])?;
@@ -171,14 +172,14 @@ async fn prepare(api: &Api, options: &Options) -> Outcome<()> {
 }
 
 /// One round: the time from the fault until the endless job runs again, as this attempt.
-async fn fail(cluster: &mut Cluster, options: &Options, job: &Job, attempt: u32) -> Outcome<f64> {
+async fn fail(cluster: &mut Cluster, options: &Options, job: &Job, attempt: u32) -> Result<f64> {
     let path = format!("/contexts/{CONTEXT}");
     let context = cluster.api(0).get(path).await?.expect(&[200])?.json();
     let is_launcher = |index: &usize| context["server"] == cluster.server(*index).address();
     let server = (0..cluster.len()).find(is_launcher);
-    let server = server.ok_or_else(|| trouble(format!("no server launched {context}")))?;
+    let server = server.with_context(|| format!("no server launched {context}"))?;
     let driver = drivers(cluster).pop();
-    let driver = driver.ok_or_else(|| trouble("no driver runs"))?;
+    let driver = driver.context("no driver runs")?;
     let begun = Instant::now();
     if options.fault == Fault::Host {
         // All servers share this machine, and only without the lock file can they prove nothing.
@@ -206,7 +207,7 @@ async fn fail_on_worker(
     options: &Options,
     job: &Job,
     attempt: u32,
-) -> Outcome<f64> {
+) -> Result<f64> {
     let begun = Instant::now();
     workers.kill_driver(options.fault == Fault::Host)?;
     job.runs_again(options, attempt).await?;
@@ -216,7 +217,7 @@ async fn fail_on_worker(
 }
 
 impl Job {
-    async fn start(cluster: &Cluster, name: &str, until: &std::path::Path) -> Outcome<Self> {
+    async fn start(cluster: &Cluster, name: &str, until: &std::path::Path) -> Result<Self> {
         let log = cluster.path().join(name);
         let config = json!({"log": log, "until": until});
         let id = cluster
@@ -226,7 +227,7 @@ impl Job {
         Ok(Self { id, log })
     }
 
-    async fn runs_again(&self, options: &Options, attempt: u32) -> Outcome<()> {
+    async fn runs_again(&self, options: &Options, attempt: u32) -> Result<()> {
         let within = START_WITHIN + Duration::from_secs(options.lease_seconds);
         wait::until("the job runs again", within, async || {
             let last = self.attempts().pop();

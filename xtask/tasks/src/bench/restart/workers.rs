@@ -1,11 +1,12 @@
 //! A standalone Spark cluster with two workers, for the benchmark in cluster mode.
 
+use anyhow::{Context, Result};
 use doyen_tests::cluster::Options as Servers;
 use doyen_tests::hosts::Host;
 use doyen_tests::running::{Fault, send};
 use doyen_tests::services::spark::{Master, Ports, Worker};
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
-use doyen_tests::{Outcome, leftovers, procfs, trouble};
+use doyen_tests::{leftovers, procfs};
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
@@ -23,7 +24,7 @@ pub(super) struct Workers {
 impl Workers {
     /// Starts them, and configures the servers for them. Records go to ZooKeeper: with the embedded
     /// store a server would prove a driver's death by its lock file, as no real site can.
-    pub(super) async fn start(python: &Path, servers: &mut Servers) -> Outcome<Self> {
+    pub(super) async fn start(python: &Path, servers: &mut Servers) -> Result<Self> {
         let options = zookeeper::Options {
             servers: 1,
             ..Default::default()
@@ -52,7 +53,7 @@ impl Workers {
     }
 
     /// Replaces workers that were killed.
-    pub(super) async fn refill(&mut self) -> Outcome<()> {
+    pub(super) async fn refill(&mut self) -> Result<()> {
         let (url, host) = (Master::url(&[&self.master]), Host::local());
         while self.workers.len() < WORKERS {
             let worker = Worker::start(&self.python, &host, self.folder.path(), &url, 2);
@@ -62,9 +63,9 @@ impl Workers {
     }
 
     /// Kills the one driver; `with_host` also its worker and JVM, so that nobody reports its end.
-    pub(super) fn kill_driver(&mut self, with_host: bool) -> Outcome<()> {
+    pub(super) fn kill_driver(&mut self, with_host: bool) -> Result<()> {
         let driver = leftovers::with_verb(self.folder.path(), "driver").pop();
-        let driver = driver.ok_or_else(|| trouble("no driver runs"))?.pid;
+        let driver = driver.context("no driver runs")?.pid;
         let jvm = procfs::parent(procfs::parent(driver)?)?;
         let host = procfs::parent(jvm)?;
         send(driver, Fault::Kill)?;

@@ -7,10 +7,10 @@ use super::select;
 use super::stage::{Kill, Runner, Stage};
 use super::unit_tests::UnitTests;
 use super::workspace::{Program, Workspace};
-use crate::sim::named;
 use crate::{Verdict, say};
+use anyhow::{Context, Result};
 use clap::Args;
-use doyen_tests::{Outcome, program};
+use doyen_tests::program;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::json;
@@ -67,7 +67,7 @@ impl History {
         Self { file, kills }
     }
 
-    fn save(&self, mutants: &[Mutant<'_>]) -> Outcome<()> {
+    fn save(&self, mutants: &[Mutant<'_>]) -> Result<()> {
         let mut kills = self.kills.clone();
         for mutant in mutants {
             match &mutant.kill {
@@ -75,7 +75,8 @@ impl History {
                 None => kills.remove(&key(mutant.mutation)),
             };
         }
-        fs::write(&self.file, serde_json::to_vec(&kills)?)
+        fs::write(&self.file, serde_json::to_vec(&kills)?)?;
+        Ok(())
     }
 }
 
@@ -94,7 +95,7 @@ impl Run<'_> {
         runner: impl Runner,
         cases: Vec<String>,
         max: impl Fn(&Mutant<'_>) -> usize,
-    ) -> Outcome<usize> {
+    ) -> Result<usize> {
         let title = format!("run {} cases without a mutant", cases.len());
         let stage = &say::step(title, Stage::new(runner, cases, self.jobs)).await?;
         for case in &stage.failing {
@@ -118,7 +119,7 @@ impl Run<'_> {
                 None => format!("survived, reached in {} cases", mutant.reached),
             };
             say::note(format!("{place}/{count} {}: {fate}", mutant.mutation));
-            Outcome::Ok(usize::from(mutant.kill.is_some()))
+            anyhow::Ok(usize::from(mutant.kill.is_some()))
         });
         let killed: Vec<_> = searches
             .buffer_unordered(self.jobs.get())
@@ -129,7 +130,7 @@ impl Run<'_> {
     }
 }
 
-pub(super) async fn run(options: &super::Options, jobs: NonZeroUsize) -> Outcome<Verdict> {
+pub(super) async fn run(options: &super::Options, jobs: NonZeroUsize) -> Result<Verdict> {
     let Options {
         survivors,
         max_tests,
@@ -137,7 +138,7 @@ pub(super) async fn run(options: &super::Options, jobs: NonZeroUsize) -> Outcome
         ..
     } = options.cluster;
     let list = program::root().join(harmless::FILE);
-    let list = fs::read_to_string(&list).map_err(|error| named(&list, &error))?;
+    let list = fs::read_to_string(&list).with_context(|| list.display().to_string())?;
     let harmless = Harmless::parse(&list)?;
     let workspace = Workspace::read()?;
     let history = History::read(workspace.target.join("kills.json"));

@@ -1,7 +1,7 @@
 //! The checked-in list of surviving mutants, each with the reason why it is harmless.
 
 use super::mutation::Mutation;
-use doyen_tests::{Outcome, trouble};
+use anyhow::{Context, Result};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const FILE: &str = "core/tests/harmless-mutants.toml";
@@ -10,8 +10,8 @@ pub(super) const FILE: &str = "core/tests/harmless-mutants.toml";
 pub(super) struct Harmless(BTreeMap<String, BTreeMap<String, String>>);
 
 impl Harmless {
-    pub(super) fn parse(text: &str) -> Outcome<Self> {
-        let reasons = toml::from_str(text).map_err(|error| trouble(format!("{FILE}: {error}")))?;
+    pub(super) fn parse(text: &str) -> Result<Self> {
+        let reasons = toml::from_str(text).context(FILE)?;
         Ok(Self(reasons))
     }
 

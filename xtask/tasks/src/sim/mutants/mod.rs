@@ -18,8 +18,8 @@ mod unit_tests;
 mod workspace;
 
 use crate::Verdict;
+use anyhow::{Result, bail};
 use clap::Parser;
-use doyen_tests::{Outcome, trouble};
 use mutation::Mutation;
 use std::num::NonZeroUsize;
 use std::path::Path;
@@ -61,7 +61,7 @@ const EXIT_CODES: &str = "Exit codes:
      explained, or an explanation is stale
   3  an error in the command or the build";
 
-pub(super) async fn run(options: Options) -> Outcome<Verdict> {
+pub(super) async fn run(options: Options) -> Result<Verdict> {
     let jobs = (options.jobs).map_or_else(std::thread::available_parallelism, Ok)?;
     if options.cluster.cluster {
         cluster::run(&options, jobs).await
@@ -71,18 +71,18 @@ pub(super) async fn run(options: Options) -> Outcome<Verdict> {
 }
 
 /// The mutations at any of these places; all, if none is named.
-fn select(mut all: Vec<Mutation>, places: &[String]) -> Outcome<Vec<Mutation>> {
+fn select(mut all: Vec<Mutation>, places: &[String]) -> Result<Vec<Mutation>> {
     let is_at = |mutation: &Mutation, place: &str| {
         let place = place.trim_start_matches("./");
         Path::new(&mutation.file).starts_with(place)
             || place == format!("{}:{}", mutation.file, mutation.line)
     };
     if let Some(place) = (places.iter()).find(|place| !all.iter().any(|it| is_at(it, place))) {
-        return Err(trouble(format!(
+        bail!(
             "--only {place}: nothing there is mutated; name a folder, a .rs file or FILE:LINE as in \
              core/src/jobs/quota. LINE is where a condition or statement begins. Tests, recordings, \
              the wire codec and the store's model have no mutants"
-        )));
+        );
     }
     all.retain(|it| places.is_empty() || places.iter().any(|place| is_at(it, place)));
     Ok(all)

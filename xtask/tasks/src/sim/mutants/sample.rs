@@ -5,7 +5,7 @@ use super::search::{self, Fate, Run};
 use super::workspace::{Program, Workspace};
 use super::{Options, select};
 use crate::{Verdict, say};
-use doyen_tests::Outcome;
+use anyhow::Result;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::json;
@@ -38,7 +38,7 @@ impl fmt::Display for Mutant<'_> {
     }
 }
 
-pub(super) async fn run(options: &Options, jobs: NonZeroUsize) -> Outcome<Verdict> {
+pub(super) async fn run(options: &Options, jobs: NonZeroUsize) -> Result<Verdict> {
     let workspace = Workspace::read()?;
     let mut candidates = select(workspace.mutations("core/src")?, &options.only)?;
     candidates.sort_by_cached_key(|mutation| mutation.rank(options.seed));
@@ -110,7 +110,7 @@ fn by_finder(finds: &[&Mutant<'_>]) -> String {
     counts.collect::<Vec<_>>().join(", ")
 }
 
-async fn baseline(simulator: &Path, count: u64, jobs: NonZeroUsize) -> Outcome<Vec<Run>> {
+async fn baseline(simulator: &Path, count: u64, jobs: NonZeroUsize) -> Result<Vec<Run>> {
     let seeds: Vec<u64> = (0..count).collect();
     let batches = stream::iter(seeds.chunks(search::BATCH));
     let runs = batches.map(|seeds| search::run(simulator, None, seeds));

@@ -3,7 +3,7 @@
 use super::child;
 use super::stage::{BASELINE_LIMIT, Coverage, Kill, Runner};
 use super::workspace::{CORPUS, Workspace};
-use doyen_tests::{Outcome, trouble};
+use anyhow::{Result, bail};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -50,7 +50,7 @@ impl Schedules {
         mutant: Option<usize>,
         cases: &[&str],
         limit: Duration,
-    ) -> Outcome<Vec<Run>> {
+    ) -> Result<Vec<Run>> {
         let mut command = child::limited(&self.simulator, limit);
         command.current_dir(&self.root).arg("mutant");
         command.args(mutant.map(|number| format!("--on={number}")));
@@ -64,17 +64,14 @@ impl Schedules {
             });
         } else if !output.status.success() {
             let said = String::from_utf8_lossy(&output.stderr);
-            return Err(trouble(format!(
-                "the simulator failed, {}: {said}",
-                output.status
-            )));
+            bail!("the simulator failed, {}: {said}", output.status);
         }
         Ok(runs)
     }
 }
 
 impl Runner for Schedules {
-    async fn cover(&self, case: &str) -> Outcome<Option<Coverage>> {
+    async fn cover(&self, case: &str) -> Result<Option<Coverage>> {
         let mut runs = self.simulate(None, &[case], BASELINE_LIMIT).await?;
         let passed = runs.pop().filter(|run| run.failure.is_none());
         Ok(passed.map(|run| Coverage {
@@ -83,7 +80,7 @@ impl Runner for Schedules {
         }))
     }
 
-    async fn run(&self, mutant: usize, cases: &[&str], limit: Duration) -> Outcome<Option<Kill>> {
+    async fn run(&self, mutant: usize, cases: &[&str], limit: Duration) -> Result<Option<Kill>> {
         let runs = self.simulate(Some(mutant), cases, limit).await?;
         Ok(runs.into_iter().zip(cases).find_map(|(run, &case)| {
             Some(Kill {

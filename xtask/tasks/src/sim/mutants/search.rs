@@ -1,7 +1,7 @@
 //! Runs the default suite's seeds in the mutated simulator.
 
 use super::child;
-use doyen_tests::{Outcome, trouble};
+use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub(super) async fn run(
     simulator: &Path,
     mutant: Option<usize>,
     seeds: &[u64],
-) -> Outcome<Vec<Run>> {
+) -> Result<Vec<Run>> {
     let mut command = child::limited(simulator, LIMIT);
     command.arg("mutant");
     command.args(mutant.map(|number| format!("--on={number}")));
@@ -61,14 +61,14 @@ pub(super) async fn run(
         _ => {
             let said = String::from_utf8_lossy(&output.stderr);
             let status = output.status;
-            return Err(trouble(format!("the simulator failed, {status}: {said}")));
+            bail!("the simulator failed, {status}: {said}");
         }
     }
     Ok(runs)
 }
 
 /// Repeats, with the mutant, those runs of the baseline that passed and that it can change.
-pub(super) async fn search(simulator: &Path, mutant: usize, baseline: &[Run]) -> Outcome<Fate> {
+pub(super) async fn search(simulator: &Path, mutant: usize, baseline: &[Run]) -> Result<Fate> {
     let passed = baseline.iter().filter(|run| run.failure.is_none());
     let reached: Vec<_> = passed.filter(|run| run.reached.contains(&mutant)).collect();
     let mut changed = 0;

@@ -1,6 +1,6 @@
 //! The search for a case that kills a mutant. A case is a unit test or a schedule.
 
-use doyen_tests::Outcome;
+use anyhow::Result;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -30,10 +30,10 @@ pub(super) struct Kill {
 /// A mutated program.
 pub(super) trait Runner {
     /// Runs a case without a mutant; `None` if it fails.
-    async fn cover(&self, case: &str) -> Outcome<Option<Coverage>>;
+    async fn cover(&self, case: &str) -> Result<Option<Coverage>>;
 
     /// Runs cases with a mutant, in one process with this much processor time.
-    async fn run(&self, mutant: usize, cases: &[&str], limit: Duration) -> Outcome<Option<Kill>>;
+    async fn run(&self, mutant: usize, cases: &[&str], limit: Duration) -> Result<Option<Kill>>;
 }
 
 struct Case {
@@ -52,11 +52,11 @@ pub(super) struct Stage<R> {
 
 impl<R: Runner> Stage<R> {
     /// Runs every case without a mutant.
-    pub(super) async fn new(runner: R, names: Vec<String>, jobs: NonZeroUsize) -> Outcome<Self> {
+    pub(super) async fn new(runner: R, names: Vec<String>, jobs: NonZeroUsize) -> Result<Self> {
         let runs = stream::iter(names).map(|name| async {
             let start = Instant::now();
             let coverage = runner.cover(&name).await?;
-            Outcome::Ok((name, coverage, start.elapsed()))
+            anyhow::Ok((name, coverage, start.elapsed()))
         });
         let runs: Vec<_> = runs.buffered(jobs.get()).try_collect().await?;
         let mut cases = Vec::new();
@@ -102,7 +102,7 @@ impl<R: Runner> Stage<R> {
         mutant: usize,
         max: usize,
         last: Option<&Kill>,
-    ) -> Outcome<Option<Kill>> {
+    ) -> Result<Option<Kill>> {
         let mut cases: Vec<_> = self.reaching(mutant).take(max).collect();
         cases.sort_by_key(|case| last.is_none_or(|kill| kill.case != case.name));
         let mut size = 1;
@@ -128,7 +128,7 @@ mod tests {
     struct Fake;
 
     impl Runner for Fake {
-        async fn cover(&self, case: &str) -> Outcome<Option<Coverage>> {
+        async fn cover(&self, case: &str) -> Result<Option<Coverage>> {
             let reached = (0..10).filter(|digit| case.contains(&format!("{digit}")));
             let coverage = Coverage {
                 reached: reached.collect(),
@@ -137,7 +137,7 @@ mod tests {
             Ok((!case.contains("broken")).then_some(coverage))
         }
 
-        async fn run(&self, _: usize, cases: &[&str], _: Duration) -> Outcome<Option<Kill>> {
+        async fn run(&self, _: usize, cases: &[&str], _: Duration) -> Result<Option<Kill>> {
             Ok(cases
                 .iter()
                 .copied()

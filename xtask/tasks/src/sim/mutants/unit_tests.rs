@@ -2,7 +2,7 @@
 
 use super::child;
 use super::stage::{BASELINE_LIMIT, Coverage, Kill, Runner};
-use doyen_tests::{Outcome, trouble};
+use anyhow::{Context, Result, ensure};
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::process::Command;
@@ -21,11 +21,13 @@ pub(super) struct UnitTests {
 }
 
 impl UnitTests {
-    pub(super) async fn names(&self) -> Outcome<Vec<String>> {
+    pub(super) async fn names(&self) -> Result<Vec<String>> {
         let output = self.command(BASELINE_LIMIT).arg("--list").output().await?;
-        if !output.status.success() {
-            return Err(trouble(format!("cannot list the tests: {}", output.status)));
-        }
+        ensure!(
+            output.status.success(),
+            "cannot list the tests: {}",
+            output.status
+        );
         let is_in = |name: &str, modules: &[&str]| modules.iter().any(|it| name.starts_with(it));
         let list = String::from_utf8_lossy(&output.stdout);
         let names = list.lines().filter_map(|line| line.strip_suffix(": test"));
@@ -47,7 +49,7 @@ impl UnitTests {
 }
 
 impl Runner for UnitTests {
-    async fn cover(&self, case: &str) -> Outcome<Option<Coverage>> {
+    async fn cover(&self, case: &str) -> Result<Option<Coverage>> {
         let output = self.command(BASELINE_LIMIT).arg(case).output().await?;
         let report = String::from_utf8_lossy(&output.stderr);
         let reached = |line: &str| line.strip_prefix("reached ")?.parse().ok();
@@ -57,7 +59,7 @@ impl Runner for UnitTests {
         }))
     }
 
-    async fn run(&self, mutant: usize, cases: &[&str], limit: Duration) -> Outcome<Option<Kill>> {
+    async fn run(&self, mutant: usize, cases: &[&str], limit: Duration) -> Result<Option<Kill>> {
         let mut command = self.command(limit);
         command.env("DOYEN_MUTANT", mutant.to_string()).args(cases);
         let output = command.output().await?;
@@ -66,8 +68,8 @@ impl Runner for UnitTests {
         }
         let report = String::from_utf8_lossy(&output.stdout);
         let kill = first_failure(&report, child::has_crashed(output.status));
-        let unexpected = || trouble(format!("the tests ended with {}: {report}", output.status));
-        kill.map(Some).ok_or_else(unexpected)
+        let unexpected = || format!("the tests ended with {}: {report}", output.status);
+        kill.map(Some).with_context(unexpected)
     }
 }
 

@@ -2,8 +2,9 @@
 //! files are written, so that the next build is incremental.
 
 use super::mutation::{self, Change, Mutation, Survey};
-use crate::sim::{PROFILE, named};
-use doyen_tests::{Outcome, program, trouble};
+use crate::sim::PROFILE;
+use anyhow::{Context, Result, anyhow, ensure};
+use doyen_tests::program;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -57,11 +58,11 @@ pub(super) struct Workspace {
 
 impl Workspace {
     /// Reads the working tree, with its uncommitted changes. Later edits do not affect the run.
-    pub(super) fn read() -> Outcome<Self> {
+    pub(super) fn read() -> Result<Self> {
         let target = std::path::absolute(program::target().join("mutants"))?;
-        fs::create_dir_all(&target).map_err(|error| named(&target, &error))?;
+        fs::create_dir_all(&target).with_context(|| target.display().to_string())?;
         let lock = File::create(target.join("lock"))?;
-        let is_busy = |_| trouble(format!("another run is using {}", target.display()));
+        let is_busy = |_| anyhow!("another run is using {}", target.display());
         lock.try_lock().map_err(is_busy)?;
         let root = program::root();
         let others = [CORPUS, "Cargo.lock", "rust-toolchain.toml"];
@@ -84,17 +85,16 @@ impl Workspace {
     }
 
     /// Every mutation of a module, such as `core/src/cluster`, and of those in it.
-    pub(super) fn mutations(&self, module: &str) -> Outcome<Vec<Mutation>> {
+    pub(super) fn mutations(&self, module: &str) -> Result<Vec<Mutation>> {
         let mut all = Vec::new();
         let mut modules = vec![module.to_owned()];
         while let Some(module) = modules.pop() {
             let files = [".rs", "/mod.rs", "/lib.rs"].map(|end| format!("{module}{end}"));
             let file = files.into_iter().find(|file| self.files.contains_key(file));
-            let file = file.ok_or_else(|| trouble(format!("the module {module} has no file")))?;
+            let file = file.with_context(|| format!("the module {module} has no file"))?;
             let text = String::from_utf8_lossy(&self.files[&file]);
-            let survey = Survey::of(&file, &text).map_err(|error| {
-                trouble(format!("{file}:{}: {error}", error.span().start().line))
-            })?;
+            let survey = Survey::of(&file, &text)
+                .map_err(|error| anyhow!("{file}:{}: {error}", error.span().start().line))?;
             let inner = survey.modules.iter().map(|name| format!("{module}/{name}"));
             modules.extend(inner.filter(|inner| !NOT_MUTATED.contains(&inner.as_str())));
             all.extend(survey.mutations);
@@ -112,7 +112,7 @@ impl Workspace {
         program: Program,
         mut candidates: Vec<Mutation>,
         count: usize,
-    ) -> Outcome<(PathBuf, Vec<Mutation>)> {
+    ) -> Result<(PathBuf, Vec<Mutation>)> {
         loop {
             let rest = candidates.split_off(count.min(candidates.len()));
             let mut sample = candidates;
@@ -123,25 +123,26 @@ impl Workspace {
             };
             let before = sample.len();
             sample.retain(|it| !errors.lines().any(|error| may_cause(it, error)));
-            if sample.len() == before {
-                return Err(trouble(format!("the copy does not compile:\n{errors}")));
-            }
+            ensure!(
+                sample.len() != before,
+                "the copy does not compile:\n{errors}"
+            );
             candidates = [sample, rest].concat();
         }
     }
 
     /// Compiles every one of these mutations into a program, and returns its path.
-    pub(super) async fn build_all(&self, program: Program, all: &[Mutation]) -> Outcome<PathBuf> {
+    pub(super) async fn build_all(&self, program: Program, all: &[Mutation]) -> Result<PathBuf> {
         self.write(all)?;
         self.compile(program).await?.map_err(|errors| {
-            trouble(format!(
+            anyhow!(
                 "the copy does not compile. If the original does, a statement cannot be deleted; \
                  initialise or consume the variable in a `let` instead:\n{errors}"
-            ))
+            )
         })
     }
 
-    fn write(&self, sample: &[Mutation]) -> Outcome<()> {
+    fn write(&self, sample: &[Mutation]) -> Result<()> {
         fs::create_dir_all(&self.copy)?;
         let mut old = read_files(&self.copy, &[""])?;
         for (file, original) in &self.files {
@@ -156,12 +157,14 @@ impl Workspace {
                 fs::write(path, content)?;
             }
         }
-        old.keys()
-            .try_for_each(|file| fs::remove_file(self.copy.join(file)))
+        for file in old.keys() {
+            fs::remove_file(self.copy.join(file))?;
+        }
+        Ok(())
     }
 
     /// The program's path, or else the compiler's messages.
-    async fn compile(&self, program: Program) -> Outcome<Result<PathBuf, String>> {
+    async fn compile(&self, program: Program) -> Result<Result<PathBuf, String>> {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let output = Command::new(cargo)
             .args(program.cargo_arguments().split(' '))
@@ -172,7 +175,7 @@ impl Workspace {
             .env_remove("RUSTC_WORKSPACE_WRAPPER")
             .kill_on_drop(true)
             .output();
-        let output = (output.await).map_err(|error| named(Path::new("cargo"), &error))?;
+        let output = output.await.context("cargo")?;
         let artifacts = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
         let mut artifacts = artifacts.map_while(Result::ok);
         let path =
@@ -183,7 +186,7 @@ impl Workspace {
 }
 
 /// The contents of these files and folders, by their paths from `root`.
-fn read_files(root: &Path, paths: &[&str]) -> Outcome<BTreeMap<String, Vec<u8>>> {
+fn read_files(root: &Path, paths: &[&str]) -> Result<BTreeMap<String, Vec<u8>>> {
     let mut files = BTreeMap::new();
     let mut paths: Vec<_> = paths.iter().map(PathBuf::from).collect();
     while let Some(relative) = paths.pop() {
@@ -193,16 +196,16 @@ fn read_files(root: &Path, paths: &[&str]) -> Outcome<BTreeMap<String, Vec<u8>>>
                 paths.push(relative.join(entry?.file_name()));
             }
         } else if path.exists() {
-            let content = fs::read(&path).map_err(|error| named(&path, &error))?;
+            let content = fs::read(&path).with_context(|| path.display().to_string())?;
             files.insert(relative.display().to_string(), content);
         }
     }
     Ok(files)
 }
 
-fn manifest(root: &Path) -> Outcome<String> {
+fn manifest(root: &Path) -> Result<String> {
     let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
-    let mut manifest: toml::Table = manifest.parse().map_err(std::io::Error::other)?;
+    let mut manifest: toml::Table = manifest.parse()?;
     for key in ["members", "default-members"] {
         manifest["workspace"][key] = CRATES.to_vec().into();
     }
