@@ -7,7 +7,7 @@ use super::Env;
 use super::events::{Event, Life};
 use super::executor::Executor;
 use super::outputs::Response;
-use super::store::Call;
+use super::store::{Call, CallId, CallOwner};
 use super::tasks::TaskOperation;
 use crate::schedule::options::CALLBACK_ATTEMPTS;
 use crate::trace::seen::{Sink, TaskSeen};
@@ -20,15 +20,8 @@ use doyen_core::store::transaction::{CommitOutcome, Query, ReadOutcome, Snapshot
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The tickets of tasks begin here: far above core's, and far below the madsim backend's own.
-const FIRST_TICKET: u64 = 1 << 62;
 /// The pause after a store operation that failed.
 const STORE_PAUSE: Duration = Duration::from_millis(500);
-
-/// Whether a task made the store call with this ticket.
-pub(super) const fn is_of_task(ticket: Ticket) -> bool {
-    ticket.0 / FIRST_TICKET == 1
-}
 
 /// Short times, so that a run need not be longer for its callbacks.
 fn policy() -> RetryPolicy {
@@ -103,8 +96,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return self.plan_callback(life, STORE_PAUSE, CallbackEvent::List);
         };
         let query = Query::default().with_folder(layout.callbacks());
-        let ticket = self.ticket(life, Purpose::List);
-        self.call_store(life.node, Call::Read(ticket, query), Response::Delivered);
+        let id = self.call_id(life, Purpose::List);
+        self.call_store(life.node, Call::Read(id, query), Response::Delivered);
     }
 
     /// Every record of a job is named after it.
@@ -122,7 +115,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Takes the response to a store call of the task.
-    pub(super) fn task_answered(&mut self, life: Life, ticket: Ticket, input: Input) {
+    pub(super) fn callback_answered(&mut self, life: Life, ticket: Ticket, input: Input) {
         let Some(purpose) = self.sender(life).calls.remove(&ticket) else {
             return;
         };
@@ -172,8 +165,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         (followed.wait, followed.is_woken) = (None, false);
         let query = followed.delivery.query();
-        let ticket = self.ticket(life, Purpose::Deliver(job));
-        self.call_store(life.node, Call::Read(ticket, query), Response::Delivered);
+        let id = self.call_id(life, Purpose::Deliver(job));
+        self.call_store(life.node, Call::Read(id, query), Response::Delivered);
     }
 
     fn deliver_callback(&mut self, life: Life, job: JobId, found: &Snapshot) {
@@ -184,7 +177,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         match followed.delivery.next(found, turn, id) {
             Ok(Step::Claim { transaction, .. } | Step::Commit { transaction, .. }) => {
-                let call = Call::Commit(self.ticket(life, Purpose::Deliver(job)), transaction);
+                let call = Call::Commit(self.call_id(life, Purpose::Deliver(job)), transaction);
                 self.call_store(life.node, call, Response::Delivered);
             }
             Ok(Step::Send { subject, .. }) => {
@@ -236,12 +229,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.queue.push(self.now.after(after), event);
     }
 
-    fn ticket(&mut self, life: Life, purpose: Purpose) -> Ticket {
+    fn call_id(&mut self, life: Life, purpose: Purpose) -> CallId {
         let sender = self.sender(life);
         sender.count += 1;
-        let ticket = Ticket(FIRST_TICKET + sender.count);
+        let ticket = Ticket(sender.count);
         sender.calls.insert(ticket, purpose);
-        ticket
+        CallOwner::Callbacks.call(ticket)
     }
 
     /// Unique, since a commit takes the next number for its ticket.

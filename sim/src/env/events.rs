@@ -6,8 +6,8 @@ use super::launcher::KillInProgress;
 use super::load::LoadEvent;
 use super::manager::ManagerEvent;
 use super::relay::RelayEvent;
-use super::store::StoreCall;
 use super::store::damage::DamageEvent;
+use super::store::{CallOwner, StoreCall};
 use super::tasks::TaskEvent;
 use crate::trace::seen::NodeId;
 use doyen_core::identity::JobId;
@@ -50,7 +50,9 @@ pub(crate) enum Event<E> {
     /// An input reaches a process.
     Input(Life, Box<Input>),
     /// The response to a store call, sent at that time, reaches its process.
-    StoreAnswer(Life, Time, Box<Input>),
+    StoreAnswer(Life, Time, CallOwner, Box<Input>),
+    /// A driver's route has the outcome of a store call.
+    RoutedAnswer(Life, CallOwner, Box<Input>),
     /// Change notifications reach a process that watches the store.
     Changes(Life, Rc<BTreeSet<Key>>),
     /// A process sets its watch on the store.
@@ -122,6 +124,7 @@ impl<E: BackendEvent> Event<E> {
         match self {
             Self::Input(life, _)
             | Self::StoreAnswer(life, ..)
+            | Self::RoutedAnswer(life, ..)
             | Self::Changes(life, _)
             | Self::Watch(life)
             | Self::ReadBegins(life, _)
@@ -162,7 +165,7 @@ impl<E: BackendEvent> Event<E> {
             Self::Store(_) => (0, 5),
             Self::StoreAnswer(life, ..) => (life.node.0, 6),
             Self::Changes(life, _) | Self::Watch(life) => (life.node.0, 10),
-            Self::Input(life, _) => (life.node.0, 11),
+            Self::Input(life, _) | Self::RoutedAnswer(life, ..) => (life.node.0, 11),
             Self::Ask(_) | Self::Load(_) | Self::Deadline(_) => (0, 14),
             Self::Request(life, _) | Self::ReadBegins(life, _) | Self::ClientRead(life, ..) => {
                 (life.node.0, 15)

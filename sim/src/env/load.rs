@@ -151,7 +151,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let read = |outcome: &_| (Access::Read, matches!(outcome, ReadOutcome::Snapshot(_)));
         let (life, sent, (access, has_responded)) = match event {
             Event::ClientRead(life, sent, _, outcome) => (life, sent, read(outcome)),
-            Event::StoreAnswer(life, sent, input) => match &**input {
+            Event::StoreAnswer(life, sent, _, input) => match &**input {
                 Input::Read { outcome, .. } => (life, sent, read(outcome)),
                 Input::Committed {
                     outcome: CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. },

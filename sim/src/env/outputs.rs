@@ -5,7 +5,7 @@ use super::Env;
 use super::events::{Event, Life};
 use super::executor::Executor;
 use super::node::NodeRandom;
-use super::store::{Call, StoreFault};
+use super::store::{Call, CallOwner, StoreFault};
 use crate::schedule::crash_point::{Accident, Act, Doing, Family};
 use crate::trace::seen::{NodeId, Sink};
 use doyen_core::output::{ClusterEvent, Output};
@@ -147,9 +147,17 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Output::Commit {
                 ticket,
                 transaction,
-            } => self.call_store(id, Call::Commit(ticket, transaction), response),
+            } => self.call_store(
+                id,
+                Call::Commit(CallOwner::Core.call(ticket), transaction),
+                response,
+            ),
             Output::Read { ticket, query } => {
-                self.call_store(id, Call::Read(ticket, query), response);
+                self.call_store(
+                    id,
+                    Call::Read(CallOwner::Core.call(ticket), query),
+                    response,
+                );
             }
             Output::Effect(effect) => self.begin_effect(id, effect, response),
             Output::Answer { request, answer } => self.answered(request, Some(&answer)),

@@ -11,13 +11,11 @@
 //! ```
 
 use super::Env;
-use super::callbacks::is_of_task;
-use super::events::Event;
+use super::events::{Event, Life};
 use super::executor::Executor;
 use super::faults::Active;
-use super::relay::is_of_relay;
+use super::store::CallOwner;
 use super::store::damage::DamageEvent;
-use super::tasks::is_of_runner;
 use crate::schedule::model::{At, FaultKind};
 use crate::trace::seen::{NodeId, Phase, Seen, Sink, TaskSeen};
 use doyen_core::input::Input;
@@ -136,24 +134,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         match event {
             Event::Backend(event) => X::handle_event(self, event),
             Event::CarryOut(life) => self.carry_out_pending(life),
-            Event::Input(life, input) | Event::StoreAnswer(life, _, input) => match *input {
-                Input::Committed { ticket, .. } | Input::Read { ticket, .. }
-                    if is_of_relay(ticket) =>
-                {
-                    self.relay_answered(life, ticket, *input);
-                }
-                Input::Committed { ticket, .. } | Input::Read { ticket, .. }
-                    if is_of_runner(ticket) =>
-                {
-                    self.runner_answered(life, ticket, *input);
-                }
-                Input::Committed { ticket, .. } | Input::Read { ticket, .. }
-                    if is_of_task(ticket) =>
-                {
-                    self.task_answered(life, ticket, *input);
-                }
-                input => X::deliver(self, life.node, input),
-            },
+            Event::Input(life, input) => X::deliver(self, life.node, *input),
+            Event::StoreAnswer(life, _, owner, input) | Event::RoutedAnswer(life, owner, input) => {
+                self.deliver_outcome(life, owner, *input);
+            }
             Event::Callback(life, event) => self.callback_event(life, *event),
             Event::Task(life, event) => self.task_event(life, *event),
             Event::Relay(event) => self.relay_event(*event),
@@ -176,6 +160,21 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Event::FaultStep(number, step) => self.fault_step(number, step),
             Event::Damage(event) => self.damage_event(event),
             Event::Snapshot => self.snapshot(),
+        }
+    }
+
+    /// Gives the outcome of a store call to its owner.
+    fn deliver_outcome(&mut self, life: Life, owner: CallOwner, input: Input) {
+        let (Input::Committed { ticket, .. } | Input::Read { ticket, .. }) = input else {
+            unreachable!("{input:?} is no outcome of a store call");
+        };
+        match owner {
+            CallOwner::Core => X::deliver(self, life.node, input),
+            CallOwner::Callbacks => self.callback_answered(life, ticket, input),
+            CallOwner::Task => self.task_answered(life, ticket, input),
+            CallOwner::RelayForCore | CallOwner::RelayForTask => {
+                self.relay_answered(life, ticket, input);
+            }
         }
     }
 

@@ -11,15 +11,14 @@ use super::executor::{Executor, PathChange};
 use super::hosts::{AttemptId, HostId};
 use super::outputs::{CrashPoint, Response};
 use super::paths::{Quality, Side};
-use super::store::{Call, StoreCall, StoreFault};
+use super::store::{Call, CallOwner, StoreCall, StoreFault};
 use super::tasks::{TaskEvent, TaskOperation};
 use crate::schedule::model::{Fault, FaultKind, Target};
 use crate::trace::seen::{NodeId, Phase, Seen, Sink};
 use doyen_core::cluster::Watermark;
-use doyen_core::identity::{Identity, Role};
+use doyen_core::identity::Role;
 use doyen_core::input::Command;
 use doyen_core::output::Output;
-use std::rc::Rc;
 use std::time::Duration;
 
 /// What is done when a fault ends.
@@ -46,11 +45,18 @@ pub(super) struct Active {
     is_on: bool,
     undo: Vec<Undo>,
     /// Outputs that a crash point delays until the fault ends.
-    delayed: Vec<(Life, Rc<Identity>, Output)>,
+    delayed: Vec<Delayed>,
     /// The same for the effects of background tasks.
     delayed_effects: Vec<(Life, TaskOperation)>,
     /// The nodes that it hit when it began.
     nodes: Vec<NodeId>,
+}
+
+/// What a crash point holds back until its fault ends.
+#[derive(Debug)]
+enum Delayed {
+    Commit(Box<StoreCall>),
+    Output(Life, Box<Output>),
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
@@ -308,8 +314,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             hits: &hits,
         });
         self.undo(number);
-        for (life, by, output) in std::mem::take(&mut self.active[number].delayed) {
-            self.carry_out_delayed(life, by, output);
+        for delayed in std::mem::take(&mut self.active[number].delayed) {
+            self.carry_out_delayed(delayed);
         }
         for (life, effect) in std::mem::take(&mut self.active[number].delayed_effects) {
             self.plan_task_event(life, TaskEvent::Perform(effect));
@@ -423,13 +429,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// Loses a store call on its way there; `false` if the output is not a store call.
     pub(super) fn lose_store_call(&mut self, id: NodeId, output: &Output) -> bool {
-        let what = match output {
-            Output::Commit {
-                ticket,
-                transaction,
-            } => Call::Commit(*ticket, transaction.clone()),
-            Output::Read { ticket, query } => Call::Read(*ticket, query.clone()),
-            _ => return false,
+        let Some(what) = store_call_of(output) else {
+            return false;
         };
         self.time_out(&self.unanswered_call(id, what));
         true
@@ -437,9 +438,22 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// Delays an output until the fault ends. A store call times out meanwhile.
     pub(super) fn delay_output(&mut self, id: NodeId, output: Output, number: usize) {
-        self.lose_store_call(id, &output);
-        let (life, by) = (self.nodes[id].life, self.nodes[id].identity.clone());
-        self.active[number].delayed.push((life, by, output));
+        if let Some(call) = store_call_of(&output) {
+            return self.delay_call(id, call, number);
+        }
+        let delayed = Delayed::Output(self.nodes[id].life, Box::new(output));
+        self.active[number].delayed.push(delayed);
+    }
+
+    /// Lets a store call time out. A commit still reaches the store when the fault ends.
+    pub(super) fn delay_call(&mut self, id: NodeId, what: Call, number: usize) {
+        let call = self.unanswered_call(id, what);
+        self.time_out(&call);
+        if matches!(call.what, Call::Commit(..)) {
+            self.active[number]
+                .delayed
+                .push(Delayed::Commit(Box::new(call)));
+        }
     }
 
     /// Delays the effect of a background task until the fault ends.
@@ -447,23 +461,17 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.active[number].delayed_effects.push((life, effect));
     }
 
-    fn carry_out_delayed(&mut self, life: Life, by: Rc<Identity>, output: Output) {
-        match output {
-            Output::Commit {
-                ticket,
-                transaction,
-            } => {
-                let call = StoreCall {
-                    is_late: true,
-                    life,
-                    by,
-                    ..self.unanswered_call(life.node, Call::Commit(ticket, transaction))
-                };
-                self.queue.push(self.now, Event::Store(Box::new(call)));
+    fn carry_out_delayed(&mut self, delayed: Delayed) {
+        match delayed {
+            Delayed::Commit(mut call) => {
+                call.sent = self.now;
+                call.is_late = true;
+                self.queue.push(self.now, Event::Store(call));
             }
-            Output::Read { .. } => {}
-            other if self.is_living(life) => self.carry_out(life.node, other, Response::Delivered),
-            _ => {}
+            Delayed::Output(life, output) if self.is_living(life) => {
+                self.carry_out(life.node, *output, Response::Delivered);
+            }
+            Delayed::Output(..) => {}
         }
     }
 
@@ -479,5 +487,21 @@ impl<X: Executor, S: Sink> Env<X, S> {
             is_late: false,
             was_queued: false,
         }
+    }
+}
+
+fn store_call_of(output: &Output) -> Option<Call> {
+    match output {
+        Output::Commit {
+            ticket,
+            transaction,
+        } => Some(Call::Commit(
+            CallOwner::Core.call(*ticket),
+            transaction.clone(),
+        )),
+        Output::Read { ticket, query } => {
+            Some(Call::Read(CallOwner::Core.call(*ticket), query.clone()))
+        }
+        _ => None,
     }
 }

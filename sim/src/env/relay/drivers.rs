@@ -7,7 +7,7 @@ use crate::env::events::{Event, Life};
 use crate::env::executor::Executor;
 use crate::env::outputs::Response as Fate;
 use crate::env::paths::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, Side};
-use crate::env::store::Call;
+use crate::env::store::{Call, CallId};
 use crate::trace::seen::{NodeId, Sink, TaskSeen};
 use doyen_core::identity::{Address, ClusterId};
 use doyen_core::input::{Input, Ticket};
@@ -82,14 +82,15 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     pub(in crate::env) fn call_route(&mut self, id: NodeId, call: Call, fate: Fate) {
-        let (ticket, access, request) = match call {
-            Call::Commit(ticket, made) => (ticket, Access::Commit, Request::Commit(made)),
-            Call::Read(ticket, query) => (ticket, Access::Read, Request::Read(query)),
+        let life = self.nodes[id].life;
+        let (id, access, request) = match call {
+            Call::Commit(id, made) => (id, Access::Commit, Request::Commit(made)),
+            Call::Read(id, query) => (id, Access::Read, Request::Read(query)),
             Call::Rest(..) | Call::Client(..) => unreachable!("no driver makes {call:?}"),
         };
-        self.with_route(self.nodes[id].life, |host, now| {
+        self.with_route(life, |host, now| {
             let routed = host.route.request(now, request);
-            host.calls.insert(routed, (access, Caller { ticket, fate }));
+            host.calls.insert(routed, (access, Caller { id, fate }));
         });
     }
 
@@ -143,7 +144,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             RouteOutput::Complete(routed, response) => {
                 let call = host.calls.remove(&routed);
-                let (access, Caller { ticket, .. }) = call.expect("a request has one outcome");
+                let (access, caller) = call.expect("a request has one outcome");
+                let CallId { owner, ticket } = caller.id;
                 let input = if access == Access::Commit {
                     let outcome = response.into_commit();
                     Input::Committed { ticket, outcome }
@@ -151,7 +153,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     let outcome = response.into_read();
                     Input::Read { ticket, outcome }
                 };
-                self.give_input(life, input);
+                let event = Event::RoutedAnswer(life, owner, Box::new(input));
+                self.queue.push(self.now, event);
             }
             RouteOutput::Watching => {
                 let last = std::mem::replace(&mut host.server, host.route.server().cloned());

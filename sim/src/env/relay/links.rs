@@ -7,6 +7,7 @@ use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::env::outputs::Response as Fate;
 use crate::env::paths::{Path, RETRANSMIT, Side, USER_TIMEOUT};
+use crate::env::store::CallId;
 use crate::trace::seen::Sink;
 use doyen_core::identity::ClusterId;
 use doyen_core::input::Ticket;
@@ -39,8 +40,8 @@ pub(crate) enum Frame {
 /// What the simulator carries along with a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller {
-    /// The ticket of the driver's core, or of one of its tasks.
-    pub(super) ticket: Ticket,
+    /// The call of the driver's core, or of one of its tasks.
+    pub(super) id: CallId,
     /// What a crash point does to it in the store.
     pub(super) fate: Fate,
 }

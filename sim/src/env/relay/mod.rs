@@ -9,7 +9,6 @@ mod servers;
 pub(crate) use drivers::RouteHost;
 pub(super) use links::Links;
 pub(crate) use servers::RelayHost;
-pub(super) use servers::is_of_relay;
 
 use super::Env;
 use super::events::{Event, Life};

@@ -3,11 +3,10 @@
 
 use super::links::{Caller, End, Frame, LinkIndex};
 use crate::env::Env;
-use crate::env::callbacks::is_of_task;
 use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::env::outputs::Response as Fate;
-use crate::env::store::Call;
+use crate::env::store::{Call, CallId, CallOwner};
 use crate::trace::seen::{Sink, TaskSeen};
 use doyen_core::identity::ClusterId;
 use doyen_core::input::{Input, Ticket};
@@ -18,16 +17,6 @@ use doyen_core::store::transaction::Change;
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-
-/// The tickets of store calls for a driver's core begin here.
-const FIRST_TICKET: u64 = 1 << 60;
-/// Those of all others begin here, among the tickets that [`is_of_task`] accepts.
-const FIRST_TASK_TICKET: u64 = 5 << 60;
-
-/// Whether a relay made the store call with this ticket.
-pub(crate) const fn is_of_relay(ticket: Ticket) -> bool {
-    matches!(ticket.0 >> 60 << 60, FIRST_TICKET | FIRST_TASK_TICKET)
-}
 
 pub(crate) struct RelayHost {
     pub(super) relay: Relay,
@@ -157,18 +146,20 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Oracles see a transaction as its driver's.
-    fn call_for(&mut self, life: Life, request: Ticket, call: impl FnOnce(Ticket) -> Call) {
+    fn call_for(&mut self, life: Life, request: Ticket, call: impl FnOnce(CallId) -> Call) {
         let host = self.relay_host(life);
         let open = &host.requests[&request];
-        let (first, fate) = match open.sender {
-            Some((.., caller)) if !is_of_task(caller.ticket) => (FIRST_TICKET, caller.fate),
-            _ => (FIRST_TASK_TICKET, Fate::Delivered),
+        let (owner, fate) = match open.sender {
+            Some((.., caller)) if caller.id.owner == CallOwner::Core => {
+                (CallOwner::RelayForCore, caller.fate)
+            }
+            _ => (CallOwner::RelayForTask, Fate::Delivered),
         };
         let by = Rc::new(open.attempt.identity());
         host.calls_made += 1;
-        let ticket = Ticket(first + host.calls_made);
+        let ticket = Ticket(host.calls_made);
         host.calls.insert(ticket, request);
-        self.call_store_as(life.node, by, call(ticket), fate);
+        self.call_store_as(life.node, by, call(owner.call(ticket)), fate);
     }
 
     fn respond_to(&mut self, life: Life, ticket: Ticket, response: Response) {

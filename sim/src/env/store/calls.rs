@@ -1,9 +1,8 @@
 //! Store calls in flight: latency, timeouts, and lost or late responses.
 
 use super::watches::SESSION;
-use super::{Call, StoreCall, TIMED_OUT, torn};
+use super::{Call, CallId, StoreCall, TIMED_OUT, torn};
 use crate::env::Env;
-use crate::env::callbacks::is_of_task;
 use crate::env::events::Event;
 use crate::env::executor::Executor;
 use crate::env::outputs::Response;
@@ -58,7 +57,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// A process calls the store. The call of a background task may reach a crash point first.
     pub(crate) fn call_store(&mut self, id: NodeId, what: Call, response: Response) {
         match what {
-            Call::Commit(ticket, _) | Call::Read(ticket, _) if is_of_task(ticket) => {
+            Call::Commit(call, _) | Call::Read(call, _) if call.owner.is_background() => {
                 self.begin_operation(self.nodes[id].life, TaskOperation::Store(what));
             }
             _ => self.send_store_call(id, what, response),
@@ -108,7 +107,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// A query that is not read at one moment: what is found first waits for the rest, the longer the
     /// slower the store is.
     fn tears(&mut self, call: &StoreCall) -> bool {
-        let Call::Read(ticket, query) = &call.what else {
+        let Call::Read(id, query) = &call.what else {
             return false;
         };
         // What comes later than this is not waited for.
@@ -124,7 +123,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
         let found = self.store.read(&first, self.store.stamp(self.now));
         let rest = StoreCall {
-            what: Call::Rest(*ticket, rest, found),
+            what: Call::Rest(*id, rest, found),
             ..call.clone()
         };
         let at = self.now.after(pause);
@@ -224,7 +223,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             stamp = stamp.after(LEAP);
         }
         let answer = match &call.what {
-            Call::Commit(ticket, transaction) => {
+            Call::Commit(id, transaction) => {
                 let (outcome, changed) = self.store.commit(transaction, stamp);
                 let written = Written {
                     by: &call.by,
@@ -235,35 +234,23 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     store: &self.store.model,
                     stamp,
                 };
-                match is_of_task(*ticket) && !is_of_livy(transaction) {
+                match id.owner.is_background() && !is_of_livy(transaction) {
                     true => self.sink.task_seen(self.now, &TaskSeen::Store(written)),
                     false => self.sink.seen(self.now, &Seen::Store(written)),
                 }
                 if !changed.is_empty() {
                     self.notify_watchers(changed);
                 }
-                let ticket = *ticket;
-                Event::StoreAnswer(
-                    call.life,
-                    call.sent,
-                    Box::new(Input::Committed { ticket, outcome }),
-                )
+                call.committed(*id, outcome)
             }
-            Call::Read(ticket, query) => {
-                let outcome = ReadOutcome::Snapshot(self.store.read(query, stamp));
-                let input = Input::Read {
-                    ticket: *ticket,
-                    outcome,
-                };
-                Event::StoreAnswer(call.life, call.sent, Box::new(input))
+            Call::Read(id, query) => {
+                call.was_read(*id, ReadOutcome::Snapshot(self.store.read(query, stamp)))
             }
-            Call::Rest(ticket, query, found) => {
+            Call::Rest(id, query, found) => {
                 let mut whole = self.store.read(query, found.stamp);
                 whole.join(found);
                 whole.more.extend(found.more.iter().cloned());
-                let (ticket, outcome) = (*ticket, ReadOutcome::Snapshot(whole));
-                let input = Input::Read { ticket, outcome };
-                Event::StoreAnswer(call.life, call.sent, Box::new(input))
+                call.was_read(*id, ReadOutcome::Snapshot(whole))
             }
             Call::Client(request, query) => {
                 let outcome = ReadOutcome::Snapshot(self.store.read(query, stamp));
@@ -300,20 +287,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     fn respond(&mut self, call: &StoreCall, at: Time, commit: CommitOutcome, read: ReadOutcome) {
         let event = match &call.what {
-            Call::Commit(ticket, _) => {
-                let input = Input::Committed {
-                    ticket: *ticket,
-                    outcome: commit,
-                };
-                Event::StoreAnswer(call.life, call.sent, Box::new(input))
-            }
-            Call::Read(ticket, _) | Call::Rest(ticket, ..) => {
-                let input = Input::Read {
-                    ticket: *ticket,
-                    outcome: read,
-                };
-                Event::StoreAnswer(call.life, call.sent, Box::new(input))
-            }
+            Call::Commit(id, _) => call.committed(*id, commit),
+            Call::Read(id, _) | Call::Rest(id, ..) => call.was_read(*id, read),
             Call::Client(request, _) => {
                 Event::ClientRead(call.life, call.sent, *request, Box::new(read))
             }
@@ -330,7 +305,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             && now.since(node.process.paused_at) > SESSION;
         let timeout = node.config.times().store_call;
         for event in backlog.iter_mut() {
-            if let Event::StoreAnswer(_, sent, input) = event
+            if let Event::StoreAnswer(_, sent, _, input) = event
                 && now.since(*sent) > timeout
                 && (session_over || node.random.host.below(2) == 0)
             {
@@ -384,6 +359,18 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     .push(now.after(pause), Event::Store(Box::new(late)));
             }
         }
+    }
+}
+
+impl StoreCall {
+    fn committed<E>(&self, CallId { owner, ticket }: CallId, outcome: CommitOutcome) -> Event<E> {
+        let input = Input::Committed { ticket, outcome };
+        Event::StoreAnswer(self.life, self.sent, owner, Box::new(input))
+    }
+
+    fn was_read<E>(&self, CallId { owner, ticket }: CallId, outcome: ReadOutcome) -> Event<E> {
+        let input = Input::Read { ticket, outcome };
+        Event::StoreAnswer(self.life, self.sent, owner, Box::new(input))
     }
 }
 

@@ -29,15 +29,53 @@ pub const EPOCH_MS: u64 = 1_700_000_000_000;
 /// Why a read failed, if its response did not arrive before the timeout.
 pub(crate) const TIMED_OUT: &str = "no answer in time";
 
+/// The part of a process that made a store call, and gets its outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallOwner {
+    Core,
+    /// The task that delivers callbacks.
+    Callbacks,
+    /// Any other background task.
+    Task,
+    /// A server's relay, for a driver's core.
+    RelayForCore,
+    /// The same for a driver's task, or for code that misuses its credential.
+    RelayForTask,
+}
+
+impl CallOwner {
+    /// Whether crash points and oracles count the call as a background task's.
+    pub(crate) const fn is_background(self) -> bool {
+        match self {
+            Self::Core | Self::RelayForCore => false,
+            Self::Callbacks | Self::Task | Self::RelayForTask => true,
+        }
+    }
+
+    pub(crate) const fn call(self, ticket: Ticket) -> CallId {
+        CallId {
+            owner: self,
+            ticket,
+        }
+    }
+}
+
+/// Names a store call within its process. Each owner numbers its own tickets.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CallId {
+    pub(crate) owner: CallOwner,
+    pub(crate) ticket: Ticket,
+}
+
 /// A store operation.
 #[derive(Clone, Debug)]
 pub(crate) enum Call {
     /// A transaction of a process.
-    Commit(Ticket, Transaction),
+    Commit(CallId, Transaction),
     /// A query of a process.
-    Read(Ticket, Query),
+    Read(CallId, Query),
     /// The rest of a process's query, after what was found already.
-    Rest(Ticket, Query, Snapshot),
+    Rest(CallId, Query, Snapshot),
     /// A query for a client's read.
     Client(RequestId, Query),
 }

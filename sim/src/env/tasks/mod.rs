@@ -20,7 +20,7 @@ use super::Env;
 use super::events::{Event, Life};
 use super::executor::Executor;
 use super::outputs::{CrashPoint, Response};
-use super::store::Call;
+use super::store::{Call, CallId, CallOwner};
 use crate::trace::seen::Sink;
 use applications::ApplicationTask;
 use doyen_core::identity::{ContextId, Incarnation};
@@ -52,15 +52,8 @@ pub(super) use livy::is_of_livy;
 pub(crate) use operations::TaskOperation;
 pub(crate) use storage::SEARCH_AGAIN_AFTER;
 
-/// The tickets of these tasks begin here, among those that [`super::callbacks::is_of_task`] accepts.
-const FIRST_TICKET: u64 = 3 << 61;
 /// How often a server that knows no cluster yet tries to start its periodic tasks.
 const START_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Whether one of these tasks made the store call with this ticket.
-pub(super) const fn is_of_runner(ticket: Ticket) -> bool {
-    ticket.0 >> 61 == FIRST_TICKET >> 61
-}
 
 /// The tasks of one process.
 #[derive(Debug, Default)]
@@ -191,13 +184,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Takes the response to a store call of a task.
-    pub(super) fn runner_answered(&mut self, life: Life, ticket: Ticket, input: Input) {
+    pub(super) fn task_answered(&mut self, life: Life, ticket: Ticket, input: Input) {
         let result = match input {
             Input::Read { outcome, .. } => StepResult::Read(outcome),
             Input::Committed { outcome, .. } => StepResult::Committed(outcome),
             _ => return,
         };
-        self.task_event(life, TaskEvent::Resume(ticket.0 - FIRST_TICKET, result));
+        self.task_event(life, TaskEvent::Resume(ticket.0, result));
     }
 
     /// Plans the start of a new server's periodic tasks.
@@ -259,14 +252,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
             StepResult::Committed(outcome) => Reply::Committed(outcome),
             other => T::Response::of(other).map_or(Reply::Resumed, Reply::Response),
         };
-        let ticket = self.next_ticket(life);
+        let id = self.next_call(life);
         let call = match task.next(self.now, reply) {
             Step::Wait(wait) => {
                 self.respond_later(life, wait, StepResult::Resumed);
                 return Progress::Waits;
             }
-            Step::Read(query) => Call::Read(ticket, query),
-            Step::Commit(transaction) => Call::Commit(ticket, transaction),
+            Step::Read(query) => Call::Read(id, query),
+            Step::Commit(transaction) => Call::Commit(id, transaction),
             Step::Request(request) => return Progress::Requests(request),
             Step::Done(outcome) => return Progress::Done(outcome),
             _ => unreachable!("a step that the simulator does not know"),
@@ -292,8 +285,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         ))
     }
 
-    fn next_ticket(&mut self, life: Life) -> Ticket {
-        Ticket(FIRST_TICKET + self.tasks(life).steps)
+    fn next_call(&mut self, life: Life) -> CallId {
+        CallOwner::Task.call(Ticket(self.tasks(life).steps))
     }
 
     /// Plans the result for the task that is suspended next.

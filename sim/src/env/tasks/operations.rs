@@ -13,7 +13,6 @@ use doyen_core::identity::JobId;
 use doyen_core::jobs::application::executors::Executors;
 use doyen_core::jobs::callback::Subject;
 use doyen_core::jobs::retention::StorageRequest;
-use doyen_core::output::Output;
 use doyen_core::time::Time;
 
 /// What a task does outside its process. All but `Store` are effects.
@@ -87,17 +86,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             (Accident::PauseBefore, operation) => {
                 self.plan_task_event(life, TaskEvent::Perform(operation));
             }
-            (Accident::ActLate, TaskOperation::Store(Call::Commit(ticket, transaction))) => {
-                self.delay_output(
-                    node,
-                    Output::Commit {
-                        ticket,
-                        transaction,
-                    },
-                    fault,
-                );
-            }
-            (Accident::Never | Accident::ActLate, TaskOperation::Store(call)) => {
+            (Accident::ActLate, TaskOperation::Store(call)) => self.delay_call(node, call, fault),
+            (Accident::Never, TaskOperation::Store(call)) => {
                 self.time_out(&self.unanswered_call(node, call));
             }
             (Accident::ActLate, effect) => self.delay_effect(life, effect, fault),

@@ -90,7 +90,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// A driver commits a report once.
     pub(in crate::env) fn commit_report(&mut self, node: NodeId, transaction: Transaction) {
         let life = self.nodes[node].life;
-        let call = Call::Commit(self.next_ticket(life), transaction);
+        let call = Call::Commit(self.next_call(life), transaction);
         self.call_store(node, call, Response::Delivered);
         self.suspend(life, Running::Storage(StorageTask::Report));
     }
