@@ -9,17 +9,16 @@ use async_trait::async_trait;
 use doyen_api as api;
 use doyen_api::http::access::Access;
 use doyen_api::rest::metrics::Meters;
-use doyen_api::{Gateway, Http, HttpSettings, ServeLimits};
+use doyen_api::{Gateway, GatewayRequest, Http, HttpSettings, ServeLimits};
 use doyen_config::drivers::without_stores;
 use doyen_config::features::driver_access::DriverAccess;
 use doyen_config::features::isolation::{self, Isolation};
 use doyen_config::{BinaryKind, Configuration, StoreKind, is_loopback, parse_untrusted};
-use doyen_core::identity::{ContextId, JobId, Role};
-use doyen_core::input::{EffectReport, NewCall, NewJob};
+use doyen_core::identity::Role;
+use doyen_core::input::EffectReport;
 use doyen_core::output::{Answer, Effect, StopReason};
 use doyen_core::process::ClusterView;
 use doyen_core::records::context::ContextRecord;
-use doyen_core::records::quota::Account;
 use doyen_core::records::spare::Pool;
 use doyen_engine::cluster::{ClusterLauncher, ClusterMode, ClusterSetup};
 use doyen_engine::container::lock_as_main_process;
@@ -551,36 +550,19 @@ struct HostGateway(HostHandle, Arc<ClusterMode>);
 
 #[async_trait]
 impl Gateway for HostGateway {
-    async fn call(&self, call: NewCall) -> Answer {
-        self.0.call(call).await
-    }
-
-    async fn submit(&self, job: NewJob) -> Answer {
-        self.0.submit(job).await
-    }
-
-    async fn call_pinned(&self, call: NewCall, pin: Option<ContextId>) -> Answer {
-        self.0.call_pinned(call, pin).await
-    }
-
-    async fn submit_pinned(&self, job: NewJob, pin: Option<ContextId>) -> Answer {
-        self.0.submit_pinned(job, pin).await
-    }
-
-    async fn call_charged(&self, call: NewCall, account: Account) -> Answer {
-        self.0.call_charged(call, account).await
-    }
-
-    async fn submit_charged(&self, job: NewJob, pin: Option<ContextId>, to: Account) -> Answer {
-        self.0.submit_charged(job, pin, to).await
-    }
-
-    async fn kill(&self, job: JobId) -> Answer {
-        self.0.kill(job).await
-    }
-
-    async fn kill_as(&self, job: JobId, user: String) -> Answer {
-        self.0.kill_as(job, user).await
+    async fn send(&self, request: GatewayRequest) -> Answer {
+        match request {
+            GatewayRequest::CreateContext { call, account } => match account {
+                Some(account) => self.0.call_charged(call, account).await,
+                None => self.0.call(call).await,
+            },
+            GatewayRequest::DeleteContext { call, pin } => self.0.call_pinned(call, pin).await,
+            GatewayRequest::SubmitJob { job, pin, account } => match account {
+                Some(account) => self.0.submit_charged(*job, pin, account).await,
+                None => self.0.submit_pinned(*job, pin).await,
+            },
+            GatewayRequest::KillJob { job, user } => self.0.kill_as(job, user).await,
+        }
     }
 
     fn view(&self) -> Arc<ClusterView> {

@@ -3,7 +3,7 @@
 //!
 //! A door parses a request, calls the service and formats the result. It decides nothing.
 //!
-//! [`router`] makes the HTTP service, and [`serve`] runs the accept loop.
+//! [`router_with`] makes the HTTP service, and [`serve`] runs the accept loop.
 //!
 //! This crate is a part of the `doyen` program, not a library for users: its items may change in any
 //! release.
@@ -23,7 +23,7 @@ mod ui_link;
 #[cfg(test)]
 mod tests;
 
-pub use doyen_service::Gateway;
+pub use doyen_service::{Gateway, GatewayRequest};
 pub use http::server::serve_on;
 pub use http::server::{Peer, ServeLimits, serve, serve_with};
 pub use http::settings::{HttpSettings, ParseBody};
@@ -109,10 +109,6 @@ impl App {
 ///
 /// Paths are matched by hand, since names are percent-decoded once and may hold slashes
 /// and since 404, 405 and `_method` have responses of their own.
-pub fn router(http: Http) -> Router {
-    router_with(http, Extras::default(), service::Extras::default())
-}
-
 pub fn router_with(http: Http, mut extras: Extras, of_service: service::Extras) -> Router {
     let (connect_port, tasks) = (extras.connect.take(), of_service.tasks.clone());
     let spark_ui_port = extras.spark_ui_port.take();

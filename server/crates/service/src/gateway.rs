@@ -14,43 +14,35 @@ use doyen_core::records::quota::Account;
 use doyen_core::records::spare::Pool;
 use std::sync::Arc;
 
-/// Hands requests to core and waits for its answers. Dropping a future means that the client is
-/// gone; what was asked goes on.
+/// A write that core decides. With a `pin` it may reach only that context (rule C7). With an
+/// `account` it must fit that account's quotas (rule Q1).
+pub enum GatewayRequest {
+    /// Rule C1.
+    CreateContext {
+        call: NewCall,
+        account: Option<Account>,
+    },
+    /// Rule C1.
+    DeleteContext {
+        call: NewCall,
+        pin: Option<ContextId>,
+    },
+    /// Rule J1.
+    SubmitJob {
+        job: Box<NewJob>,
+        pin: Option<ContextId>,
+        account: Option<Account>,
+    },
+    /// The job records the user.
+    KillJob { job: JobId, user: String },
+}
+
+/// The service's access to core.
 #[async_trait]
 pub trait Gateway: Send + Sync + 'static {
-    /// A call that changes contexts (rule C1).
-    async fn call(&self, call: NewCall) -> Answer;
-
-    /// A job (rule J1).
-    async fn submit(&self, job: NewJob) -> Answer;
-
-    /// A deletion that may reach only the pinned context (rule C7). By default the pin is ignored.
-    async fn call_pinned(&self, call: NewCall, _pin: Option<ContextId>) -> Answer {
-        self.call(call).await
-    }
-
-    /// A job that may run only in the pinned context (rule C7). By default the pin is ignored.
-    async fn submit_pinned(&self, job: NewJob, _pin: Option<ContextId>) -> Answer {
-        self.submit(job).await
-    }
-
-    /// A creation that must fit the account's quotas (rule Q1). By default it is refused.
-    async fn call_charged(&self, _call: NewCall, _account: Account) -> Answer {
-        no_quotas()
-    }
-
-    /// A job that must fit the account's quotas (rule Q1). By default it is refused.
-    async fn submit_charged(&self, _job: NewJob, _pin: Option<ContextId>, _to: Account) -> Answer {
-        no_quotas()
-    }
-
-    /// The end of a job.
-    async fn kill(&self, job: JobId) -> Answer;
-
-    /// The same by a user, whom the job records. By default the user is ignored.
-    async fn kill_as(&self, job: JobId, _user: String) -> Answer {
-        self.kill(job).await
-    }
+    /// Waits for core's answer. Dropping the future means that the client is gone; the request
+    /// continues.
+    async fn send(&self, request: GatewayRequest) -> Answer;
 
     /// What the process knows of the cluster; cheap.
     fn view(&self) -> Arc<ClusterView>;
@@ -58,19 +50,11 @@ pub trait Gateway: Send + Sync + 'static {
     /// Leave the cluster gracefully and stop (rule S3).
     fn leave(&self);
 
-    /// Gives core this server's pools of warm spares (rule P1). By default they are ignored.
-    #[doc(hidden)]
-    async fn keep_pools(&self, _pools: Vec<Pool>) {}
+    /// Gives core this server's pools of warm spares (rule P1).
+    async fn keep_pools(&self, pools: Vec<Pool>);
 
     /// In cluster mode, what the start of a context's driver waits for, as a noun phrase.
-    async fn waiting_for(&self, _context: &ContextRecord) -> Option<String> {
-        None
-    }
-}
-
-fn no_quotas() -> Answer {
-    let reason = "its gateway cannot check quotas".to_owned();
-    Answer::NotReady { reason }
+    async fn waiting_for(&self, context: &ContextRecord) -> Option<String>;
 }
 
 impl Service {

@@ -58,7 +58,7 @@ pub mod workload;
 
 pub use error::{Error, IN_PROGRESS_RETRY, Missing, Name};
 pub use followers::Followers;
-pub use gateway::Gateway;
+pub use gateway::{Gateway, GatewayRequest};
 pub use overload::Overload;
 pub use payload::TextStream;
 pub use settings::Settings;

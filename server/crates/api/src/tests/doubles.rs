@@ -1,13 +1,15 @@
 //! Doubles of the seams: a store, a binary store and a gateway that tests can see and steer.
 
 use super::support::THEN;
-use crate::Gateway;
+use crate::{Gateway, GatewayRequest};
 use async_trait::async_trait;
 use axum::body::Bytes;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::{NewCall, NewJob};
 use doyen_core::output::Answer;
 use doyen_core::process::ClusterView;
+use doyen_core::records::context::ContextRecord;
+use doyen_core::records::spare::Pool;
 use doyen_core::store::key::Key;
 use doyen_core::store::model::StoreModel;
 use doyen_core::store::transaction::{Change, CommitOutcome, Query, ReadOutcome, Transaction};
@@ -196,29 +198,26 @@ impl FakeGateway {
 
 #[async_trait]
 impl Gateway for FakeGateway {
-    async fn call(&self, call: NewCall) -> Answer {
-        self.calls.lock().unwrap().push(call);
+    async fn send(&self, request: GatewayRequest) -> Answer {
+        match request {
+            GatewayRequest::CreateContext { call, .. } => self.calls.lock().unwrap().push(call),
+            GatewayRequest::DeleteContext { call, pin } => {
+                self.pins.lock().unwrap().push(pin);
+                self.calls.lock().unwrap().push(call);
+            }
+            GatewayRequest::SubmitJob { job, pin, .. } => {
+                self.pins.lock().unwrap().push(pin);
+                self.jobs.lock().unwrap().push(*job);
+            }
+            GatewayRequest::KillJob { job, .. } => self.kills.lock().unwrap().push(job),
+        }
         self.next().await
     }
 
-    async fn submit(&self, job: NewJob) -> Answer {
-        self.jobs.lock().unwrap().push(job);
-        self.next().await
-    }
+    async fn keep_pools(&self, _: Vec<Pool>) {}
 
-    async fn call_pinned(&self, call: NewCall, pin: Option<ContextId>) -> Answer {
-        self.pins.lock().unwrap().push(pin);
-        self.call(call).await
-    }
-
-    async fn submit_pinned(&self, job: NewJob, pin: Option<ContextId>) -> Answer {
-        self.pins.lock().unwrap().push(pin);
-        self.submit(job).await
-    }
-
-    async fn kill(&self, job: JobId) -> Answer {
-        self.kills.lock().unwrap().push(job);
-        self.next().await
+    async fn waiting_for(&self, _: &ContextRecord) -> Option<String> {
+        None
     }
 
     fn view(&self) -> Arc<ClusterView> {

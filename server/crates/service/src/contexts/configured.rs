@@ -1,7 +1,7 @@
 //! Starts the contexts under `spark.contexts`, as [`ConfiguredStart`] decides.
 
 use super::settings::{self, Layer};
-use crate::{Error, Service};
+use crate::{Error, GatewayRequest, Service};
 use doyen_auth::caller::Caller;
 use doyen_auth::{ANONYMOUS, Permission};
 use doyen_core::jobs::configured::{ConfiguredStart, CreateResponse, StartOutcome};
@@ -63,7 +63,11 @@ async fn create(service: &Service, name: &str, settings: &Value) -> CreateRespon
         Ok(settings) => {
             // All users share the objects of this owner.
             let call = super::creation(service, ANONYMOUS, name, settings.text, None);
-            CreateResponse::Answered(service.gateway.call(call).await)
+            let request = GatewayRequest::CreateContext {
+                call,
+                account: None,
+            };
+            CreateResponse::Answered(service.gateway.send(request).await)
         }
         Err(error) if error.is_transient() => CreateResponse::Unavailable,
         Err(error) => CreateResponse::Invalid(error.to_string()),

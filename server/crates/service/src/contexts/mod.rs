@@ -20,7 +20,7 @@ pub use names::explain_missing;
 use super::grants::SharedContexts;
 use super::limits::deadline;
 use super::owners::Owners;
-use super::{Error, NAME_BYTES_MAX, Service, idempotency, quotas};
+use super::{Error, GatewayRequest, NAME_BYTES_MAX, Service, idempotency, quotas};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::identity::{CallId, ContextId};
@@ -252,10 +252,10 @@ pub async fn create(
     let has_pools = !service.extras.spares.pools.get().is_empty();
     let call = creation(service, caller.owner(), &name, settings.text, key);
     let repeatable = call.key.is_some().then(|| call.id.clone());
-    let answer = match quotas::account(service, caller).await? {
-        Some(account) => service.gateway.call_charged(call, account),
-        None => service.gateway.call(call),
-    };
+    let account = quotas::account(service, caller).await?;
+    let answer = service
+        .gateway
+        .send(GatewayRequest::CreateContext { call, account });
     let answer = progress::unless_compiling(service, repeatable.as_ref(), answer).await?;
     if let Answer::CallInProgress { context } = &answer
         && let Some(in_progress) = progress::describe(service, context).await
@@ -306,7 +306,10 @@ pub async fn stop(
     caller.require(Permission::ContextsDelete)?;
     let named = names::resolve(service, caller, name, Usage::Stop).await?;
     let call = deletion(service, caller.owner(), &named.name, how);
-    let answer = service.gateway.call_pinned(call, named.pin());
+    let answer = service.gateway.send(GatewayRequest::DeleteContext {
+        call,
+        pin: named.pin(),
+    });
     match service.unless_full(answer).await {
         Answer::Call(CallOutcome::ContextStopped { .. }) => Ok(Stopped::Done),
         Answer::Call(CallOutcome::StopInProgress { .. }) | Answer::CallInProgress { .. } => {

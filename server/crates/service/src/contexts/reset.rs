@@ -2,7 +2,7 @@
 
 use super::configured;
 use crate::grants::SharedContexts;
-use crate::{Error, Service};
+use crate::{Error, GatewayRequest, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::jobs::reset::{
@@ -92,9 +92,10 @@ async fn stop(service: &Service, user: &str, mut task: ContextStop) -> Result<()
 
 async fn delete(service: &Service, user: &str, deletion: Deletion) -> DeletionResponse {
     let call = super::deletion(service, user, &deletion.name, DeletionMode::Graceful);
-    let answer = service
-        .gateway
-        .call_pinned(call.for_reset(), Some(deletion.pin));
+    let answer = service.gateway.send(GatewayRequest::DeleteContext {
+        call: call.for_reset(),
+        pin: Some(deletion.pin),
+    });
     match service.unless_full(answer).await {
         Answer::Unknown if service.metadata.full_disk().is_some() => DeletionResponse::DiskFull,
         answer => DeletionResponse::Answered(answer),

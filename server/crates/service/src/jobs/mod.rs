@@ -14,7 +14,7 @@ pub mod supervision;
 pub(super) use locate::JobPlaces;
 
 use super::limits::Parsed;
-use super::{Error, Service, TextStream, grants, payload};
+use super::{Error, GatewayRequest, Service, TextStream, grants, payload};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_config::spark_settings::masked;
@@ -248,7 +248,12 @@ pub async fn kill(service: &Service, caller: &Caller, id: &str) -> Result<Killed
         return Ok(Killed::TooLate(Box::new(job)));
     }
     let user = caller.owner();
-    let kill = || service.unless_full(service.gateway.kill_as(job.id.clone(), user.to_owned()));
+    let kill = || {
+        service.unless_full(service.gateway.send(GatewayRequest::KillJob {
+            job: job.id.clone(),
+            user: user.to_owned(),
+        }))
+    };
     let mut answer = kill().await;
     for _ in 1..KILL_WAITS {
         if matches!(answer, Answer::JobWaiting { .. }) {

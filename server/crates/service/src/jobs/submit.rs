@@ -6,8 +6,8 @@ use crate::contexts::progress;
 use crate::contexts::settings::{self, Layer, fit};
 use crate::limits::{Share, deadline, hang_up};
 use crate::{
-    Error, NAME_BYTES_MAX, Service, class_path, contexts, idempotency, payload, private_uploads,
-    quotas,
+    Error, GatewayRequest, NAME_BYTES_MAX, Service, class_path, contexts, idempotency, payload,
+    private_uploads, quotas,
 };
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
@@ -206,10 +206,11 @@ pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitte
             unreachable!("a job is submitted once");
         };
         drop(memory);
-        match account {
-            Some(account) => service.gateway.submit_charged(new, pin, account),
-            None => service.gateway.submit_pinned(new, pin),
-        }
+        service.gateway.send(GatewayRequest::SubmitJob {
+            job: Box::new(new),
+            pin,
+            account,
+        })
     };
     let answered = Box::pin(run_task(&mut task, service, submit));
     let answered = match progress::unless_compiling(service, repeatable, answered).await {

@@ -2,7 +2,7 @@
 
 use super::application::Place;
 use crate::contexts::{self, settings};
-use crate::{Error, Service};
+use crate::{Error, GatewayRequest, Service};
 use doyen_config::context_settings::restart;
 use doyen_core::records::call::DeletionMode;
 use doyen_core::records::context::{ContextRecord, ContextState};
@@ -51,7 +51,11 @@ pub(super) async fn hasten_kill(service: &Service, user: &str, job: &JobRecord) 
         && context.is_of_supervised_application()
     {
         let call = contexts::deletion(service, user, &context.name, DeletionMode::Graceful);
-        service.gateway.call_pinned(call, Some(context.id)).await;
+        let request = GatewayRequest::DeleteContext {
+            call,
+            pin: Some(context.id),
+        };
+        service.gateway.send(request).await;
     }
 }
 

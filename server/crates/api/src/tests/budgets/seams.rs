@@ -1,13 +1,14 @@
 //! Connects a server's service to the site: its gateway and its metadata store.
 
 use super::site::{NodeId, Site};
-use crate::Gateway;
+use crate::{Gateway, GatewayRequest};
 use async_trait::async_trait;
-use doyen_core::identity::{ContextId, JobId};
-use doyen_core::input::{Command, Input, NewCall, NewJob, RequestId};
+use doyen_core::input::{Command, Input, RequestId};
 use doyen_core::jobs::relay::{Request, Response};
 use doyen_core::output::Answer;
 use doyen_core::process::ClusterView;
+use doyen_core::records::context::ContextRecord;
+use doyen_core::records::spare::Pool;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{Change, CommitOutcome, Query, ReadOutcome, Transaction};
 use doyen_metadata::folders::FolderList;
@@ -78,28 +79,28 @@ impl FolderList for Seams {
 
 #[async_trait]
 impl Gateway for Seams {
-    async fn call(&self, call: NewCall) -> Answer {
-        self.call_pinned(call, None).await
+    async fn send(&self, sent: GatewayRequest) -> Answer {
+        self.ask(|request| match sent {
+            GatewayRequest::CreateContext { call, account } => {
+                let call = call.into();
+                Command::Call { request, call }.charged(account)
+            }
+            GatewayRequest::DeleteContext { call, pin } => {
+                let call = call.into();
+                Command::Call { request, call }.pinned(pin)
+            }
+            GatewayRequest::SubmitJob { job, pin, account } => Command::Submit { request, job }
+                .charged(account)
+                .pinned(pin),
+            GatewayRequest::KillJob { job, user } => Command::KillJobAs { request, job, user },
+        })
+        .await
     }
 
-    async fn submit(&self, job: NewJob) -> Answer {
-        self.submit_pinned(job, None).await
-    }
+    async fn keep_pools(&self, _: Vec<Pool>) {}
 
-    async fn call_pinned(&self, call: NewCall, pin: Option<ContextId>) -> Answer {
-        let call = call.into();
-        self.ask(|request| Command::Call { request, call }.pinned(pin))
-            .await
-    }
-
-    async fn submit_pinned(&self, job: NewJob, pin: Option<ContextId>) -> Answer {
-        let job = job.into();
-        self.ask(|request| Command::Submit { request, job }.pinned(pin))
-            .await
-    }
-
-    async fn kill(&self, job: JobId) -> Answer {
-        self.ask(|request| Command::KillJob { request, job }).await
+    async fn waiting_for(&self, _: &ContextRecord) -> Option<String> {
+        None
     }
 
     fn view(&self) -> Arc<ClusterView> {
