@@ -2,10 +2,10 @@
 
 use super::error::Error;
 use bytes::Bytes;
+use doyen_api::rest::responses::{ErrorReason, ErrorResponse};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, WWW_AUTHENTICATE};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use std::path::PathBuf;
 use url::Url;
 
@@ -213,12 +213,14 @@ impl Response {
 
     /// The reason, if the body is an error of the REST API.
     fn reason(&self) -> Option<String> {
-        let body: Value = serde_json::from_slice(&self.body).ok()?;
-        let result = &body["result"];
-        let reason = result.as_str().or(result["message"].as_str())?;
-        Some(match body["status"].as_str() {
-            Some("ERROR") | None => reason.to_owned(),
-            Some(label) => format!("{label}: {reason}"),
+        let body: ErrorResponse = serde_json::from_slice(&self.body).ok()?;
+        let reason = match body.result {
+            ErrorReason::Message(message) => message,
+            ErrorReason::Exception(exception) => exception.message,
+        };
+        Some(match body.status.as_str() {
+            "ERROR" | "" => reason,
+            label => format!("{label}: {reason}"),
         })
     }
 

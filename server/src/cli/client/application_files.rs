@@ -4,9 +4,9 @@ use super::output;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
+use doyen_api::rest::responses::ApplicationFile;
 use doyen_support::text;
 use reqwest::{Method, StatusCode};
-use serde_json::Value;
 
 const PATH: [&str; 2] = ["applications", "files"];
 
@@ -50,14 +50,13 @@ pub(super) async fn run(
 
 async fn list(client: &Client, json: bool) -> Result<(), Error> {
     let response = client.call(&Request::get(&PATH)).await?;
-    let files: Vec<Value> = response.json()?;
+    let files: Vec<ApplicationFile> = response.json()?;
     if json {
         return output::json(&response.body);
     }
-    let rows = files.iter().map(|file| {
-        let size = indicatif::HumanBytes(file["bytes"].as_u64().unwrap_or_default());
-        let uploaded = output::time(&file["uploadTime"]);
-        vec![output::cell(&file["sha256"]), size.to_string(), uploaded]
+    let rows = files.into_iter().map(|file| {
+        let size = indicatif::HumanBytes(file.bytes).to_string();
+        vec![file.sha256, size, output::time(&file.upload_time)]
     });
     output::table(&["sha256", "size", "uploaded"], &[], rows.collect());
     Ok(())

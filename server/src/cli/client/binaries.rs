@@ -6,9 +6,10 @@ use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Body, Request};
 use anyhow::Context as _;
+use doyen_api::rest::responses::{Binary, Success};
 use doyen_support::{script, text};
 use reqwest::{Method, StatusCode};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
@@ -35,13 +36,9 @@ pub(super) async fn upload(client: &Client, args: &UploadArgs, json: bool) -> Re
         path: path.clone(),
         content_type: content_type(kind),
     });
-    let stored: Value = client.call(&request).await?.json()?;
+    let stored: Success = client.call(&request).await?.json()?;
     client.progress.clear();
-    for warning in stored["warnings"].as_array().into_iter().flatten() {
-        client
-            .progress
-            .note(&format!("warning: {}", output::cell(warning)));
-    }
+    output::warnings(client, &stored);
     if json {
         let uploaded = json!({"status": "SUCCESS", "name": name, "bytes": file.len()});
         return output::json(uploaded.to_string().as_bytes());
@@ -71,21 +68,18 @@ pub(super) async fn run(client: &Client, verb: &BinariesVerb, json: bool) -> Res
 
 async fn list(client: &Client, json: bool) -> Result<(), Error> {
     let response = client.call(&Request::get(&["binaries"])).await?;
-    let binaries: BTreeMap<String, Value> = response.json()?;
+    let binaries: BTreeMap<String, Binary> = response.json()?;
     if json {
         return output::json(&response.body);
     }
     let rows = binaries.into_iter().map(|(name, binary)| {
-        let kind = output::cell(&binary["binary-type"]);
-        let [owner, uploader] = ["owner", "uploader"].map(|field| output::cell(&binary[field]));
-        let (uploaded, sha256) = (&binary["upload-time"], &binary["sha256"]);
         vec![
             name,
-            kind,
-            output::time(uploaded),
-            output::checksum(sha256),
-            owner,
-            uploader,
+            binary.binary_type.to_string(),
+            output::time(&binary.upload_time),
+            output::checksum(&binary.sha256),
+            output::cell(binary.owner),
+            output::cell(binary.uploader),
         ]
     });
     let optional = ["sha256", "owner", "uploader"];

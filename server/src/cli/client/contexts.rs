@@ -6,10 +6,12 @@ use super::settings;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
+use doyen_api::rest::responses::{ContextReport, ContextState, Listed, ListedContext};
 use doyen_jobs::description::shell_word;
 use doyen_support::net::host::has_loopback_host;
 use doyen_support::text;
 use reqwest::{Method, StatusCode};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -25,26 +27,22 @@ pub(super) async fn run(client: &Client, verb: &ContextsVerb, json: bool) -> Res
 }
 
 async fn list(client: &Client, json: bool) -> Result<(), Error> {
-    // `details` adds those that still start. An older server ignores it, and sends names.
+    // `details` adds those that still start.
     let request = Request::get(&["contexts"]).query("details", (!json).then_some(true));
-    let listed: Vec<Value> = client.call(&request).await?.json()?;
-    let names = listed
-        .iter()
-        .filter_map(|context| context.get("name").unwrap_or(context).as_str());
-    let mut contexts = Vec::new();
-    for name in names {
-        contexts.extend(find(client, name).await?);
-    }
+    let listed: Vec<Listed<ListedContext>> = client.call(&request).await?.json()?;
     if json {
+        let contexts: Vec<Value> = find_all(client, &listed).await?;
         return output::json(Value::from(contexts).to_string().as_bytes());
     }
-    let rows = contexts.iter().map(|context| {
+    let contexts: Vec<ContextReport> = find_all(client, &listed).await?;
+    let rows = contexts.into_iter().map(|context| {
+        let state = state(&context);
         vec![
-            cell(&context["name"]),
-            state(context),
-            time(&context["startTime"]),
-            cell(&context["applicationId"]),
-            cell(&context["user"]),
+            context.name,
+            state,
+            time(&context.start_time),
+            cell(context.application_id),
+            context.user,
         ]
     });
     let headings = ["name", "state", "started", "application"];
@@ -53,18 +51,27 @@ async fn list(client: &Client, json: bool) -> Result<(), Error> {
 }
 
 /// spark-jobserver's word for a context that is not ready yet sounds like the opposite.
-fn state(context: &Value) -> String {
-    if let Some(since) = context.get("driverSilentSince") {
-        let state = cell(&context["state"]);
-        return format!("{state} (driver silent since {})", time(since));
-    }
-    match context["state"].as_str() {
-        Some("STARTED") => "STARTED (not ready yet)".to_owned(),
-        _ => cell(&context["state"]),
+fn state(context: &ContextReport) -> String {
+    let state = &context.state;
+    match &context.driver_silent_since {
+        Some(since) => format!("{state} (driver silent since {})", time(since)),
+        None if *state == ContextState::Started => format!("{state} (not ready yet)"),
+        None => state.to_string(),
     }
 }
 
-async fn find(client: &Client, name: &str) -> Result<Option<Value>, Error> {
+async fn find_all<T: DeserializeOwned>(
+    client: &Client,
+    listed: &[Listed<ListedContext>],
+) -> Result<Vec<T>, Error> {
+    let mut contexts = Vec::new();
+    for Listed::Name(name) | Listed::Details(ListedContext { name, .. }) in listed {
+        contexts.extend(find::<T>(client, name).await?);
+    }
+    Ok(contexts)
+}
+
+async fn find<T: DeserializeOwned>(client: &Client, name: &str) -> Result<Option<T>, Error> {
     let response = client.send(&Request::get(&["contexts", name])).await?;
     match response.status {
         StatusCode::NOT_FOUND => Ok(None),
@@ -74,35 +81,40 @@ async fn find(client: &Client, name: &str) -> Result<Option<Value>, Error> {
 
 async fn show(client: &Client, name: &str, json: bool) -> Result<(), Error> {
     let response = client.call(&Request::get(&["contexts", name])).await?;
-    let context: Value = response.json()?;
+    let context: ContextReport = response.json()?;
     if json {
         return output::json(&response.body);
     }
+    let state = state(&context);
+    let ui = spark_ui(context.spark_ui_url.as_deref(), context.url.as_deref());
     output::fields(&[
-        ("name", cell(&context["name"])),
-        ("id", cell(&context["id"])),
-        ("state", state(&context)),
-        ("owner", cell(&context["user"])),
-        ("creator", cell(&context["creator"])),
-        ("waiting for", cell(&context["waitingFor"])),
-        ("server", cell(&context["server"])),
-        ("spare of pool", cell(&context["sparePool"])),
-        ("cold start", cell(&context["coldStart"])),
-        ("attempt", cell(&context["attempt"])),
-        ("restarted after", cell(&context["restartCause"])),
-        ("started", time(&context["startTime"])),
-        ("ended", time(&context["endTime"])),
-        ("cause", cell(&context["endMessage"])),
-        ("application", cell(&context["applicationId"])),
-        ("web UI", spark_ui(&context, context["url"].as_str())),
-        ("error", output::error_object(&context["error"])),
+        ("name", context.name),
+        ("id", context.id),
+        ("state", state),
+        ("owner", context.user),
+        ("creator", cell(context.creator)),
+        ("waiting for", cell(context.waiting_for)),
+        ("server", cell(context.server)),
+        ("spare of pool", cell(context.spare_pool)),
+        ("cold start", cell(context.cold_start)),
+        ("attempt", cell(context.attempt)),
+        ("restarted after", cell(context.restart_cause)),
+        ("started", time(&context.start_time)),
+        ("ended", time(&context.end_time)),
+        ("cause", cell(context.end_message)),
+        ("application", cell(context.application_id)),
+        ("web UI", ui),
+        (
+            "error",
+            output::error_object(&context.error.unwrap_or_default()),
+        ),
     ]);
     Ok(())
 }
 
 /// The servers' link to the UI of a context, or else the driver's address if other hosts can use it.
-pub(super) fn spark_ui(context: &Value, of_driver: Option<&str>) -> String {
-    match (context["sparkUiUrl"].as_str(), of_driver) {
+pub(super) fn spark_ui(link: Option<&str>, of_driver: Option<&str>) -> String {
+    match (link, of_driver) {
         (None, Some(url)) if url.parse().is_ok_and(|url| has_loopback_host(&url)) => {
             "only on the driver's host; servers relay it if doyen.spark-ui.port is set".to_owned()
         }
@@ -133,10 +145,7 @@ async fn create(client: &Client, args: &CreateContextArgs, json: bool) -> Result
         other => other,
     })?;
     client.progress.clear();
-    let created: Value = response.json()?;
-    for warning in created["warnings"].as_array().into_iter().flatten() {
-        client.progress.note(&format!("warning: {}", cell(warning)));
-    }
+    output::warnings(client, &response.json()?);
     if json {
         return output::json(&response.body);
     }
@@ -152,7 +161,7 @@ async fn delete(client: &Client, name: &str, force: bool, json: bool) -> Result<
     let response = client.send(&request).await?;
     let was_done = response.status == StatusCode::NOT_FOUND && response.is_repeat;
     if !was_done && response.success()?.status == StatusCode::ACCEPTED {
-        let is_stopping = |context: Value| context["state"] == "STOPPING";
+        let is_stopping = |context: ContextReport| context.state == ContextState::Stopping;
         while find(client, name).await?.is_some_and(is_stopping) {
             tokio::time::sleep(STOP_POLL_INTERVAL).await;
         }
@@ -172,9 +181,8 @@ mod tests {
     #[test]
     fn the_loopback_address_of_a_driver_is_never_shown() {
         let (local, remote) = ("http://127.0.0.1:4040", "http://worker:4040");
-        let relayed = serde_json::json!({"sparkUiUrl": "link"});
-        assert_eq!(spark_ui(&relayed, Some(local)), "link");
-        assert_eq!(spark_ui(&Value::Null, Some(remote)), remote);
-        assert!(spark_ui(&Value::Null, Some(local)).starts_with("only on the driver's host"));
+        assert_eq!(spark_ui(Some("link"), Some(local)), "link");
+        assert_eq!(spark_ui(None, Some(remote)), remote);
+        assert!(spark_ui(None, Some(local)).starts_with("only on the driver's host"));
     }
 }

@@ -3,12 +3,13 @@
 use super::args::name;
 use super::interrupts::Interrupts;
 use super::logs;
-use super::output::{self, cell};
+use super::output;
 use crate::client::error::Error;
 use crate::client::failover::{Failure, Retries};
 use crate::client::http::Client;
 use crate::client::message::{Body, Request, is_success};
 use clap::{Args, Subcommand};
+use doyen_api::rest::responses::{Listed, ListedData, StoredData};
 use doyen_support::text;
 use indicatif::HumanBytes;
 use reqwest::{Method, StatusCode};
@@ -79,22 +80,24 @@ pub(super) async fn run(client: &Client, args: &DataArgs, json: bool) -> Result<
 
 async fn list(client: &Client, json: bool) -> Result<(), Error> {
     let request = Request::get(&["data"]).query("details", Some(true));
-    let mut files: Vec<Value> = client.call(&request).await?.json()?;
-    // An older server has only names.
-    for file in files.iter_mut().filter(|file| file.is_string()) {
-        *file = json!({"name": file.take()});
-    }
+    let response = client.call(&request).await?;
     if json {
-        return output::json(Value::from(files).to_string().as_bytes());
+        let files: Vec<Listed<Value>> = response.json()?;
+        let files = files.into_iter().map(|file| match file {
+            Listed::Name(name) => json!({"name": name}),
+            Listed::Details(file) => file,
+        });
+        return output::json(files.collect::<Value>().to_string().as_bytes());
     }
-    let rows = files.iter().map(|file| {
-        let size = file["bytes"].as_u64().map(|n| HumanBytes(n).to_string());
-        vec![
-            cell(&file["name"]),
-            cell(&file["owner"]),
-            size.unwrap_or_default(),
-            output::checksum(&file["sha256"]),
-        ]
+    let files: Vec<Listed<ListedData>> = response.json()?;
+    let rows = files.into_iter().map(|file| match file {
+        Listed::Name(name) => vec![name, String::new(), String::new(), String::new()],
+        Listed::Details(file) => vec![
+            file.name,
+            file.owner,
+            HumanBytes(file.bytes).to_string(),
+            output::checksum(&file.sha256),
+        ],
     });
     let optional = ["owner", "size", "sha256"];
     output::table_with(&["name"], &optional, &[], rows.collect());
@@ -126,7 +129,7 @@ async fn upload(
             "warning: an attempt without a response may have stored a copy; see `doyen data`";
         client.progress.note(note);
     }
-    let name = cell(&response.json::<Value>()?["result"]["filename"]);
+    let name = response.json::<StoredData>()?.result.filename;
     if json {
         let uploaded = json!({"status": "SUCCESS", "name": name, "bytes": file.len()});
         return output::json(uploaded.to_string().as_bytes());

@@ -114,11 +114,11 @@ impl Drain {
     }
 
     pub(in crate::cli) fn line(&self) -> String {
-        let since = output::time(&self.since.as_str().into());
+        let since = output::time(&self.since);
         let mut line = format!("Drained: {} since {since}, by {}", self.server, self.user);
         line.extend(self.reason.iter().map(|reason| format!(" ({reason})")));
         line.push_str(&match &self.deadline {
-            Some(at) => format!("; jobs may run until {}", output::time(&at.as_str().into())),
+            Some(at) => format!("; jobs may run until {}", output::time(at)),
             None => "; its contexts do not move".to_owned(),
         });
         if !self.confirmed {
@@ -316,7 +316,7 @@ async fn watch(client: &Client, args: &DrainArgs, report: &mut Report) -> Result
     let left = report.drain.as_ref().and_then(Drain::time_left);
     let timeout = args.timeout.or(left).unwrap_or(OVERDUE_TIMEOUT);
     if let Some(deadline) = report.drain.as_ref().and_then(|it| it.deadline.as_deref()) {
-        let deadline = output::time(&deadline.into());
+        let deadline = output::time(deadline);
         client
             .progress
             .note(&format!("jobs may run until {deadline}"));

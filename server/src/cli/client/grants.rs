@@ -1,11 +1,12 @@
 //! `doyen share`, `doyen unshare`, `doyen hand-over`, `doyen grants` and `doyen versions`.
 
 use super::args::name;
-use super::output;
+use super::output::{self, cell};
 use crate::client::error::Error;
 use crate::client::http::Client;
-use crate::client::message::Request;
+use crate::client::message::{Request, Response};
 use clap::{ArgGroup, Args, ValueEnum};
+use doyen_api::rest::responses::{BinaryVersion, GrantList};
 use doyen_support::text;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
@@ -133,22 +134,25 @@ pub(super) async fn share(client: &Client, args: &ShareArgs, json: bool) -> Resu
         grantee.object.name,
         grantee.grantee()
     );
-    report(client, &client.call(&request).await?.json()?, &done, json)
+    report(client, &client.call(&request).await?, &done, json)
 }
 
 pub(super) async fn unshare(client: &Client, args: &GranteeArgs, json: bool) -> Result<(), Error> {
     let response = client.send(&args.request(Method::DELETE)).await?;
-    // An attempt whose response was lost may have revoked it.
-    let result = match response.status == StatusCode::NOT_FOUND && response.is_repeat {
-        true => serde_json::json!({"status": "SUCCESS"}),
-        false => response.success()?.json()?,
-    };
     let done = format!(
         "Revoked the grant of {} to {}",
         args.object.name,
         args.grantee()
     );
-    report(client, &result, &done, json)
+    // An attempt whose response was lost may have revoked it.
+    if response.status != StatusCode::NOT_FOUND || !response.is_repeat {
+        return report(client, &response.success()?, &done, json);
+    }
+    if json {
+        return output::json(br#"{"status":"SUCCESS"}"#);
+    }
+    text::line(&done);
+    Ok(())
 }
 
 pub(super) async fn hand_over(
@@ -161,16 +165,13 @@ pub(super) async fn hand_over(
         .query("role", args.to_role.as_ref());
     let owner = user_or_role(args.to_user.as_deref(), args.to_role.as_deref());
     let done = format!("Handed {} over to {owner}", args.object.name);
-    report(client, &client.call(&request).await?.json()?, &done, json)
+    report(client, &client.call(&request).await?, &done, json)
 }
 
-fn report(client: &Client, result: &Value, done: &str, json: bool) -> Result<(), Error> {
-    for warning in result["warnings"].as_array().into_iter().flatten() {
-        let warning = output::cell(warning);
-        client.progress.note(&format!("warning: {warning}"));
-    }
+fn report(client: &Client, response: &Response, done: &str, json: bool) -> Result<(), Error> {
+    output::warnings(client, &response.json()?);
     if json {
-        return output::json(result.to_string().as_bytes());
+        return output::json(response.json::<Value>()?.to_string().as_bytes());
     }
     text::line(done);
     Ok(())
@@ -178,18 +179,17 @@ fn report(client: &Client, result: &Value, done: &str, json: bool) -> Result<(),
 
 pub(super) async fn list(client: &Client, args: &ObjectArgs, json: bool) -> Result<(), Error> {
     let response = client.call(&args.request(Method::GET, "grants")).await?;
-    let list: Value = response.json()?;
+    let list: GrantList = response.json()?;
     if json {
         return output::json(&response.body);
     }
-    let owner = list["owner"].as_str();
-    let owner = owner.map(|owner| match list["ownerRole"].as_str() {
-        Some(role) => ["", role, "own"].map(str::to_owned).to_vec(),
-        None => [owner, "", "own"].map(str::to_owned).to_vec(),
+    let owner = list.owner.map(|owner| match list.owner_role {
+        Some(role) => vec![String::new(), role, "own".to_owned()],
+        None => vec![owner, String::new(), "own".to_owned()],
     });
     let columns = ["user", "role", "right"];
-    let grants = list["grants"].as_array().into_iter().flatten();
-    let grants = grants.map(|grant| columns.map(|name| output::cell(&grant[name])).to_vec());
+    let grants = list.grants.into_iter();
+    let grants = grants.map(|grant| vec![cell(grant.user), cell(grant.role), grant.right]);
     output::table(&columns, &[], owner.into_iter().chain(grants).collect());
     Ok(())
 }
@@ -201,17 +201,16 @@ pub(super) async fn versions(
 ) -> Result<(), Error> {
     let request = Request::get(&["binaries", &args.name, "versions"]);
     let response = client.call(&request).await?;
-    let versions: Vec<Value> = response.json()?;
+    let versions: Vec<BinaryVersion> = response.json()?;
     if json {
         return output::json(&response.body);
     }
-    let rows = versions.iter().map(|version| {
-        let size = indicatif::HumanBytes(version["bytes"].as_u64().unwrap_or_default());
+    let rows = versions.into_iter().map(|version| {
         vec![
-            output::time(&version["upload-time"]),
-            output::cell(&version["uploader"]),
-            size.to_string(),
-            output::cell(&version["sha256"]),
+            output::time(&version.upload_time),
+            cell(version.uploader),
+            indicatif::HumanBytes(version.bytes).to_string(),
+            version.sha256,
         ]
     });
     output::table(

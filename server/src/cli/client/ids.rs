@@ -2,13 +2,12 @@
 //!
 //! It is resolved once, so that a retry cannot reach another job that has begun to match meanwhile.
 
-use super::jobs::title;
-use super::output::{cell, time};
+use super::jobs::{Job, status, title};
+use super::output::time;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
 use doyen_service::jobs::list::IdPrefix;
-use serde_json::Value;
 use uuid::Uuid;
 
 const CANDIDATES_SHOWN: usize = 10;
@@ -27,15 +26,15 @@ pub(super) async fn resolve(client: &Client, text: &str) -> Result<String, Error
         .query("idPrefix", Some(text))
         .query("describe", Some(true))
         .query("limit", Some(CANDIDATES_SHOWN + 1));
-    let jobs: Vec<Value> = client.call(&request).await?.json()?;
-    if !jobs.iter().all(|job| prefix.matches(&cell(&job["jobId"]))) {
+    let jobs: Vec<Job> = client.call(&request).await?.json()?;
+    if !jobs.iter().all(|job| prefix.matches(&job.job_id)) {
         let note = "this server is too old to find a job by a part of its id; give the whole id";
         client.progress.note(note);
         return Ok(text.to_owned());
     }
     match jobs.as_slice() {
         [] => Ok(text.to_owned()),
-        [job] => Ok(cell(&job["jobId"])),
+        [job] => Ok(job.job_id.to_string()),
         several => Err(Error::Usage(ambiguous(text, several))),
     }
 }
@@ -52,11 +51,15 @@ pub(super) async fn resolve_to_change(client: &Client, text: &str) -> Result<Str
     Ok(id)
 }
 
-fn ambiguous(text: &str, jobs: &[Value]) -> String {
-    let line = |job: &Value| {
-        let (id, status) = (cell(&job["jobId"]), super::jobs::status(job));
-        let name = title(job);
-        format!("\n  {id}  {status:8}  {}  {name}", time(&job["startTime"]))
+fn ambiguous(text: &str, jobs: &[Job]) -> String {
+    let line = |job: &Job| {
+        let started = time(&job.start_time);
+        format!(
+            "\n  {}  {:8}  {started}  {}",
+            job.job_id,
+            status(job),
+            title(job)
+        )
     };
     let lines: String = jobs.iter().take(CANDIDATES_SHOWN).map(line).collect();
     let more = match jobs.len() > CANDIDATES_SHOWN {

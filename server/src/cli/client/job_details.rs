@@ -1,16 +1,19 @@
 //! `doyen jobs JOB`: one job, as its user knows it.
 
 use super::contexts::spark_ui;
-use super::jobs::{Job, binaries, duration, kind, progress, shared_context, status, title};
+use super::jobs::{self, Job, duration, kind, progress, shared_context, status, title};
 use super::output::{self, cell, time};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
+use doyen_api::rest::responses::{CallbackState, CallbackStatus, ContextReport, JobStatus, Open};
 use doyen_config::spark_settings::masked;
 use doyen_core::records::job_kind::JobKind;
 use doyen_jobs::description::{Description, Outcome, StoredJob, file_name};
+use doyen_stores::rows::QueryResult;
 use doyen_support::terminal::readable;
 use doyen_support::text;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -25,102 +28,103 @@ pub(super) async fn show(client: &Client, id: &str, json: bool) -> Result<(), Er
     if json {
         return output::json(&response.body);
     }
-    let report: Value = response.json()?;
-    let config = match kind(&report) {
+    let config: Option<Value> = match kind(&job) {
         JobKind::Job(_) | JobKind::Statement => None,
         _ => detail(client, &["jobs", id, "config"]).await,
     };
-    let context = detail(client, &["contexts", &cell(&report["context"])]).await;
+    let context: Option<ContextReport> = detail(client, &["contexts", &job.context]).await;
     // The name may have passed to another context.
-    let context = context.filter(|context| context["id"] == report["contextId"]);
-    let [config, context] = [config, context].map(Option::unwrap_or_default);
-    output::fields(&fields(&job, &report, &config, &context));
+    let context = context.filter(|context| context.id == job.context_id);
+    let ui_link = context.and_then(|context| context.spark_ui_url);
+    output::fields(&fields(
+        &job,
+        &config.unwrap_or_default(),
+        ui_link.as_deref(),
+    ));
     Ok(())
 }
 
 /// One attempt. The job is shown also if this is gone, unavailable, or not for this user.
-async fn detail(client: &Client, path: &[&str]) -> Option<Value> {
+async fn detail<T: DeserializeOwned>(client: &Client, path: &[&str]) -> Option<T> {
     let read = async {
         let opened = client.open(&Request::get(path)).await.ok()?.ok()?;
         let response = client.read(opened).await.ok()?.ok()?;
-        response.success().ok()?.json::<Value>().ok()
+        response.success().ok()?.json::<T>().ok()
     };
     tokio::time::timeout(DETAIL_TIMEOUT, read).await.ok()?
 }
 
-fn fields<'a>(
-    job: &Job,
-    report: &'a Value,
-    config: &Value,
-    context: &Value,
-) -> Vec<(&'a str, String)> {
+fn fields<'a>(job: &'a Job, config: &Value, ui_link: Option<&str>) -> Vec<(&'a str, String)> {
     let description = Description::of(StoredJob {
-        kind: kind(report),
+        kind: kind(job),
         config,
-        shared_context: shared_context(report),
+        shared_context: shared_context(job),
     });
-    let version = |binary: &Value| {
-        let sha256 = output::checksum(&binary["sha256"]);
-        format!("{} (sha256 {sha256})", file_name(&cell(&binary["name"])))
-    };
-    let versions: Vec<String> = binaries(report).map(version).collect();
-    let application = &report["application"];
+    let versions = job.binaries.iter().flatten().map(|binary| {
+        let sha256 = output::checksum(&binary.sha256);
+        format!("{} (sha256 {sha256})", file_name(&binary.name))
+    });
+    let versions: Vec<String> = versions.collect();
+    let no_application = Default::default();
+    let application = job.application.as_ref().unwrap_or(&no_application);
     let warnings = match description.kind {
-        JobKind::Query => report["result"]["warnings"].as_array(),
-        _ => application["warnings"].as_array(),
+        JobKind::Query => serde_json::from_str::<QueryResult>(jobs::result_json(job))
+            .map(|result| result.warnings)
+            .unwrap_or_default(),
+        _ => application.warnings.clone(),
     };
-    let warnings: Vec<String> = warnings.into_iter().flatten().map(cell).collect();
-    let driver_ui = application["url"].as_str().filter(|_| !job.has_ended());
+    let driver_ui = application.url.as_deref().filter(|_| !jobs::has_ended(job));
     // A statement or a synchronous query has no configuration to read, and an older server no
     // description.
-    let sent = &report["description"];
+    let sent = job.description.as_ref();
+    let sent = sent.and_then(|sent| sent.language.as_deref().zip(sent.code.as_deref()));
     let code = description.code.map(|code| (code.label(), code.text));
-    let code = code.or(sent["language"].as_str().zip(sent["code"].as_str()));
     vec![
-        ("job", job.id.clone()),
-        ("status", status(report)),
-        ("progress", progress(&job.progress)),
-        ("attempt", cell(&report["attempt"])),
-        ("kind", cell(&report["kind"])),
-        match (code, description.name) {
+        ("job", job.job_id.to_string()),
+        ("status", status(job)),
+        ("progress", progress(job)),
+        ("attempt", cell(job.attempt)),
+        ("kind", cell(job.kind.as_ref())),
+        match (code.or(sent), description.name) {
             (Some((language, text)), _) => (language, excerpt(text)),
             (None, Some(name)) => ("name", name.to_owned()),
-            (None, None) => ("title", title(report)),
+            (None, None) => ("title", title(job)),
         },
         (
             "command",
             description.command_line(masked).unwrap_or_default(),
         ),
         ("binary", versions.join("\n")),
-        ("context", cell(&report["context"])),
-        ("application", cell(&application["applicationId"])),
-        ("Spark UI", spark_ui(context, driver_ui)),
-        ("user", cell(&report["user"])),
-        ("killed by", cell(&report["killedBy"])),
-        ("started", time(&report["startTime"])),
-        ("duration", duration(report)),
-        ("callback", callback(&report["callback"])),
+        ("context", job.context.to_string()),
+        ("application", cell(application.application_id.as_ref())),
+        ("Spark UI", spark_ui(ui_link, driver_ui)),
+        ("user", job.user.to_string()),
+        ("killed by", cell(job.killed_by.as_ref())),
+        ("started", time(&job.start_time)),
+        ("duration", duration(job)),
+        ("callback", cell(job.callback.as_ref().map(callback))),
         ("warnings", warnings.join("\n")),
-        outcome(job, report),
+        outcome(job),
     ]
 }
 
-fn outcome(job: &Job, report: &Value) -> (&'static str, String) {
-    match (job.status.as_str(), &job.result) {
-        ("FINISHED", Some(result)) => {
-            let words = result_in_words(report);
-            ("result", excerpt(words.as_deref().unwrap_or(result.get())))
+fn outcome(job: &Job) -> (&'static str, String) {
+    let result = jobs::result_json(job);
+    match job.status {
+        Open::Known(JobStatus::Finished) if result != "null" => {
+            let words = result_in_words(job);
+            ("result", excerpt(words.as_deref().unwrap_or(result)))
         }
-        ("KILLED", _) => ("killed", job.how_killed()),
-        _ => ("error", job.error()),
+        Open::Known(JobStatus::Killed) => ("killed", jobs::how_killed(job.result.as_deref())),
+        _ => ("error", jobs::error(job.result.as_deref())),
     }
 }
 
 /// Of a finished job; `None` if its result is its own return value.
-pub(super) fn result_in_words(report: &Value) -> Option<String> {
-    let outcome = Outcome::of(kind(report), &report["result"])?;
-    let id = cell(&report["jobId"]);
-    Some(match (&outcome, kind(report)) {
+pub(super) fn result_in_words(job: &Job) -> Option<String> {
+    let outcome = jobs::parsed_result(job)?;
+    let id = &job.job_id;
+    Some(match (&outcome, kind(job)) {
         (Outcome::Rows(1..), JobKind::Query) => format!("{outcome}; see `doyen sql --job {id}`"),
         (Outcome::Rows(1..), _) => format!("{outcome}; see `doyen jobs {id} --json`"),
         (Outcome::Raised { traceback, .. }, _) => format!("{outcome}\n{traceback}"),
@@ -133,17 +137,18 @@ fn excerpt(text: &str) -> String {
 }
 
 /// Its status, and the last failure of one that is not delivered.
-fn callback(callback: &Value) -> String {
-    let status = cell(&callback["status"]);
-    match callback["lastError"].as_str() {
-        Some(error) if status != "DELIVERED" => format!("{status}: {error}"),
-        _ => status,
+fn callback(callback: &CallbackState) -> String {
+    let status = &callback.status;
+    match &callback.last_error {
+        Some(error) if *status != CallbackStatus::Delivered => format!("{status}: {error}"),
+        _ => status.to_string(),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::client::jobs::tests::job_with;
     use serde_json::json;
 
     /// The lines of a finished job in the context `etl`, but for those that every job has.
@@ -152,8 +157,8 @@ mod tests {
             "jobId": "J", "status": "FINISHED", "kind": kind, "classPath": class, "title": "T",
             "context": "etl", "result": result, "application": {"url": "http://127.0.0.1:4040"},
         });
-        let job: Job = serde_json::from_str(&report.to_string()).unwrap();
-        let mut fields = fields(&job, &report, config, &Value::Null);
+        let job = job_with(&report);
+        let mut fields = fields(&job, config, None);
         let common = ["job", "status", "kind", "context"];
         fields.retain(|(label, value)| !value.is_empty() && !common.contains(label));
         fields
@@ -171,7 +176,7 @@ mod tests {
             "secretEnv": {"DAY": "sesame"}, "graceMs": 5_000, "supervise": {},
             "args": ["$(x)", "", "--token", "sesame"],
         }});
-        let mask = cell(&masked("password", &"".into()));
+        let mask = cell(masked("password", &"".into()).as_str());
         let command = format!(
             "command: doyen run a.jar --class Main --context etl --name 'Ann'\\''s load' \
              --files 'b#c,hdfs:///d' --conf 'spark.db.password={mask}' --env DAY \
@@ -232,9 +237,12 @@ mod tests {
 
     #[test]
     fn a_failing_callback_shows_its_cause() {
-        let shown = |status| callback(&json!({"status": status, "lastError": "status 503"}));
+        let shown = |status| {
+            let sent =
+                json!({"url": "", "attempts": 1, "status": status, "lastError": "status 503"});
+            callback(&serde_json::from_value(sent).unwrap())
+        };
         assert_eq!(shown("RETRYING"), "RETRYING: status 503");
         assert_eq!(shown("DELIVERED"), "DELIVERED");
-        assert_eq!(callback(&Value::Null), "");
     }
 }

@@ -1,92 +1,88 @@
 //! `doyen jobs` and `doyen kill`.
 
 use super::args::{JobsArgs, JobsVerb, KillArgs};
-use super::output::{self, cell, time};
+use super::output::{self, time};
 use super::{ids, job_details};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
+use doyen_api::rest::responses::{
+    self, Exception, JobOutcome, JobReport, JobStatus, KillOutcome, Open,
+};
 use doyen_core::records::job_kind::JobKind;
 use doyen_jobs::description::{Outcome, file_name};
 use doyen_service::selection::status_named;
-use doyen_stores::records::how_killed;
+use doyen_stores::records;
 use doyen_support::text;
 use doyen_support::time::instant;
 use reqwest::{Method, StatusCode};
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::io::IsTerminal;
 
 const PAGE_JOBS: usize = 1_000;
 
-/// What the commands need to know of a job.
-#[derive(Debug, Deserialize)]
-pub(super) struct Job {
-    #[serde(rename = "jobId")]
-    pub(super) id: String,
-    /// Absent if a job has finished before its submission was answered.
-    #[serde(default)]
-    pub(super) status: String,
-    #[serde(default, rename = "classPath")]
-    pub(super) class: String,
-    pub(super) result: Option<Box<RawValue>>,
-    #[serde(default)]
-    pub(super) progress: Value,
+pub(super) type Job = JobReport<'static>;
+
+pub(super) fn has_ended(job: &Job) -> bool {
+    matches!(
+        job.status,
+        Open::Known(JobStatus::Finished | JobStatus::Error | JobStatus::Killed)
+    )
 }
 
-impl Job {
-    pub(super) fn has_ended(&self) -> bool {
-        matches!(self.status.as_str(), "FINISHED" | "ERROR" | "KILLED")
-    }
+/// An error if the job has failed or was killed.
+pub(super) fn check(job: &JobOutcome<'_>) -> Result<(), Error> {
+    let result = job.result.as_deref();
+    let how = match job.status {
+        Some(Open::Known(JobStatus::Error)) => format!("failed: {}", error(result)),
+        Some(Open::Known(JobStatus::Killed)) => format!("was killed: {}", how_killed(result)),
+        _ => return Ok(()),
+    };
+    Err(Error::JobFailed(format!("job {} {how}", job.job_id)))
+}
 
-    /// An error if it has failed or was killed.
-    pub(super) fn check(&self) -> Result<(), Error> {
-        let id = &self.id;
-        match self.status.as_str() {
-            "ERROR" => Err(Error::JobFailed(format!(
-                "job {id} failed: {}",
-                self.error()
-            ))),
-            "KILLED" => Err(Error::JobFailed(format!(
-                "job {id} was killed: {}",
-                self.how_killed()
-            ))),
-            _ => Ok(()),
-        }
+pub(super) fn error(result: Option<&RawValue>) -> String {
+    let error = exception(result);
+    match error.error_class.as_str() {
+        // The stack is Spark's, and says nothing about the query.
+        "doyen.QueryFailed" => error.message,
+        _ => output::error_object(&error),
     }
+}
 
-    pub(super) fn error(&self) -> String {
-        let error = self.error_fields();
-        match error["errorClass"].as_str() {
-            // The stack is Spark's, and says nothing about the query.
-            Some("doyen.QueryFailed") => cell(&error["message"]),
-            _ => output::error_object(&error),
-        }
-    }
+/// Without the class and the stack, which are the same for every kill.
+pub(super) fn how_killed(result: Option<&RawValue>) -> String {
+    let error = exception(result);
+    records::how_killed(&error.stack).map_or(error.message, str::to_owned)
+}
 
-    /// Without the class and the stack, which are the same for every kill.
-    pub(super) fn how_killed(&self) -> String {
-        let error = self.error_fields();
-        let how = how_killed(&cell(&error["stack"]));
-        how.map_or_else(|| cell(&error["message"]), str::to_owned)
-    }
+/// Empty if the result is no exception.
+pub(super) fn exception(result: Option<&RawValue>) -> Exception {
+    serde_json::from_str(result.map_or("", RawValue::get)).unwrap_or_default()
+}
 
-    fn error_fields(&self) -> Value {
-        let error = self.result.as_ref().map_or("", |result| result.get());
-        serde_json::from_str(error).unwrap_or_default()
+/// The JSON of a job's result, as the server sent it.
+pub(super) fn result_json(job: &Job) -> &str {
+    job.result.as_deref().map_or("null", RawValue::get)
+}
+
+/// `None` for a job's own return value, which may be too large or too deep for a tree.
+pub(super) fn parsed_result(job: &Job) -> Option<Outcome> {
+    match kind(job) {
+        JobKind::Job(_) => None,
+        kind => Outcome::of(kind, &serde_json::from_str(result_json(job)).ok()?),
     }
 }
 
 /// The `progress` of a job as text; empty if it has none.
-pub(super) fn progress(progress: &Value) -> String {
-    let part = |name: &str| {
-        let counts = progress.get(name)?;
-        let (completed, total) = (&counts["completed"], &counts["total"]);
-        Some(format!("{completed}/{total} {name}"))
-    };
-    let parts: Vec<String> = ["stages", "tasks"].into_iter().filter_map(part).collect();
-    parts.join(", ")
+pub(super) fn progress(job: &Job) -> String {
+    job.progress.map_or_else(String::new, |progress| {
+        let [stages, tasks] = [progress.stages, progress.tasks]
+            .map(|counts| format!("{}/{}", counts.completed, counts.total));
+        format!("{stages} stages, {tasks} tasks")
+    })
 }
 
 pub(super) async fn list_or_show(
@@ -111,36 +107,35 @@ pub(super) async fn list_or_show(
         }
         return job_details::show(client, &ids::resolve(client, job).await?, json).await;
     }
-    let jobs = list(client, args, json).await?;
-    client.progress.clear();
     if json {
+        let jobs: Vec<Value> = list(client, args, json).await?;
         return output::json(Value::from(jobs).to_string().as_bytes());
     }
-    print_table(&jobs);
+    print_table(&list::<Job>(client, args, json).await?);
     Ok(())
 }
 
 /// A terminal gets short ids. A program gets whole ones, which the REST API takes too.
-fn print_table(jobs: &[Value]) {
-    let mut sorted_ids: Vec<String> = jobs.iter().map(|job| cell(&job["jobId"])).collect();
+fn print_table(jobs: &[Job]) {
+    let mut sorted_ids: Vec<String> = jobs.iter().map(|job| job.job_id.to_string()).collect();
     sorted_ids.sort();
     let is_terminal = std::io::stdout().is_terminal();
     let rows = jobs.iter().map(|job| {
-        let id = cell(&job["jobId"]);
-        let names = binaries(job).filter_map(|binary| binary["name"].as_str());
-        let names: Vec<&str> = names.map(file_name).collect();
+        let id = job.job_id.to_string();
+        let binaries = job.binaries.iter().flatten();
+        let names: Vec<&str> = binaries.map(|binary| file_name(&binary.name)).collect();
         vec![
             match is_terminal {
                 true => ids::short(&id, &sorted_ids).to_owned(),
                 false => id,
             },
             status(job),
-            time(&job["startTime"]),
+            time(&job.start_time),
             duration(job),
             shared_context(job).unwrap_or("(ad-hoc)").to_owned(),
             title(job),
             names.join(","),
-            cell(&job["user"]),
+            job.user.to_string(),
         ]
     });
     let headings = ["job", "status", "started", "duration", "context", "title"];
@@ -149,37 +144,37 @@ fn print_table(jobs: &[Value]) {
 }
 
 /// As in the console: the API calls a statement `FINISHED` also if it has raised an error.
-pub(super) fn status(job: &Value) -> String {
-    if job["status"] != "FINISHED" || kind(job) != JobKind::Statement {
-        return cell(&job["status"]);
+pub(super) fn status(job: &Job) -> String {
+    if job.status != JobStatus::Finished || kind(job) != JobKind::Statement {
+        return job.status.to_string();
     }
-    let outcome = job
-        .get("result")
-        .and_then(|result| Outcome::of(JobKind::Statement, result));
+    let outcome = parsed_result(job).filter(|_| job.result.is_some());
     let raised = outcome.map(|outcome| matches!(outcome, Outcome::Raised { .. }));
-    let word = match raised.or(job["description"]["raised"].as_bool()) {
+    let word = match raised.or_else(|| job.description.as_ref()?.raised) {
         Some(true) => "RAISED",
-        None if job.get("description").is_some() => "ENDED",
+        None if job.description.is_some() => "ENDED",
         _ => "FINISHED",
     };
     word.to_owned()
 }
 
 /// Older servers send no `description`, and the oldest no `title`.
-pub(super) fn title(job: &Value) -> String {
-    if let Some(title) = job.get("description").unwrap_or(job)["title"].as_str() {
-        return title.to_owned();
-    }
-    let name = cell(job.get("name").unwrap_or(&job["classPath"]));
-    JobKind::decode(&name).title().to_owned()
-}
-
-pub(super) fn binaries(job: &Value) -> impl Iterator<Item = &Value> {
-    job["binaries"].as_array().into_iter().flatten()
+pub(super) fn title(job: &Job) -> String {
+    let title: &str = match &job.description {
+        Some(description) => &description.title,
+        None if !job.title.is_empty() => &job.title,
+        None if !job.name.is_empty() => JobKind::decode(&job.name).title(),
+        None => JobKind::decode(&job.class_path).title(),
+    };
+    title.to_owned()
 }
 
 /// Follows the cursor until it has enough jobs.
-async fn list(client: &Client, args: &JobsArgs, json: bool) -> Result<Vec<Value>, Error> {
+async fn list<T: DeserializeOwned>(
+    client: &Client,
+    args: &JobsArgs,
+    json: bool,
+) -> Result<Vec<T>, Error> {
     let filter = Request::get(&["jobs"])
         .query("describe", (!json).then_some(true))
         .query("status", args.status.as_deref().map(status_named))
@@ -193,20 +188,21 @@ async fn list(client: &Client, args: &JobsArgs, json: bool) -> Result<Vec<Value>
         let limit = (args.limit - jobs.len()).min(PAGE_JOBS);
         let request = filter.clone().query("limit", Some(limit));
         let page = client.call(&request.query("cursor", cursor)).await?;
-        jobs.extend(page.json::<Vec<Value>>()?);
+        jobs.extend(page.json::<Vec<T>>()?);
         cursor = page.header("doyen-next-cursor").map(str::to_owned);
         if cursor.is_none() {
             break;
         }
         client.progress.show(&format!("{} jobs", jobs.len()));
     }
+    client.progress.clear();
     Ok(jobs)
 }
 
 /// The name of its context, unless that is ad-hoc: `[<user>~]<uuid>-<class>`, cut if it is long.
-pub(super) fn shared_context(job: &Value) -> Option<&str> {
-    let name = job["context"].as_str()?;
-    let suffix = JobKind::decode(job["classPath"].as_str()?).context_suffix();
+pub(super) fn shared_context(job: &Job) -> Option<&str> {
+    let name = &*job.context;
+    let suffix = JobKind::decode(&job.class_path).context_suffix();
     let is_adhoc = |name: &str| {
         name.split_at_checked(uuid::fmt::Hyphenated::LENGTH)
             .is_some_and(|(id, rest)| {
@@ -218,19 +214,16 @@ pub(super) fn shared_context(job: &Value) -> Option<&str> {
 }
 
 /// An executable's argument may look like the marker of another kind. Older servers send no `kind`.
-pub(super) fn kind(job: &Value) -> JobKind<'_> {
-    let class = job["classPath"].as_str().unwrap_or_default();
-    match job["kind"].as_str() {
-        Some("job") => JobKind::Job(class),
-        _ => JobKind::decode(class),
+pub(super) fn kind(job: &Job) -> JobKind<'_> {
+    match job.kind {
+        Some(Open::Known(responses::JobKind::Job)) => JobKind::Job(&job.class_path),
+        _ => JobKind::decode(&job.class_path),
     }
 }
 
 /// Empty while the job runs.
-pub(super) fn duration(job: &Value) -> String {
-    let seconds = job["duration"]
-        .as_str()
-        .and_then(|d| d.strip_suffix(" secs"));
+pub(super) fn duration(job: &Job) -> String {
+    let seconds = job.duration.strip_suffix(" secs");
     seconds.map_or_else(String::new, |seconds| format!("{seconds} s"))
 }
 
@@ -242,9 +235,9 @@ pub(super) async fn kill(client: &Client, args: &KillArgs, json: bool) -> Result
     let status = if response.status == StatusCode::NOT_FOUND {
         // It has ended, perhaps by an earlier attempt of this command.
         let job = client.call(&Request::get(&["jobs", id])).await?;
-        job.json::<Job>()?.status
+        job.json::<Job>()?.status.to_string()
     } else {
-        cell(&response.success()?.json::<Value>()?["status"])
+        response.success()?.json::<KillOutcome>()?.status
     };
     client.progress.clear();
     if status != "KILLED" {
@@ -260,8 +253,20 @@ pub(super) async fn kill(client: &Client, args: &KillArgs, json: bool) -> Result
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
+
+    /// A job of the first release, with these fields added or replaced.
+    pub(in crate::cli::client) fn job_with(fields: &Value) -> Job {
+        let mut job = json!({
+            "jobId": "J", "startTime": "", "classPath": "", "context": "etl", "contextId": "C",
+            "duration": "", "status": "FINISHED",
+        });
+        for (name, value) in fields.as_object().unwrap() {
+            job[name] = value.clone();
+        }
+        serde_json::from_str(&job.to_string()).unwrap()
+    }
 
     #[test]
     fn a_job_has_a_title_also_from_a_server_that_sends_none() {
@@ -271,7 +276,7 @@ mod tests {
             (json!({"classPath": "main:etl.py"}), "etl.py"),
             (json!({"classPath": "doyen:sql"}), "SQL query"),
         ] {
-            assert_eq!(title(&job), expected);
+            assert_eq!(title(&job_with(&job)), expected);
         }
     }
 
@@ -280,16 +285,24 @@ mod tests {
         let error = json!({"status": "error", "ename": "E", "evalue": "v"});
         for (field, value, expected) in [
             ("result", error, "RAISED"),
-            ("description", json!({"raised": true}), "RAISED"),
-            ("description", json!({"raised": false}), "FINISHED"),
-            ("description", json!({}), "ENDED"),
+            (
+                "description",
+                json!({"title": "", "raised": true}),
+                "RAISED",
+            ),
+            (
+                "description",
+                json!({"title": "", "raised": false}),
+                "FINISHED",
+            ),
+            ("description", json!({"title": ""}), "ENDED"),
             ("title", json!("from an older server"), "FINISHED"),
         ] {
             let mut job =
                 json!({"status": "FINISHED", "classPath": "doyen:statement", field: value});
-            assert_eq!(status(&job), expected);
+            assert_eq!(status(&job_with(&job)), expected);
             job["kind"] = "job".into();
-            assert_eq!(status(&job), "FINISHED");
+            assert_eq!(status(&job_with(&job)), "FINISHED");
         }
     }
 
@@ -303,7 +316,11 @@ mod tests {
             (format!("ann~{id}-loa"), false),
         ] {
             let job = json!({"context": name, "classPath": "main:load.py"});
-            assert_eq!(shared_context(&job).is_some(), is_shared, "{name}");
+            assert_eq!(
+                shared_context(&job_with(&job)).is_some(),
+                is_shared,
+                "{name}"
+            );
         }
     }
 }

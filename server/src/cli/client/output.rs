@@ -1,10 +1,11 @@
 //! Standard output: tables for people, unchanged bytes for programs.
 
 use crate::client::error::Error;
+use crate::client::http::Client;
 use comfy_table::ColumnConstraint;
+use doyen_api::rest::responses::{Exception, Success};
 use doyen_support::terminal::{readable, without_commands};
 use doyen_support::text;
-use serde_json::Value;
 use std::io::{ErrorKind, IsTerminal, Write};
 
 /// Writes what a server sent. Returns whether somebody still reads it.
@@ -84,8 +85,8 @@ pub(super) fn table_with(
 }
 
 /// As much of a checksum as tells versions apart.
-pub(super) fn checksum(value: &Value) -> String {
-    cell(value).chars().take(12).collect()
+pub(super) fn checksum(sha256: &str) -> String {
+    sha256.chars().take(12).collect()
 }
 
 /// Writes one `label  value` line for each value that is not empty.
@@ -101,28 +102,22 @@ pub(super) fn fields(fields: &[(&str, String)]) {
 }
 
 /// A field of a response as text; empty if it is absent.
-pub(super) fn cell(value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    }
+pub(super) fn cell(field: Option<impl ToString>) -> String {
+    field.map(|value| value.to_string()).unwrap_or_default()
 }
 
 /// A time of a response, to the second.
-pub(super) fn time(value: &Value) -> String {
-    let text = cell(value);
+pub(super) fn time(text: &str) -> String {
     match text.split_once('.') {
         None if text == "Empty" => String::new(),
         Some((seconds, _)) if text.ends_with('Z') => format!("{seconds}Z"),
-        _ => text,
+        _ => text.to_owned(),
     }
 }
 
 /// An error object as text: its class and message, then its stack.
-pub(super) fn error_object(error: &Value) -> String {
-    let parts = ["errorClass", "message", "stack"];
-    let parts = parts.map(|name| readable(error[name].as_str().unwrap_or_default()));
+pub(super) fn error_object(error: &Exception) -> String {
+    let parts = [&error.error_class, &error.message, &error.stack].map(|part| readable(part));
     let [class, message, stack] = parts.each_ref().map(|part| part.trim_end());
     let head = match (class, message) {
         ("", message) => message.to_owned(),
@@ -132,6 +127,13 @@ pub(super) fn error_object(error: &Value) -> String {
         "" => head,
         stack if stack.starts_with(&head) => stack.to_owned(),
         stack => format!("{head}\n{stack}"),
+    }
+}
+
+/// Writes the warnings of a response to standard error.
+pub(super) fn warnings(client: &Client, success: &Success) {
+    for warning in success.warnings.iter().flatten() {
+        client.progress.note(&format!("warning: {warning}"));
     }
 }
 

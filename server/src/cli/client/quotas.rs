@@ -4,7 +4,7 @@ use super::output;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
-use serde_json::Value;
+use doyen_api::rest::responses::{Quota, QuotaUse};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -19,19 +19,19 @@ pub(crate) struct QuotasArgs {}
 
 pub(super) async fn list(client: &Client, _: &QuotasArgs, json: bool) -> Result<(), Error> {
     let response = client.call(&Request::get(&["quotas"])).await?;
-    let quotas: Vec<Value> = response.json()?;
+    let quotas: Vec<Quota> = response.json()?;
     if json {
         return output::json(&response.body);
     }
     let count = |number: u64| number.to_string();
     let size = |bytes: u64| indicatif::HumanBytes(bytes).to_string();
-    let rows = quotas.iter().map(|quota| {
+    let rows = quotas.into_iter().map(|quota| {
         vec![
-            output::cell(&quota["kind"]),
-            output::cell(&quota["name"]),
-            share(&quota["contexts"], count),
-            share(&quota["jobs"], count),
-            share(&quota["bytes"], size),
+            quota.kind,
+            quota.name,
+            share(&quota.contexts, count),
+            share(&quota.jobs, count),
+            share(&quota.bytes, size),
         ]
     });
     let headings = ["kind", "name", "contexts", "jobs", "stored"];
@@ -39,8 +39,9 @@ pub(super) async fn list(client: &Client, _: &QuotasArgs, json: bool) -> Result<
     Ok(())
 }
 
-fn share(resource: &Value, show: fn(u64) -> String) -> String {
-    let amounts = ["used", "limit"].map(|field| resource[field].as_u64().map(show));
-    let amounts: Vec<String> = amounts.into_iter().flatten().collect();
-    amounts.join(" of ")
+fn share(resource: &QuotaUse, show: fn(u64) -> String) -> String {
+    match resource.limit {
+        Some(limit) => format!("{} of {}", show(resource.used), show(limit)),
+        None => show(resource.used),
+    }
 }

@@ -2,13 +2,14 @@
 
 use super::args::RunArgs;
 use super::interrupts::Interrupts;
-use super::jobs::Job;
+use super::jobs::{self, Job};
 use super::run_output;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Body, Request};
 use clap::Command;
 use clap::parser::ValueSource;
+use doyen_api::rest::responses::{JobOutcome, Upload};
 use doyen_support::{exit, text};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -57,7 +58,7 @@ pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> R
         other => other,
     })?;
     super::submit::show_warning(client, &response);
-    let id = response.json::<Job>()?.id;
+    let id = response.json::<JobOutcome<'_>>()?.job_id;
     client.progress.clear();
     if args.detach && !is_interrupted {
         text::line(&id);
@@ -150,22 +151,19 @@ async fn follow(client: &Client, id: &str) -> Result<u8, Error> {
     loop {
         let response = client.call(&Request::get(&["jobs", id])).await?;
         let job: Job = response.json()?;
-        if job.has_ended() {
-            let report: Value = response.json()?;
+        if jobs::has_ended(&job) {
             let mut success = exit::STOPPED;
-            if let Some(why) = shown.missing(&report) {
+            if let Some(why) = shown.missing(&job) {
                 let note = format!("the standard output of job {id} is incomplete: {why}");
                 client.progress.note(&note);
                 success = exit::FAILED;
             }
-            let Some(code) = report["application"]["exitCode"]
-                .as_i64()
-                .filter(|c| *c != 0)
-            else {
-                return job.check().map(|()| success);
+            let code = job.application.as_ref().and_then(|it| it.exit_code);
+            let Some(code) = code.filter(|c| *c != 0) else {
+                return jobs::check(&job.into()).map(|()| success);
             };
             // The log has shown its trace.
-            let message = report["result"]["message"].as_str().unwrap_or_default();
+            let message = jobs::exception(job.result.as_deref()).message;
             client.progress.note(&format!("job {id} failed: {message}"));
             return Ok(u8::try_from(code.rem_euclid(256))
                 .unwrap_or(0)
@@ -344,10 +342,7 @@ impl File {
         let content_type = "application/octet-stream";
         let request = Request::new(Method::POST, &["applications", "files", &name]);
         let request = request.body(Body::File { path, content_type });
-        let stored: Value = client.call(&request).await?.json()?;
-        Ok(format!(
-            "{}{alias}",
-            stored["file"].as_str().unwrap_or_default()
-        ))
+        let stored: Upload = client.call(&request).await?.json()?;
+        Ok(format!("{}{alias}", stored.file))
     }
 }

@@ -1,12 +1,12 @@
 //! The output of `doyen run`: each stream of the application goes to the same one of this process.
 
+use super::jobs::Job;
 use super::logs::{self, Ending};
 use super::output;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
 use doyen_stores::logs::streams::Stream;
-use serde_json::Value;
 use std::fs::File;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::MetadataExt;
@@ -25,11 +25,12 @@ pub(super) enum Shown {
 
 impl Shown {
     /// Why bytes are missing, given the report of the ended job.
-    pub(super) fn missing(self, report: &Value) -> Option<String> {
+    pub(super) fn missing(self, job: &Job) -> Option<String> {
+        let written = job.application.as_ref().and_then(|it| it.stdout_bytes);
         match self {
             Self::All => None,
             Self::Part(why) => Some(why),
-            Self::Failed(_) if report["application"]["stdoutBytes"] == 0 => None,
+            Self::Failed(_) if written == Some(0) => None,
             Self::Failed(error) => Some(error.to_string()),
         }
     }

@@ -2,7 +2,7 @@
 //! to resume, at any server.
 
 use super::args::SqlArgs;
-use super::{ids, logs, output, sql_wait};
+use super::{ids, jobs, logs, output, sql_wait};
 use crate::client::connection::read_bounded;
 use crate::client::error::Error;
 use crate::client::failover::{Failure, Retries};
@@ -12,11 +12,12 @@ use arrow_array::RecordBatch;
 use arrow_buffer::Buffer;
 use arrow_ipc::reader::StreamDecoder;
 use comfy_table::ContentArrangement;
+use doyen_api::rest::responses::{JobOutcome, JobStatus, Open};
 use doyen_stores::rows::encoder::{Encoder, Format};
 use doyen_stores::rows::{QueryResult, values};
 use doyen_support::text;
 use reqwest::Method;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, json};
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -33,16 +34,16 @@ pub(super) async fn run(client: &Client, args: &SqlArgs, json: bool) -> Result<(
         Some(id) => sql_wait::ended(client, &ids::resolve(client, id).await?, timeout).await?,
         None => sql_wait::run(client, &request(args)?, timeout).await?,
     };
-    let id = &job.id;
+    let job = JobOutcome::from(job);
+    let id = &job.job_id;
     client.progress.clear();
     let result = job.result.as_ref().map_or("null", |result| result.get());
-    if job.status == "ERROR" {
+    if matches!(job.status, Some(Open::Known(JobStatus::Error))) {
         // The stack is Spark's, and says nothing about the query.
-        let error: Value = serde_json::from_str(result).unwrap_or_default();
-        let message = output::cell(&error["message"]);
+        let message = jobs::exception(job.result.as_deref()).message;
         return Err(Error::JobFailed(format!("job {id} failed: {message}")));
     }
-    job.check()?;
+    jobs::check(&job)?;
     let result: QueryResult = serde_json::from_str(result)
         .map_err(|_| Error::Failed(format!("job {id} is no query; use `doyen wait`")))?;
     for warning in &result.warnings {

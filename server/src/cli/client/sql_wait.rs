@@ -25,7 +25,7 @@ pub(super) async fn run(
     let mut accepted = pin!(submit::accept(client, request, timeout));
     let (id, signal) = match interrupts.until(&mut accepted).await {
         Ok(answer) => {
-            let id = answer?.0.id;
+            let id = answer?.0.job_id;
             let left = timeout.saturating_sub(start.elapsed());
             match interrupts.until(ended(client, &id, left)).await {
                 // Whoever takes this for a refusal would run the query twice.
@@ -55,7 +55,7 @@ pub(super) async fn run(
                 let remedy = submit::retry_remedy(request);
                 return Err(Error::Interrupted(format!("the query may run; {remedy}")));
             };
-            (answer?.0.id, signal)
+            (answer?.0.job_id, signal)
         }
     };
     let choices = format!("use `doyen sql --job {id}` or `doyen kill {id}`");

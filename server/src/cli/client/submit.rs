@@ -2,11 +2,12 @@
 
 use super::args::{RerunArgs, SubmissionArgs, SubmitArgs, WaitArgs};
 use super::interrupts::Interrupts;
-use super::jobs::{Job, kind, progress};
+use super::jobs::{self, Job, has_ended, kind, progress};
 use super::{ids, job_details, logs, output, run_or_submit, settings};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Request, Response};
+use doyen_api::rest::responses::{JobOutcome, JobStatus};
 use doyen_core::records::job_kind::JobKind;
 use doyen_support::text;
 use reqwest::Method;
@@ -63,21 +64,25 @@ async fn start(
                 retry_remedy(&request)
             ))
         })??;
-        client.progress.note(&format!("submitted job {}", job.id));
-        return follow(client, &job.id, left(), interrupts, json).await;
+        client
+            .progress
+            .note(&format!("submitted job {}", job.job_id));
+        return follow(client, &job.job_id, left(), interrupts, json).await;
     }
     let (job, response) = accept(client, &request, timeout).await?;
     if args.wait {
-        client.progress.note(&format!("submitted job {}", job.id));
-        return finish(client, &job.id, left(), json).await;
+        client
+            .progress
+            .note(&format!("submitted job {}", job.job_id));
+        return finish(client, &job.job_id, left(), json).await;
     }
     client.progress.clear();
     if json {
         output::json(&response.body)?;
     } else {
-        text::line(&job.id);
+        text::line(&job.job_id);
     }
-    job.check()
+    jobs::check(&job)
 }
 
 /// Sends a submission until a server has taken it.
@@ -85,7 +90,7 @@ pub(super) async fn accept(
     client: &Client,
     request: &Request,
     timeout: Duration,
-) -> Result<(Job, Response), Error> {
+) -> Result<(JobOutcome<'static>, Response), Error> {
     let remedy = retry_remedy(request);
     let response = match tokio::time::timeout(timeout, client.call(request)).await {
         Ok(Err(Error::Unavailable(why))) => {
@@ -162,7 +167,7 @@ async fn follow(
     };
     let choices = format!("use `doyen wait --follow {id}` or `doyen kill {id}`");
     Err(Error::Interrupted(match job {
-        Some(job) if job.has_ended() => {
+        Some(job) if has_ended(&job) => {
             format!(
                 "job {id} has ended as {}; see `doyen wait {id}`",
                 job.status
@@ -182,28 +187,23 @@ async fn finish(client: &Client, id: &str, timeout: Duration, json: bool) -> Res
     client.progress.clear();
     if json {
         output::json(&response.body)?;
-    } else if job.status == "FINISHED" {
-        print_result(client, &job, &response)?;
+    } else if job.status == JobStatus::Finished {
+        print_result(client, &job)?;
     }
-    job.check()
+    jobs::check(&job.into())
 }
 
 /// Scripts parse the JSON of every kind of job, so only a terminal gets words instead.
-fn print_result(client: &Client, job: &Job, response: &Response) -> Result<(), Error> {
-    // A job's own return value may be too large or too deep for a tree.
-    if !matches!(JobKind::decode(&job.class), JobKind::Job(_))
-        && let Ok(report) = response.json()
-        && let Some(words) = job_details::result_in_words(&report)
-    {
+fn print_result(client: &Client, job: &Job) -> Result<(), Error> {
+    if let Some(words) = job_details::result_in_words(job) {
         if std::io::stdout().is_terminal() {
             return output::bytes(format!("{}\n", words.trim_end()).as_bytes()).map(drop);
         }
-        if kind(&report) == JobKind::Query {
+        if kind(job) == JobKind::Query {
             client.progress.note(&words);
         }
     }
-    let result = job.result.as_ref().map_or("null", |result| result.get());
-    output::json(result.as_bytes())
+    output::json(jobs::result_json(job).as_bytes())
 }
 
 /// Polls a job until it has ended.
@@ -218,10 +218,10 @@ pub(super) async fn ended(
         loop {
             let response = client.call(&request).await?;
             let job: Job = response.json()?;
-            if job.has_ended() {
+            if has_ended(&job) {
                 return Ok::<_, Error>((job, response));
             }
-            let activity = format!("{} {}", job.status, progress(&job.progress));
+            let activity = format!("{} {}", job.status, progress(&job));
             client.progress.show(&activity);
             tokio::time::sleep(interval).await;
             interval = (interval * 3 / 2).min(POLL_INTERVAL_MAX);

@@ -8,6 +8,7 @@ pub(super) mod connections;
 pub(super) mod error_code;
 pub(super) mod guard;
 pub(super) mod held;
+pub(super) mod open;
 pub(super) mod operation;
 pub(super) mod reply;
 pub mod request;

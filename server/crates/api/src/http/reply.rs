@@ -14,7 +14,7 @@ use doyen_service::limits::Share;
 use doyen_service::{Error, IN_PROGRESS_RETRY, TextStream};
 use doyen_support::gather::{Gathered, gather};
 use futures_util::{StreamExt, stream};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use utoipa::ToSchema;
 
@@ -139,44 +139,50 @@ impl Refusal {
 }
 
 /// The request was carried out.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Success<'a> {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Success {
     #[schema(pattern = "^SUCCESS$")]
-    status: &'static str,
+    pub status: String,
     /// What was done.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    result: Option<&'a str>,
+    pub result: Option<String>,
     /// Parts of the request that had no effect, and why a new context got no warm spare.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    warnings: Option<Vec<String>>,
+    pub warnings: Option<Vec<String>>,
 }
 
 /// The request was refused or has failed.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct ErrorResponse {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ErrorResponse {
     /// `ERROR`, or a more specific label such as `VALIDATION FAILED` or `NO SLOTS AVAILABLE`.
-    status: &'static str,
-    result: ErrorReason,
+    #[serde(default)]
+    #[schema(required = true)]
+    pub status: String,
+    pub result: ErrorReason,
 }
 
 /// A message, or an exception.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
-enum ErrorReason {
+pub enum ErrorReason {
     Message(String),
     Exception(Exception),
 }
 
 /// An exception of a job, a driver or the server.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Exception {
-    message: String,
-    error_class: String,
+pub struct Exception {
+    pub message: String,
+    #[serde(default)]
+    #[schema(required = true)]
+    pub error_class: String,
     /// The stack trace, or the end of an executable's output.
-    stack: String,
+    #[serde(default)]
+    #[schema(required = true)]
+    pub stack: String,
 }
 
 impl From<JobError> for Exception {
@@ -267,14 +273,15 @@ pub(crate) fn success_with(
     warnings: Vec<String>,
 ) -> Response {
     let body = Success {
-        status: "SUCCESS",
-        result,
+        status: "SUCCESS".to_owned(),
+        result: result.map(str::to_owned),
         warnings: Some(warnings).filter(|warnings| !warnings.is_empty()),
     };
     json(status, &body)
 }
 
 fn labelled(code: StatusCode, status: &'static str, result: ErrorReason) -> Response {
+    let status = status.to_owned();
     json(code, &ErrorResponse { status, result })
 }
 

@@ -86,24 +86,24 @@ pub(super) struct Posted {
 }
 
 /// A stored file.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Upload {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Upload {
     /// What names it in an application, for a day.
-    file: String,
+    pub file: String,
 }
 
 /// A file that the caller has uploaded in the last day.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ApplicationFile {
-    sha256: String,
-    bytes: u64,
+pub struct ApplicationFile {
+    pub sha256: String,
+    pub bytes: u64,
     /// Of its last upload.
     #[schema(format = DateTime)]
-    upload_time: String,
+    pub upload_time: String,
     /// Until when it counts for quotas.
     #[schema(format = DateTime)]
-    expiry_time: String,
+    pub expiry_time: String,
 }
 
 impl From<Posted> for Application {

@@ -4,6 +4,7 @@ use crate::App;
 use crate::description::common::name;
 use crate::description::{Description, binary, schema};
 use crate::http::body::{Bounded, announced};
+use crate::http::open::Open;
 use crate::http::reply::{self, Failure, Outcome};
 use crate::http::request::ApiRequest;
 use axum::body::Body;
@@ -13,7 +14,7 @@ use doyen_auth::audit::Detail;
 use doyen_core::records::job;
 use doyen_service::binaries::{self, Format, Uploaded, Version};
 use doyen_support::time::instant;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
@@ -31,34 +32,37 @@ const BINARY_TYPES: [&str; 7] = [
 ];
 
 /// The newest version of a binary. Without `details` all values are strings, as in spark-jobserver.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) struct Binary {
+pub struct Binary {
     /// Its name. Absent in the list, where the name is the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    app_name: Option<String>,
-    binary_type: BinaryType,
+    pub app_name: Option<String>,
+    #[schema(value_type = BinaryType)]
+    pub binary_type: Open<BinaryType>,
     #[schema(format = DateTime)]
-    upload_time: String,
+    pub upload_time: String,
     /// The checksum, by which a job names the version that it ran.
-    sha256: String,
+    #[serde(default)]
+    #[schema(required = true)]
+    pub sha256: String,
     /// Absent if it is not recorded.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    owner: Option<String>,
+    pub owner: Option<String>,
     /// Who uploaded this version; absent if it is not recorded.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    uploader: Option<String>,
+    pub uploader: Option<String>,
     /// With `details`: its size.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    bytes: Option<u64>,
+    pub bytes: Option<u64>,
     /// With `details`: how many versions are remembered.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    versions: Option<usize>,
+    pub versions: Option<usize>,
 }
 
 /// The last 50 versions of a binary, newest first.
@@ -66,22 +70,23 @@ pub(super) struct Binary {
 pub(super) struct BinaryVersions(Vec<BinaryVersion>);
 
 /// One upload of a binary.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
-struct BinaryVersion {
-    sha256: String,
-    binary_type: BinaryType,
+pub struct BinaryVersion {
+    pub sha256: String,
+    #[schema(value_type = BinaryType)]
+    pub binary_type: Open<BinaryType>,
     #[schema(format = DateTime)]
-    upload_time: String,
-    bytes: u64,
+    pub upload_time: String,
+    pub bytes: u64,
     /// Absent if it is not recorded.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    uploader: Option<String>,
+    pub uploader: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
-enum BinaryType {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub enum BinaryType {
     Jar,
     Egg,
     Wheel,
@@ -96,13 +101,13 @@ impl BinaryVersion {
     fn of(version: &Version) -> Self {
         Self {
             sha256: version.sha256.clone(),
-            binary_type: match version.binary_type {
+            binary_type: Open::Known(match version.binary_type {
                 // Only the entry of a class path can be a URI.
                 job::BinaryType::Jar | job::BinaryType::Uri => BinaryType::Jar,
                 job::BinaryType::Egg => BinaryType::Egg,
                 job::BinaryType::Wheel => BinaryType::Wheel,
                 job::BinaryType::Executable => BinaryType::Executable,
-            },
+            }),
             upload_time: instant(version.uploaded),
             bytes: version.bytes,
             uploader: version.uploader.clone(),

@@ -16,36 +16,36 @@ use axum::response::Response;
 use doyen_auth::caller::other_creator;
 use doyen_service::owners::owner_name;
 use doyen_service::{Error, data};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::ToSchema;
 
 const BYTES: &str = "application/octet-stream";
 
 /// A data file was stored.
-#[derive(Serialize, ToSchema)]
-pub(super) struct StoredData {
-    result: DataFile,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct StoredData {
+    pub result: DataFile,
 }
 
-#[derive(Serialize, ToSchema)]
-struct DataFile {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct DataFile {
     /// The name to read or delete it by.
-    filename: String,
+    pub filename: String,
 }
 
 /// A data file in a list.
-#[derive(Serialize, ToSchema)]
-pub(super) struct ListedData<'a> {
-    name: &'a str,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ListedData {
+    pub name: String,
     /// A user, or `role:` and a role.
-    owner: String,
+    pub owner: String,
     /// Who created it, if that is not its owner. It counts for their quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    creator: Option<&'a str>,
-    bytes: u64,
-    sha256: &'a str,
+    pub creator: Option<String>,
+    pub bytes: u64,
+    pub sha256: String,
 }
 
 pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
@@ -56,11 +56,11 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
         return Ok(reply::json(StatusCode::OK, &names));
     }
     let listed = files.iter().map(|file| ListedData {
-        name: &file.name,
+        name: file.name.clone(),
         owner: owner_name(&file.current_owner()),
-        creator: other_creator(&file.user, &file.current_owner()),
+        creator: other_creator(&file.user, &file.current_owner()).map(str::to_owned),
         bytes: file.bytes,
-        sha256: data::sha256(file),
+        sha256: data::sha256(file).to_owned(),
     });
     Ok(reply::json(StatusCode::OK, &listed.collect::<Vec<_>>()))
 }

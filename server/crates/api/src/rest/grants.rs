@@ -12,36 +12,36 @@ use doyen_core::records::grants::{Grantee, Right};
 use doyen_service::grants::Kind;
 use doyen_service::owners::owner_name;
 use doyen_service::sharing;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::ToSchema;
 
 /// The owner of an object, and its grants.
-#[derive(Serialize, ToSchema)]
-pub(super) struct GrantList {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct GrantList {
     /// A user, or `role:` and a role. Absent if it was created without a login.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    owner: Option<String>,
+    pub owner: Option<String>,
     /// The role alone, if one is the owner.
     #[serde(rename = "ownerRole", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    owner_role: Option<String>,
+    pub owner_role: Option<String>,
     /// Others than the owner get only those that apply to them.
-    grants: Vec<Grant>,
+    pub grants: Vec<Grant>,
 }
 
 /// The right of a user or of a role.
-#[derive(Serialize, ToSchema)]
-struct Grant {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Grant {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    user: Option<String>,
+    pub user: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    role: Option<String>,
+    pub role: Option<String>,
     #[schema(pattern = "^(see|use)$")]
-    right: &'static str,
+    pub right: String,
 }
 
 fn object(request: &ApiRequest) -> (Kind, &str) {
@@ -61,7 +61,7 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
             Grantee::User(user) => (Some(user), None),
             Grantee::Role(role) => (None, Some(role)),
         };
-        let right = right.name();
+        let right = right.name().to_owned();
         Grant { user, role, right }
     });
     let list = GrantList {

@@ -13,6 +13,7 @@ mod logs;
 pub mod metrics;
 mod openapi;
 mod quotas;
+pub mod responses;
 mod spares;
 pub(super) mod suggestions;
 

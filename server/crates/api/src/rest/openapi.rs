@@ -42,9 +42,9 @@ The header `Doyen-Error` tells errors of one status apart. Treat an unknown or a
     super::drains::DrainReport,
     cluster::Readiness,
     contexts::ContextConfig,
-    contexts::ContextReport<'_>,
-    contexts::ListedContext<'_>,
-    data::ListedData<'_>,
+    contexts::ContextReport,
+    contexts::ListedContext,
+    data::ListedData,
     data::StoredData,
     grants::GrantList,
     jobs::KillOutcome,
@@ -62,7 +62,7 @@ The header `Doyen-Error` tells errors of one status apart. Treat an unknown or a
     JobOutcome<'_>,
     JobReport<'_>,
     ObjectList,
-    Success<'_>,
+    Success,
 )))]
 struct Schemas;
 

@@ -7,28 +7,28 @@ use crate::http::request::ApiRequest;
 use axum::http::StatusCode;
 use doyen_core::records::quota::{Resource, Subject};
 use doyen_service::quotas::usage::{self, Entry};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// The limits of a user or role, and its use.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Quota {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Quota {
     /// A role's members share its limits.
     #[schema(pattern = "^(user|role)$")]
-    kind: &'static str,
-    name: String,
-    contexts: QuotaUse,
-    jobs: QuotaUse,
-    bytes: QuotaUse,
+    pub kind: String,
+    pub name: String,
+    pub contexts: QuotaUse,
+    pub jobs: QuotaUse,
+    pub bytes: QuotaUse,
 }
 
 /// The use of one resource.
-#[derive(Serialize, ToSchema)]
-struct QuotaUse {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct QuotaUse {
     /// It is above the limit if that was lowered.
-    used: u64,
+    pub used: u64,
     /// Null if there is none.
-    limit: Option<u64>,
+    pub limit: Option<u64>,
 }
 
 impl From<Entry> for Quota {
@@ -42,7 +42,7 @@ impl From<Entry> for Quota {
             limit: quota.limits().get(&resource).copied(),
         });
         Self {
-            kind,
+            kind: kind.to_owned(),
             name,
             contexts,
             jobs,

@@ -3,6 +3,7 @@
 pub(super) mod openapi;
 
 use crate::http::body;
+use crate::http::open::Open;
 use crate::http::reply::{self, Exception, MALFORMED_URL, Outcome};
 use crate::http::request::ApiRequest;
 use crate::{App, ui_link};
@@ -20,91 +21,94 @@ use doyen_service::contexts::settings::{Layer, fit};
 use doyen_service::contexts::{self, Listed, Stopped, history, reset, silence};
 use doyen_service::owners::owner_name;
 use doyen_support::time::instant;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// A Spark context, or a context of executables.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Context)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ContextReport<'a> {
+pub struct ContextReport {
     /// Unique, unlike the name, which can be used again.
-    id: &'a str,
-    name: &'a str,
+    pub id: String,
+    pub name: String,
     /// Its owner: a user, or `role:` and a role.
-    user: String,
+    #[serde(default)]
+    #[schema(required = true)]
+    pub user: String,
     /// Who created it, if that is not its owner. It runs as this user, and counts for their quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    creator: Option<&'a str>,
+    pub creator: Option<String>,
     #[schema(format = DateTime)]
-    start_time: String,
+    pub start_time: String,
     /// A time, or `Empty` until it has ended.
-    end_time: String,
-    state: ContextState,
+    pub end_time: String,
+    #[schema(value_type = ContextState)]
+    pub state: Open<ContextState>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    application_id: Option<String>,
+    pub application_id: Option<String>,
     /// Spark's web UI.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    url: Option<String>,
+    pub url: Option<String>,
     /// The lasting link to that UI, if servers relay it or know a History Server.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    spark_ui_url: Option<String>,
+    pub spark_ui_url: Option<String>,
     /// Why it ended, if nobody asked for that.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    error: Option<Exception>,
+    pub error: Option<Exception>,
     /// Why it ended: `deleted`, `forced`, `reset`, `livy`, `ad-hoc`, `idle-timeout`, `max-age`,
     /// `start-failed` or `failed`. Later releases may add causes.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    end_cause: Option<&'static str>,
+    pub end_cause: Option<String>,
     /// The same as one line for people.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    end_message: Option<String>,
+    pub end_message: Option<String>,
     /// The user who asked for its stop.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    stopped_by: Option<String>,
+    pub stopped_by: Option<String>,
     /// The server that launched its driver.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    server: Option<String>,
+    pub server: Option<String>,
     /// The pool that it was taken from, if it began as a warm spare.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    spare_pool: Option<String>,
+    pub spare_pool: Option<String>,
     /// Why it got no warm spare, on a site that has pools.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    cold_start: Option<String>,
+    pub cold_start: Option<String>,
     /// Only with a restart policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    attempt: Option<u32>,
+    pub attempt: Option<u32>,
     /// Why the previous attempt ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    restart_cause: Option<String>,
+    pub restart_cause: Option<String>,
     /// What its start waits for: the compilation of the JVM part, or the cluster manager.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    waiting_for: Option<String>,
+    pub waiting_for: Option<String>,
     /// The last sign of life of its driver, if that has gone silent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
-    driver_silent_since: Option<String>,
+    pub driver_silent_since: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
-enum ContextState {
+pub enum ContextState {
     Started,
     Running,
     Restarting,
@@ -129,24 +133,25 @@ impl From<State> for ContextState {
 }
 
 /// A context in a list.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ListedContext<'a> {
-    id: &'a str,
-    name: &'a str,
+pub struct ListedContext {
+    pub id: String,
+    pub name: String,
     /// Its owner: a user, or `role:` and a role.
-    user: String,
+    pub user: String,
     /// Who created it, if that is not its owner. It counts for their quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    creator: Option<&'a str>,
-    state: ContextState,
+    pub creator: Option<String>,
+    #[schema(value_type = ContextState)]
+    pub state: Open<ContextState>,
     #[schema(format = DateTime)]
-    start_time: String,
+    pub start_time: String,
     /// The last sign of life of its driver, if that has gone silent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
-    driver_silent_since: Option<String>,
+    pub driver_silent_since: Option<String>,
 }
 
 /// What a context was started with. Secrets are masked.
@@ -188,11 +193,11 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
                  record,
                  owner,
              }| ListedContext {
-                id: record.id.as_str(),
-                name,
+                id: record.id.to_string(),
+                name: name.clone(),
                 user: owner_name(owner),
-                creator: other_creator(&record.user, owner),
-                state: record.state.into(),
+                creator: other_creator(&record.user, owner).map(str::to_owned),
+                state: Open::Known(record.state.into()),
                 start_time: instant(record.started),
                 driver_silent_since: silences.since(record).map(instant),
             },
@@ -211,20 +216,20 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
     let record = &context.record;
     let end_cause = EndCause::of(record).and_then(cause_name);
     let report = ContextReport {
-        id: record.id.as_str(),
-        name: &record.name,
-        creator: other_creator(&record.user, &context.owner),
+        id: record.id.to_string(),
+        name: record.name.clone(),
+        creator: other_creator(&record.user, &context.owner).map(str::to_owned),
         user: owner_name(&context.owner),
         start_time: instant(record.started),
         end_time: record.ended.map_or_else(|| "Empty".to_owned(), instant),
-        state: record.state.into(),
+        state: Open::Known(record.state.into()),
         application_id: context.application_id,
         url: context.url,
         spark_ui_url: ui_link::exists(app, record)
             .then(|| ui_link::absolute(app, &request.headers, &record.id))
             .flatten(),
         error: record.error.clone().map(Exception::from),
-        end_cause,
+        end_cause: end_cause.map(str::to_owned),
         end_message: end_cause.and_then(|_| history::describe_end(record)),
         stopped_by: history::stopped_by(record),
         server: record.server().map(str::to_owned),

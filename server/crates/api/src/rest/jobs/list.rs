@@ -43,7 +43,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
         let reports = page.jobs.iter().map(|job| {
             let mut report = JobReport::of(job);
             report.description = headlines.get(&job.id).map(|headline| JobDescription {
-                title: &headline.title,
+                title: headline.title.as_str().into(),
                 raised: (headline.outcome.as_ref())
                     .map(|outcome| matches!(outcome, description::Outcome::Raised { .. })),
                 ..JobDescription::default()

@@ -22,7 +22,7 @@ use doyen_service::logs::output_report;
 use doyen_support::gather::{Gathered, gather};
 use report::{JobDescription, JobReport, with_result};
 use serde::ser::Error as _;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -31,14 +31,14 @@ use utoipa::ToSchema;
 const PRETTY_MAX: usize = 64 * 1024;
 
 /// The job was killed, or had failed before.
-#[derive(Serialize, ToSchema)]
-pub(super) struct KillOutcome {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct KillOutcome {
     #[schema(pattern = "^(KILLED|ERROR)$")]
-    status: &'static str,
+    pub status: String,
     #[serde(rename = "ERROR")]
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    error: Option<Exception>,
+    pub error: Option<Exception>,
 }
 
 pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
@@ -76,9 +76,9 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
         (Ok(result), Ok(output)) => {
             let mut report = JobReport::in_full(&job, progress, spark, output);
             report.description = description.as_ref().map(|description| JobDescription {
-                title: &description.title,
-                language: description.code.map(|code| code.label()),
-                code: description.code.map(|code| code.text),
+                title: description.title.as_str().into(),
+                language: description.code.map(|code| code.label().into()),
+                code: description.code.map(|code| code.text.into()),
                 raised: None,
             });
             with_result(&report, result)
@@ -103,6 +103,7 @@ pub(super) async fn kill(app: &App, request: &ApiRequest) -> Outcome {
             }
         },
     };
+    let status = status.to_owned();
     Ok(reply::json(StatusCode::OK, &KillOutcome { status, error }))
 }
 

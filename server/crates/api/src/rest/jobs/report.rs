@@ -1,12 +1,13 @@
 //! A job as the API shows it.
 
+use crate::http::open::Open;
 use crate::http::reply::{self, Exception};
 use axum::body::{Body, Bytes};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderValue};
 use axum::response::Response;
 use doyen_core::records::callback::{self, CallbackReport};
-use doyen_core::records::job::{JobRecord, JobState};
+use doyen_core::records::job::{JobError, JobRecord, JobState};
 use doyen_core::records::job_kind;
 use doyen_service::jobs::application::SparkApplication;
 use doyen_service::jobs::{Job, JobResult, name, shown_kind, title};
@@ -15,125 +16,142 @@ use doyen_stores::logs::status::Progress;
 use doyen_stores::records::error_of;
 use doyen_support::time::{duration, instant};
 use futures_util::{StreamExt, stream};
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
 use std::borrow::Cow;
 use utoipa::ToSchema;
 
 /// A job.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Job)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct JobReport<'a> {
-    job_id: &'a str,
+pub struct JobReport<'a> {
+    #[schema(value_type = String)]
+    pub job_id: Cow<'a, str>,
     #[schema(format = DateTime)]
-    start_time: String,
+    pub start_time: String,
     /// The main class. A job of another `kind` than `job` has a marker here.
-    class_path: &'a str,
-    kind: JobKind,
+    #[schema(value_type = String)]
+    pub class_path: Cow<'a, str>,
+    #[schema(value_type = JobKind, required = true)]
+    pub kind: Option<Open<JobKind>>,
     /// A short text for people: the class, an executable with its argument, an application's class or
     /// file, `SQL query` or `Livy statement`.
-    #[schema(value_type = String)]
-    title: Cow<'a, str>,
+    #[serde(default)]
+    #[schema(required = true, value_type = String)]
+    pub title: Cow<'a, str>,
     /// `classPath`, or an executable with its argument.
-    #[schema(value_type = String)]
-    name: Cow<'a, str>,
+    #[serde(default)]
+    #[schema(required = true, value_type = String)]
+    pub name: Cow<'a, str>,
     /// Who submitted it.
-    user: &'a str,
+    #[serde(default)]
+    #[schema(value_type = String, required = true)]
+    pub user: Cow<'a, str>,
     /// Who killed it, or deleted its context before it had ended.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    killed_by: Option<&'a str>,
+    #[schema(value_type = Option<String>, nullable = false)]
+    pub killed_by: Option<Cow<'a, str>>,
     /// The uploads in its class path. Absent if there is none, and in events.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    binaries: Option<Vec<JobBinary<'a>>>,
+    pub binaries: Option<Vec<JobBinary<'a>>>,
     /// The name of its context.
-    context: &'a str,
-    context_id: &'a str,
+    #[schema(value_type = String)]
+    pub context: Cow<'a, str>,
+    #[schema(value_type = String)]
+    pub context_id: Cow<'a, str>,
     /// Such as `6.341 secs`, or `Job not done yet`.
-    duration: String,
-    status: JobStatus,
+    pub duration: String,
+    #[schema(value_type = JobStatus)]
+    pub status: Open<JobStatus>,
     /// Only if it is supervised or its context has a restart policy, once the job has started.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    attempt: Option<u32>,
+    pub attempt: Option<u32>,
     /// Only for a job that is read by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    callback: Option<CallbackState>,
+    pub callback: Option<CallbackState>,
     /// An `Exception` if it failed or was killed. A finished job has its return value here, except in lists.
+    #[serde(default, deserialize_with = "present")]
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<serde_json::Value>, nullable = false)]
-    result: Option<Exception>,
+    pub result: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    progress: Option<Progress>,
+    pub progress: Option<Progress>,
     /// Only for an application that is read by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    application: Option<ApplicationState>,
+    pub application: Option<ApplicationState>,
     /// Only with `describe=true`, and not for the kind `job`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub(super) description: Option<JobDescription<'a>>,
+    pub description: Option<JobDescription<'a>>,
 }
 
 /// What a job runs, as far as the caller may read it.
-#[derive(Default, Serialize, ToSchema)]
-pub(super) struct JobDescription<'a> {
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+pub struct JobDescription<'a> {
     /// An application's name, or the beginning of the SQL or code; otherwise the job's `title`.
-    pub(super) title: &'a str,
+    #[schema(value_type = String)]
+    pub title: Cow<'a, str>,
     /// `SQL`, `Python` or `Scala`, if there is `code`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub(super) language: Option<&'a str>,
+    #[schema(value_type = Option<String>, nullable = false)]
+    pub language: Option<Cow<'a, str>>,
     /// Only for a query or a statement that is read by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub(super) code: Option<&'a str>,
+    #[schema(value_type = Option<String>, nullable = false)]
+    pub code: Option<Cow<'a, str>>,
     /// Whether a finished statement has raised an error. Only in a list, and if its output can be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub(super) raised: Option<bool>,
+    pub raised: Option<bool>,
 }
 
 /// The version of a binary that a job runs, fixed at its submission.
-#[derive(Serialize, ToSchema)]
-struct JobBinary<'a> {
-    name: &'a str,
-    sha256: &'a str,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct JobBinary<'a> {
+    #[schema(value_type = String)]
+    pub name: Cow<'a, str>,
+    #[schema(value_type = String)]
+    pub sha256: Cow<'a, str>,
 }
 
 /// What is known of an application.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct ApplicationState {
+pub struct ApplicationState {
     /// Spark's application id, once a SparkContext exists.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    application_id: Option<String>,
+    pub application_id: Option<String>,
     /// The address of Spark's UI, if it is on.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    url: Option<String>,
+    pub url: Option<String>,
     /// Once it has ended by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    exit_code: Option<i32>,
+    pub exit_code: Option<i32>,
     /// The length of its standard output, once it has ended and all of that has reached the log.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    stdout_bytes: Option<u64>,
+    pub stdout_bytes: Option<u64>,
     /// Doyen's first warnings about it, over all attempts. Absent if there is none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl<'a> JobReport<'a> {
     pub(crate) fn of(job: &'a JobRecord) -> Self {
         let binaries = job.class_path.iter().filter_map(|entry| {
-            let (name, sha256) = (entry.name.as_str(), entry.hash.as_deref()?);
-            Some(JobBinary { name, sha256 })
+            Some(JobBinary {
+                name: entry.name.as_str().into(),
+                sha256: entry.hash.as_deref()?.into(),
+            })
         });
         let binaries: Vec<_> = binaries.collect();
         Self {
@@ -146,24 +164,24 @@ impl<'a> JobReport<'a> {
     pub(crate) fn of_event(job: &'a JobRecord) -> Self {
         Self {
             name: name(job),
-            kind: shown_kind(job).into(),
+            kind: Some(Open::Known(shown_kind(job).into())),
             title: title(job),
-            user: &job.user,
-            killed_by: doyen_service::jobs::killed_by(job),
+            user: job.user.as_str().into(),
+            killed_by: doyen_service::jobs::killed_by(job).map(Cow::from),
             binaries: None,
-            job_id: job.id.as_str(),
+            job_id: job.id.as_str().into(),
             start_time: instant(job.started),
-            class_path: &job.main_class,
+            class_path: job.main_class.as_str().into(),
             context: match job.context_name.as_str() {
-                "" => "<<ad-hoc>>",
-                name => name,
+                "" => "<<ad-hoc>>".into(),
+                name => name.into(),
             },
-            context_id: job.context.as_str(),
+            context_id: job.context.as_str().into(),
             duration: duration(job.started, job.ended),
-            status: JobStatus::of(job),
+            status: Open::Known(JobStatus::of(job)),
             attempt: job.attempt(),
             callback: None,
-            result: error_of(job).map(Exception::from),
+            result: error_of(job).and_then(error_as_result),
             progress: None,
             application: None,
             description: None,
@@ -196,7 +214,7 @@ impl<'a> JobReport<'a> {
     pub(in crate::rest) fn accepted(job: &'a JobRecord) -> Self {
         Self {
             duration: duration(job.started, None),
-            status: JobStatus::Started,
+            status: Open::Known(JobStatus::Started),
             killed_by: None,
             result: None,
             ..Self::of(job)
@@ -204,10 +222,20 @@ impl<'a> JobReport<'a> {
     }
 }
 
+/// Tells a result that is `null` from one that is absent.
+fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Deserialize::deserialize(field).map(Some)
+}
+
+/// Never `None`: an exception has only strings.
+pub(super) fn error_as_result(error: JobError) -> Option<Box<RawValue>> {
+    to_raw_value(&Exception::from(error)).ok()
+}
+
 /// What a job runs: `job` is a job class or an executable.
-#[derive(Serialize, ToSchema)]
+#[derive(PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-enum JobKind {
+pub enum JobKind {
     Job,
     Application,
     Query,
@@ -238,25 +266,22 @@ impl JobStatus {
     }
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
-pub(super) enum JobStatus {
+pub enum JobStatus {
     Started,
     Queued,
     Running,
-    #[expect(
-        dead_code,
-        reason = "spark-jobserver has it, and released documents list it"
-    )]
+    // Never sent: spark-jobserver has it, and released documents list it.
     Restarting,
     Finished,
     Error,
     Killed,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
-enum CallbackStatus {
+pub enum CallbackStatus {
     Waiting,
     Sending,
     Retrying,
@@ -265,21 +290,22 @@ enum CallbackStatus {
 }
 
 /// The delivery of a job's callback.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct CallbackState {
-    url: String,
-    status: CallbackStatus,
-    attempts: u32,
+pub struct CallbackState {
+    pub url: String,
+    #[schema(value_type = CallbackStatus)]
+    pub status: Open<CallbackStatus>,
+    pub attempts: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    last_error: Option<String>,
+    pub last_error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, nullable = false)]
-    next_attempt_time: Option<String>,
+    pub next_attempt_time: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, nullable = false)]
-    end_time: Option<String>,
+    pub end_time: Option<String>,
 }
 
 impl From<CallbackReport> for CallbackState {
@@ -287,13 +313,13 @@ impl From<CallbackReport> for CallbackState {
         let is_retrying = report.status == callback::CallbackStatus::Retrying;
         Self {
             url: report.url,
-            status: match report.status {
+            status: Open::Known(match report.status {
                 callback::CallbackStatus::Waiting => CallbackStatus::Waiting,
                 callback::CallbackStatus::Sending => CallbackStatus::Sending,
                 callback::CallbackStatus::Retrying => CallbackStatus::Retrying,
                 callback::CallbackStatus::Delivered => CallbackStatus::Delivered,
                 _ => CallbackStatus::Failed,
-            },
+            }),
             attempts: report.attempts,
             last_error: report.last_error,
             next_attempt_time: report.due.filter(|_| is_retrying).map(instant),

@@ -1,10 +1,11 @@
 //! `POST /jobs`.
 
-use super::report::{JobReport, JobStatus, with_result};
+use super::report::{JobReport, JobStatus, error_as_result, with_result};
 use crate::App;
 use crate::http::access::Submitted;
 use crate::http::body::{self, cannot_parse};
-use crate::http::reply::{self, Exception, Failure, Outcome};
+use crate::http::open::Open;
+use crate::http::reply::{self, Failure, Outcome};
 use crate::http::request::ApiRequest;
 use crate::http::request::Params;
 use axum::body::Body;
@@ -17,8 +18,10 @@ use doyen_service::contexts::settings::{Layer, has_block, is_context_setting};
 use doyen_service::jobs::submit::{self, Callback, Submission, Taken, Target};
 use doyen_service::jobs::{self, JobResult};
 use doyen_stores::records::error_of;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
+use std::borrow::Cow;
 use utoipa::ToSchema;
 
 const SETTINGS_IGNORED: HeaderValue = HeaderValue::from_static(
@@ -26,18 +29,29 @@ const SETTINGS_IGNORED: HeaderValue = HeaderValue::from_static(
 );
 
 /// How a job has ended.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct JobOutcome<'a> {
-    job_id: &'a str,
+pub struct JobOutcome<'a> {
+    #[schema(value_type = String)]
+    pub job_id: Cow<'a, str>,
     /// Absent if the job has finished.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    status: Option<JobStatus>,
+    #[schema(value_type = Option<JobStatus>, nullable = false)]
+    pub status: Option<Open<JobStatus>>,
     /// Its return value; with `status`, an `Exception`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Value, required = true)]
-    result: Option<Exception>,
+    pub result: Option<Box<RawValue>>,
+}
+
+impl<'a> From<JobReport<'a>> for JobOutcome<'a> {
+    fn from(job: JobReport<'a>) -> Self {
+        Self {
+            job_id: job.job_id,
+            status: Some(job.status).filter(|status| *status != JobStatus::Finished),
+            result: job.result,
+        }
+    }
 }
 
 pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outcome {
@@ -102,13 +116,13 @@ fn warning(text: &str) -> Option<HeaderValue> {
 
 async fn ended(app: &App, job: &JobRecord) -> Response {
     let mut outcome = JobOutcome {
-        job_id: job.id.as_str(),
+        job_id: job.id.as_str().into(),
         status: None,
         result: None,
     };
     if job.state != JobState::Finished {
-        outcome.status = Some(JobStatus::of(job));
-        outcome.result = Some(error_of(job).unwrap_or_default().into());
+        outcome.status = Some(Open::Known(JobStatus::of(job)));
+        outcome.result = error_as_result(error_of(job).unwrap_or_default());
         return reply::json(StatusCode::OK, &outcome);
     }
     match jobs::result(&app.service, job).await {
