@@ -36,7 +36,7 @@ impl Id {
     }
 }
 
-/// Whether `#[doc(hidden)]` items count. Modules of a crate's root always do, but for `fuzzing`.
+/// Whether `#[doc(hidden)]` items count.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Hidden {
     Include,
@@ -95,19 +95,10 @@ impl Crates {
     pub(super) fn children(&self, parent: Id, ids: &Value) -> Vec<Id> {
         let counts = |id: &Id| {
             !self.item(*id).is_null()
-                && (self.hidden == Hidden::Include || self.is_promised(parent, *id))
+                && (self.hidden == Hidden::Include || !has_attribute(self.item(*id), "doc(hidden)"))
         };
         let ids = list(ids).iter().map(|id| parent.sibling(id));
         ids.filter(counts).collect()
-    }
-
-    /// Whether a release promises this item. A module of the crate's root is hidden only to keep the
-    /// front page short; any other hidden item is internal.
-    fn is_promised(&self, parent: Id, id: Id) -> bool {
-        let item = self.item(id);
-        let is_top_module =
-            parent.1 == self.crates[parent.0].root && kind(&item["inner"]).0 == "module";
-        !has_attribute(item, "doc(hidden)") || (is_top_module && name(item) != "fuzzing")
     }
 
     /// The path of its definition, also in other crates.

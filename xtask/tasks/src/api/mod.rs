@@ -39,7 +39,7 @@ pub(crate) fn run(options: &Options) -> Result<Verdict> {
     let snapshots = program::root().join(SNAPSHOTS);
     if let Some(version) = &options.record {
         let file = snapshots.join(format!("{version}.txt"));
-        fs::write(file, snapshot(&json, &CRATES)?)?;
+        record(&file, &snapshot(&json, &CRATES)?)?;
         return Ok(Verdict::Good);
     }
     let crates = Crates::read(&json, &CRATES, Hidden::Include)?;
@@ -72,10 +72,20 @@ fn document() -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// What a release promises. Hidden items are not part of that, but hidden top-level modules are.
+/// What a release promises. That is what its documentation shows, so no hidden item.
 fn snapshot(json: &Path, names: &[&str]) -> Result<String> {
     let crates = Crates::read(json, names, Hidden::Exclude)?;
     Ok(facts::describe(&crates, "").join("\n") + "\n")
+}
+
+/// An older snapshot has items that a new one would omit, so none is replaced.
+fn record(file: &Path, snapshot: &str) -> Result<()> {
+    ensure!(
+        !file.exists(),
+        "{} exists: give the version of the new release",
+        file.display()
+    );
+    Ok(fs::write(file, snapshot)?)
 }
 
 /// The claims of a snapshot that no longer hold, each with its line number and what holds now.

@@ -82,18 +82,35 @@ fn additions_and_moves_that_keep_the_old_paths_are_accepted() {
 }
 
 #[test]
-fn a_snapshot_has_the_items_of_hidden_top_level_modules_and_no_other_hidden_item() {
+fn only_documented_items_are_recorded() {
     let source = "
-        #[doc(hidden)] pub mod jobs {
-            pub fn start() {}
+        pub mod service {
+            pub use crate::jobs::Shared;
+            pub fn start(_: crate::jobs::Argument) {}
             #[doc(hidden)] pub fn internal() {}
-            #[doc(hidden)] pub mod nested { pub fn helper() {} }
         }
-        #[doc(hidden)] pub mod fuzzing { pub fn target() {} }
-        #[doc(hidden)] pub use jobs as former;";
-    let snapshot = snapshot(documented(source).path(), &["small"]).unwrap();
-    assert!(snapshot.contains("small::jobs::start fn"), "{snapshot}");
-    for name in ["internal", "nested", "fuzzing", "former"] {
+        #[doc(hidden)] pub mod jobs { pub struct Shared; pub struct Argument; pub fn helper() {} }
+        #[doc(hidden)] pub use service as former;";
+    let json = documented(source);
+    let snapshot = snapshot(json.path(), &["small"]).unwrap();
+    for line in ["service::start fn", "service::Shared struct"] {
+        assert!(snapshot.contains(line), "{snapshot}");
+    }
+    for name in ["internal", "jobs", "helper", "former"] {
         assert!(!snapshot.contains(name), "{snapshot}");
     }
+    let crates = Crates::read(json.path(), &["small"], Hidden::Include).unwrap();
+    assert_eq!(broken(&crates, &snapshot).join("\n"), "");
+    // An older snapshot still binds hidden modules.
+    let older = "small::jobs::helper fn()\nsmall::jobs::gone fn()";
+    assert_eq!(broken(&crates, older), ["2: small::jobs::gone fn()"]);
+}
+
+#[test]
+fn no_snapshot_is_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("0.1.0.txt");
+    record(&file, "old").unwrap();
+    assert!(record(&file, "new").is_err());
+    assert_eq!(fs::read_to_string(file).unwrap(), "old");
 }
