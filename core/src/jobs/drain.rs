@@ -1,17 +1,14 @@
 //! Begins and undoes the drain of a server, and says what it means for each context (rule E20).
 
 use crate::jobs::application::is_cluster_mode;
-use crate::jobs::task::{Reply, Step, Task};
+use crate::jobs::sequence::{Host, Sequence};
 use crate::records::context::{ContextRecord, ContextState};
 use crate::records::drain::{Drain, DrainsRecord};
 use crate::records::layout::Layout;
 use crate::store::key::Key;
 use crate::store::model::over_bounds;
-use crate::store::transaction::{
-    CommitOutcome, Query, ReadOutcome, Snapshot, Transaction, TransactionId,
-};
+use crate::store::transaction::{CommitOutcome, Query, Snapshot, Transaction, TransactionId};
 use crate::store::{RecordError, decode, encode};
-use crate::time::Time;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -77,68 +74,78 @@ pub fn drains_in(found: &Snapshot, key: &Key) -> Result<DrainsRecord, DrainError
 }
 
 /// The task that stores one request.
-#[derive(Debug)]
-pub struct DrainChange {
-    key: Key,
-    server: String,
-    request: DrainRequest,
-    id: TransactionId,
-    commits: u32,
-}
+pub type DrainChange = Sequence<Infallible, Infallible, Result<(), DrainError>>;
 
 impl DrainChange {
     /// `server` is a cluster address.
     #[must_use]
     pub fn new(layout: &Layout, server: String, request: DrainRequest, id: TransactionId) -> Self {
-        Self {
-            key: layout.drains(),
-            server,
-            request,
-            id,
-            commits: 0,
-        }
+        Self::of(|host| change(host, layout.drains(), server, request, id))
     }
+}
 
-    /// Writes even if nothing changes, so that an earlier request's commit cannot arrive later.
-    fn transaction(&mut self, found: &Snapshot) -> Result<Transaction, DrainError> {
-        let mut record = match drains_in(found, &self.key) {
-            Err(_) if self.request == DrainRequest::Undo => DrainsRecord::default(),
-            read => read?,
-        };
-        let earlier = record.servers.remove(&self.server);
-        if let DrainRequest::Drain {
-            timeout,
-            user,
-            reason,
-        } = self.request.clone()
-        {
-            let mut drain = earlier.unwrap_or_else(|| Drain {
-                since: found.stamp,
-                ..Drain::default()
-            });
-            let timeout = match timeout {
-                DrainTimeout::Cordon => None,
-                DrainTimeout::Default(timeout) => drain.deadline.is_none().then_some(timeout),
-                DrainTimeout::Stated(timeout) => Some(timeout),
-            };
-            let timeout_ms = timeout.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
-            if timeout.is_some() && drain.timeout_ms != timeout_ms {
-                drain.timeout_ms = timeout_ms;
-                drain.deadline = timeout.map(|timeout| found.stamp.after(timeout));
-            }
-            drain.user = user;
-            drain.reason = reason.or(drain.reason);
-            record.servers.insert(self.server.clone(), drain);
+/// Writes even if nothing changes, so that an earlier request's commit cannot arrive later.
+async fn change(
+    host: Host<DrainChange>,
+    key: Key,
+    server: String,
+    request: DrainRequest,
+    id: TransactionId,
+) -> Result<(), DrainError> {
+    for attempt in 1..=COMMITS_MAX {
+        let found = host.read(Query::keys([key.clone()])).await;
+        let found = found.map_err(DrainError::Unavailable)?;
+        let record = apply(&request, &server, &found, &key)?;
+        let id = TransactionId(format!("{}/{attempt}", id.0));
+        match host.commit(write_drains(&found, &key, &record, id)?).await {
+            CommitOutcome::Committed { .. } => return Ok(()),
+            CommitOutcome::Unknown => return Err(DrainError::Unknown),
+            CommitOutcome::NotSent { reason } => return Err(DrainError::Unavailable(reason)),
+            CommitOutcome::Refused { .. } => {}
         }
-        record.confirmed_by = None;
-        self.commits += 1;
-        write_drains(
-            found,
-            &self.key,
-            &record,
-            TransactionId(format!("{}/{}", self.id.0, self.commits)),
-        )
     }
+    let reason = "other requests keep changing the drains".to_owned();
+    Err(DrainError::Unavailable(reason))
+}
+
+/// The record that was found, with the request applied.
+fn apply(
+    request: &DrainRequest,
+    server: &str,
+    found: &Snapshot,
+    key: &Key,
+) -> Result<DrainsRecord, DrainError> {
+    let mut record = match drains_in(found, key) {
+        Err(_) if *request == DrainRequest::Undo => DrainsRecord::default(),
+        read => read?,
+    };
+    let earlier = record.servers.remove(server);
+    if let DrainRequest::Drain {
+        timeout,
+        user,
+        reason,
+    } = request.clone()
+    {
+        let mut drain = earlier.unwrap_or_else(|| Drain {
+            since: found.stamp,
+            ..Drain::default()
+        });
+        let timeout = match timeout {
+            DrainTimeout::Cordon => None,
+            DrainTimeout::Default(timeout) => drain.deadline.is_none().then_some(timeout),
+            DrainTimeout::Stated(timeout) => Some(timeout),
+        };
+        let timeout_ms = timeout.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
+        if timeout.is_some() && drain.timeout_ms != timeout_ms {
+            drain.timeout_ms = timeout_ms;
+            drain.deadline = timeout.map(|timeout| found.stamp.after(timeout));
+        }
+        drain.user = user;
+        drain.reason = reason.or(drain.reason);
+        record.servers.insert(server.to_owned(), drain);
+    }
+    record.confirmed_by = None;
+    Ok(record)
 }
 
 /// Replaces the record that was found.
@@ -156,30 +163,6 @@ pub(super) fn write_drains(
     match over_bounds(&transaction) {
         Some(_) => Err(DrainError::Full),
         None => Ok(transaction),
-    }
-}
-
-impl Task for DrainChange {
-    type Request = Infallible;
-    type Response = Infallible;
-    type Outcome = Result<(), DrainError>;
-
-    fn next(&mut self, _: Time, reply: Reply<Infallible>) -> Step<Infallible, Self::Outcome> {
-        let error = match reply {
-            Reply::Read(ReadOutcome::Snapshot(found)) => match self.transaction(&found) {
-                Ok(transaction) => return Step::Commit(transaction),
-                Err(error) => error,
-            },
-            Reply::Committed(CommitOutcome::Committed { .. }) => return Step::Done(Ok(())),
-            Reply::Committed(CommitOutcome::Unknown) => DrainError::Unknown,
-            Reply::Read(ReadOutcome::Failed { reason })
-            | Reply::Committed(CommitOutcome::NotSent { reason }) => {
-                DrainError::Unavailable(reason)
-            }
-            _ if self.commits < COMMITS_MAX => return Step::Read(Query::keys([self.key.clone()])),
-            _ => DrainError::Unavailable("other requests keep changing the drains".to_owned()),
-        };
-        Step::Done(Err(error))
     }
 }
 

@@ -3,90 +3,65 @@
 
 use crate::identity::ContextId;
 use crate::input::Verdict;
-use crate::jobs::task::{Reply, Step, Task};
+use crate::jobs::sequence::{Host, Sequence};
 use crate::output::Effect;
 use crate::planted::planted;
 use crate::records::context::{GivenUp, Owner, OwnerRecord};
 use crate::records::given_up::{given_up, queries};
 use crate::records::layout::Layout;
-use crate::store::transaction::{Query, ReadOutcome, Snapshot};
-use crate::time::Time;
+use crate::store::transaction::{Query, Snapshot};
 use std::collections::BTreeSet;
-use std::mem::take;
 
 /// For each context, whether its lost driver is dead after the kill.
 pub type Verdicts = Vec<(ContextId, Verdict)>;
 
 /// The task of one search. It requests all its kills at once, and ends with the verdicts to log.
-#[derive(Debug)]
-pub struct LostDriverSearch {
-    layout: Layout,
-    queries: Vec<Query>,
-    kills: Vec<Effect>,
-    /// The contexts that run again on the host of their lost driver.
-    restarted: BTreeSet<ContextId>,
-}
+pub type LostDriverSearch = Sequence<Vec<Effect>, Verdicts, Verdicts>;
 
 impl LostDriverSearch {
     /// `locked` are the contexts whose lock file is held on this host.
     #[must_use]
     pub fn new(layout: Layout, locked: &[ContextId]) -> Self {
-        Self {
-            queries: queries(&layout, locked),
-            layout,
-            kills: Vec::new(),
-            restarted: BTreeSet::new(),
-        }
+        let queries = queries(&layout, locked);
+        Self::of(|host| search(host, layout, queries))
     }
+}
 
-    fn select(&mut self, found: &Snapshot) {
-        for (context, GivenUp { intent, owner }) in given_up(found) {
-            planted!(SearchSkipsEnded if found.records.contains_key(&self.layout.ended(&context)) =>
+async fn search(host: Host<LostDriverSearch>, layout: Layout, queries: Vec<Query>) -> Verdicts {
+    let mut kills = Vec::new();
+    // The contexts that run again on the host of their lost driver.
+    let mut restarted = BTreeSet::new();
+    for query in queries.into_iter().rev() {
+        // The next search repeats a read that has failed.
+        let Ok(found) = host.read(query).await else {
+            continue;
+        };
+        for (context, GivenUp { intent, owner }) in given_up(&found) {
+            planted!(SearchSkipsEnded if found.records.contains_key(&layout.ended(&context)) =>
                 continue);
-            let successor = self.current_owner(found, &context);
+            let successor = current_owner(&layout, &found, &context);
             planted!(SearchKillsSuccessor => let owner = successor.clone().unwrap_or(owner));
             if successor.is_some_and(|successor| successor.process.host == owner.process.host) {
-                self.restarted.insert(context.clone());
+                restarted.insert(context.clone());
             }
-            self.kills.push(Effect::Kill {
+            kills.push(Effect::Kill {
                 context,
                 intent,
                 owner,
             });
         }
     }
-
-    fn current_owner(&self, found: &Snapshot, context: &ContextId) -> Option<Owner> {
-        let stored = found.records.get(&self.layout.owner(context))?;
-        stored.value.read::<OwnerRecord>().ok()?.owner
+    if kills.is_empty() {
+        return Vec::new();
     }
-
-    /// A lock that a successor holds makes the lost driver look alive (E3).
-    fn is_conclusive(&self, context: &ContextId, verdict: Verdict) -> bool {
-        planted!(SuccessorLooksLost => return true);
-        verdict != Verdict::Alive || !self.restarted.contains(context)
-    }
+    let mut verdicts = host.request(kills).await;
+    planted!(SuccessorLooksLost => return verdicts);
+    // A lock that a successor holds makes the lost driver look alive (E3).
+    verdicts.retain(|(id, verdict)| *verdict != Verdict::Alive || !restarted.contains(id));
+    verdicts
 }
 
-impl Task for LostDriverSearch {
-    type Request = Vec<Effect>;
-    type Response = Verdicts;
-    type Outcome = Verdicts;
-
-    fn next(&mut self, _: Time, reply: Reply<Verdicts>) -> Step<Vec<Effect>, Verdicts> {
-        match reply {
-            Reply::Response(mut verdicts) => {
-                verdicts.retain(|(context, verdict)| self.is_conclusive(context, *verdict));
-                return Step::Done(verdicts);
-            }
-            Reply::Read(ReadOutcome::Snapshot(found)) => self.select(&found),
-            // The next search repeats a read that has failed.
-            Reply::Read(ReadOutcome::Failed { .. }) | Reply::Resumed | Reply::Committed(_) => {}
-        }
-        match self.queries.pop() {
-            Some(query) => Step::Read(query),
-            None if self.kills.is_empty() => Step::Done(Vec::new()),
-            None => Step::Request(take(&mut self.kills)),
-        }
-    }
+fn current_owner(layout: &Layout, found: &Snapshot, context: &ContextId) -> Option<Owner> {
+    let stored = found.records.get(&layout.owner(context))?;
+    stored.value.read::<OwnerRecord>().ok()?.owner
 }

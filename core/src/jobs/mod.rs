@@ -39,6 +39,8 @@ pub mod relay;
 pub mod reset;
 #[doc(hidden)]
 pub mod retention;
+#[doc(hidden)]
+pub mod sequence;
 pub mod server;
 mod settings;
 #[doc(hidden)]

@@ -3,6 +3,8 @@
 //!
 //! The host calls [`Task::next`] with [`Reply::Resumed`], carries out the [`Step`], and calls it
 //! again with the result. A server does so on tokio, the simulator in its event loop.
+//!
+//! A task whose steps follow each other is written as a [`super::sequence::Sequence`].
 
 use crate::store::transaction::{CommitOutcome, Query, ReadOutcome, Snapshot, Transaction};
 use crate::time::Time;

@@ -1,6 +1,8 @@
 //! The writes of a callback's record by the request that submits its job (rule K1).
 
 use crate::identity::JobId;
+use crate::jobs::sequence::Host;
+use crate::jobs::task::Task;
 use crate::planted::planted;
 use crate::records::callback::CallbackRecord;
 use crate::records::job::JobError;
@@ -8,8 +10,9 @@ use crate::records::layout::Layout;
 use crate::store::encode;
 use crate::store::key::Key;
 use crate::store::transaction::{CommitOutcome, Transaction, TransactionId, Version};
-use crate::time::Time;
 use std::time::Duration;
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Creates a callback's record, and changes it once if its job is not taken.
 #[derive(Debug)]
@@ -19,15 +22,10 @@ pub struct CallbackWriter {
     id: TransactionId,
     timeout: Duration,
     cleanup_timeout: Duration,
-    is_refused: bool,
-    /// Of the current write, from its first attempt on.
-    deadline: Option<Time>,
     attempts: u32,
 }
 
 impl CallbackWriter {
-    pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-
     /// The creation is tried for `timeout`, and the change for `cleanup_timeout`. `id` must be
     /// unique; the ids of the transactions are `<id>/<number>`.
     #[must_use]
@@ -45,44 +43,54 @@ impl CallbackWriter {
             id,
             timeout,
             cleanup_timeout,
-            is_refused: false,
-            deadline: None,
             attempts: 0,
         }
     }
 
-    /// The job was not taken. The next write adds this error, or without one deletes the record.
-    pub(crate) fn refuse(&mut self, error: Option<JobError>) {
+    pub(in crate::jobs) async fn create<T: Task>(&mut self, host: &Host<T>) -> Result<(), String> {
+        let creation = Transaction::new(self.id.clone());
+        let creation = creation.create(self.key.clone(), encode(&self.record));
+        self.write(host, creation, self.timeout).await
+    }
+
+    /// The job was not taken: adds this error to the record, or without one deletes the record.
+    pub(in crate::jobs) async fn refuse<T: Task>(
+        &mut self,
+        host: &Host<T>,
+        error: Option<JobError>,
+    ) -> Result<(), String> {
         self.record.refusal = error;
-        self.is_refused = true;
-        self.timeout = self.cleanup_timeout;
-        self.deadline = None;
-    }
-
-    /// The next attempt of the current write.
-    pub(crate) fn transaction(&mut self, now: Time) -> Transaction {
-        self.deadline.get_or_insert(now.after(self.timeout));
-        self.attempts = self.attempts.saturating_add(1);
-        let id = TransactionId(format!("{}/{}", self.id.0, self.attempts));
-        let transaction = Transaction::new(id);
-        let key = self.key.clone();
-        match (self.is_refused, &self.record.refusal) {
-            (false, _) => transaction.create(key, encode(&self.record)),
-            (true, Some(_)) => transaction.put(key, encode(&self.record), Version(0)),
-            (true, None) => transaction.delete(key, Version(0)),
-        }
-    }
-
-    /// The result of the current write; `None` if it is to be tried again. A failed guard means that
-    /// an earlier attempt has committed, or that delivery has begun, so no read is needed (W4).
-    pub(crate) fn result(&self, now: Time, outcome: CommitOutcome) -> Option<Result<(), String>> {
-        planted!(UnknownCallbackStored if outcome == CommitOutcome::Unknown => return Some(Ok(())));
-        let reason = match outcome {
-            CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. } => return Some(Ok(())),
-            CommitOutcome::NotSent { reason } => reason,
-            CommitOutcome::Unknown => "no response".to_owned(),
+        let change = Transaction::new(self.id.clone());
+        let change = match self.record.refusal {
+            Some(_) => change.put(self.key.clone(), encode(&self.record), Version(0)),
+            None => change.delete(self.key.clone(), Version(0)),
         };
-        let is_late = self.deadline.is_some_and(|deadline| now >= deadline);
-        is_late.then_some(Err(reason))
+        self.write(host, change, self.cleanup_timeout).await
+    }
+
+    /// A failed guard means that an earlier attempt has committed, or that delivery has begun, so no
+    /// read is needed (W4).
+    async fn write<T: Task>(
+        &mut self,
+        host: &Host<T>,
+        mut transaction: Transaction,
+        timeout: Duration,
+    ) -> Result<(), String> {
+        let deadline = host.now().after(timeout);
+        loop {
+            self.attempts = self.attempts.saturating_add(1);
+            transaction.id = TransactionId(format!("{}/{}", self.id.0, self.attempts));
+            let outcome = host.commit(transaction.clone()).await;
+            planted!(UnknownCallbackStored if outcome == CommitOutcome::Unknown => return Ok(()));
+            let reason = match outcome {
+                CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. } => return Ok(()),
+                CommitOutcome::NotSent { reason } => reason,
+                CommitOutcome::Unknown => "no response".to_owned(),
+            };
+            if host.now() >= deadline {
+                return Err(reason);
+            }
+            host.wait(RETRY_INTERVAL).await;
+        }
     }
 }

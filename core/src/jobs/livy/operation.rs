@@ -6,16 +6,14 @@ use super::actions::{Acting, Action};
 use super::creation::{Creation, NewObject};
 use super::report::{Report, State};
 use super::writer::Writer;
-use crate::jobs::task::{Reply, Step, Task};
+use crate::jobs::sequence::{Host, Sequence};
 use crate::records::layout::Layout;
 use crate::records::livy::{ObjectId, ObjectRecord};
 use crate::store::RecordError;
 use crate::store::transaction::{
-    CommitOutcome, Query, ReadOutcome, Snapshot, TRANSACTION_BYTES_MAX, Transaction,
+    CommitOutcome, Query, Snapshot, TRANSACTION_BYTES_MAX, Transaction,
 };
-use crate::time::Time;
 use std::convert::Infallible;
-use std::fmt::Debug;
 use std::time::Duration;
 
 /// The pause after a commit that conflicted or had an unknown outcome.
@@ -56,7 +54,7 @@ impl From<RecordError> for OperationError {
 }
 
 /// The decisions of one kind of request.
-pub(super) trait Decide: Debug + Send + Sync {
+pub(super) trait Decide {
     /// The next read.
     fn query(&self, layout: &Layout) -> Query;
 
@@ -83,25 +81,13 @@ pub(super) enum Decision {
 }
 
 /// The task that carries out one request, with retries.
-#[derive(Debug)]
-pub struct Operation {
-    writer: Writer,
-    request: Box<dyn Decide>,
-    timeout: Duration,
-    deadline: Option<Time>,
-    /// The outcome if the transaction in flight commits.
-    pending: Option<Box<Report>>,
-    /// Whether one of its transactions has committed, or may have.
-    has_written: bool,
-}
-
-type Next = Step<Infallible, Result<Report, OperationError>>;
+pub type Operation = Sequence<Infallible, Infallible, Result<Report, OperationError>>;
 
 impl Operation {
     /// Creates a batch or a session with one commit, from which any server can launch it.
     #[must_use]
     pub fn create(writer: Writer, object: NewObject, timeout: Duration) -> Self {
-        Self::new(writer, Box::new(Creation::new(object)), timeout)
+        Self::of(|host| run(host, writer, Creation::new(object), timeout))
     }
 
     /// Acts on an object. `known` is any earlier version of its record, and saves a read.
@@ -113,85 +99,54 @@ impl Operation {
         action: Action,
         timeout: Duration,
     ) -> Self {
-        Self::new(writer, Box::new(Acting::new(id, known, action)), timeout)
-    }
-
-    fn new(writer: Writer, request: Box<dyn Decide>, timeout: Duration) -> Self {
-        Self {
-            writer,
-            request,
-            timeout,
-            deadline: None,
-            pending: None,
-            has_written: false,
-        }
-    }
-
-    fn read(&self) -> Next {
-        Step::Read(self.request.query(&self.writer.layout))
-    }
-
-    /// Continues with `next`, or fails for this reason if the timeout has passed.
-    fn unless_late(&self, is_late: bool, reason: &str, next: Next) -> Next {
-        Step::Done(Err(match is_late {
-            false => return next,
-            true if self.request.is_in_progress() => OperationError::InProgress,
-            true if self.has_written => OperationError::Unknown,
-            true => OperationError::Unavailable(reason.to_owned()),
-        }))
-    }
-
-    fn decide(&mut self, found: &Snapshot, is_late: bool) -> Next {
-        let conflict = "concurrent changes conflict";
-        match self.request.decide(found, &mut self.writer) {
-            Ok(Decision::ReadMore) => self.unless_late(is_late, conflict, self.read()),
-            Ok(Decision::Pause) => self.unless_late(is_late, conflict, Step::Wait(PAUSE)),
-            Ok(Decision::Commit(transaction, report)) => {
-                self.pending = report;
-                Step::Commit(transaction)
-            }
-            Ok(Decision::Done(report)) => Step::Done(Ok(*report)),
-            Err(error) => Step::Done(Err(error)),
-        }
-    }
-
-    fn committed(&mut self, outcome: CommitOutcome, is_late: bool) -> Next {
-        let (reason, pause) = match (outcome, self.pending.take()) {
-            (CommitOutcome::Committed { .. }, Some(report)) => return Step::Done(Ok(*report)),
-            (CommitOutcome::Committed { .. }, None) => {
-                self.has_written = true;
-                return self.read();
-            }
-            (CommitOutcome::Refused { .. }, _) => {
-                ("concurrent changes conflict".to_owned(), CONFLICT_PAUSE)
-            }
-            (CommitOutcome::NotSent { reason }, _) => (reason, PAUSE),
-            (CommitOutcome::Unknown, _) => {
-                self.has_written = true;
-                self.request.doubt();
-                (String::new(), CONFLICT_PAUSE)
-            }
-        };
-        self.unless_late(is_late, &reason, Step::Wait(pause))
+        Self::of(|host| run(host, writer, Acting::new(id, known, action), timeout))
     }
 }
 
-impl Task for Operation {
-    type Request = Infallible;
-    type Response = Infallible;
-    type Outcome = Result<Report, OperationError>;
-
-    fn next(&mut self, now: Time, reply: Reply<Infallible>) -> Next {
-        let is_late = now >= *self.deadline.get_or_insert(now.after(self.timeout));
-        match reply {
-            Reply::Resumed => self.read(),
-            Reply::Read(outcome) => match outcome {
-                ReadOutcome::Snapshot(found) => self.decide(&found, is_late),
-                ReadOutcome::Failed { reason } => {
-                    self.unless_late(is_late, &reason, Step::Wait(PAUSE))
+async fn run(
+    host: Host<Operation>,
+    mut writer: Writer,
+    mut request: impl Decide,
+    timeout: Duration,
+) -> Result<Report, OperationError> {
+    let deadline = host.now().after(timeout);
+    let conflict = || "concurrent changes conflict".to_owned();
+    // Whether one of its transactions has committed, or may have.
+    let mut has_written = false;
+    loop {
+        let decision = match host.read(request.query(&writer.layout)).await {
+            Ok(found) => Ok(request.decide(&found, &mut writer)?),
+            Err(reason) => Err(reason),
+        };
+        let (reason, pause) = match decision {
+            Err(reason) => (reason, Some(PAUSE)),
+            Ok(Decision::ReadMore) => (conflict(), None),
+            Ok(Decision::Pause) => (conflict(), Some(PAUSE)),
+            Ok(Decision::Done(report)) => return Ok(*report),
+            Ok(Decision::Commit(write, report)) => match (host.commit(write).await, report) {
+                (CommitOutcome::Committed { .. }, Some(report)) => return Ok(*report),
+                (CommitOutcome::Committed { .. }, None) => {
+                    has_written = true;
+                    continue;
+                }
+                (CommitOutcome::Refused { .. }, _) => (conflict(), Some(CONFLICT_PAUSE)),
+                (CommitOutcome::NotSent { reason }, _) => (reason, Some(PAUSE)),
+                (CommitOutcome::Unknown, _) => {
+                    has_written = true;
+                    request.doubt();
+                    (String::new(), Some(CONFLICT_PAUSE))
                 }
             },
-            Reply::Committed(outcome) => self.committed(outcome, is_late),
+        };
+        if host.now() >= deadline {
+            return Err(match (request.is_in_progress(), has_written) {
+                (true, _) => OperationError::InProgress,
+                (false, true) => OperationError::Unknown,
+                (false, false) => OperationError::Unavailable(reason),
+            });
+        }
+        if let Some(pause) = pause {
+            host.wait(pause).await;
         }
     }
 }

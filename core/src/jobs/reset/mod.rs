@@ -4,12 +4,10 @@ mod stop;
 
 pub use stop::{ContextStop, Deletion, DeletionResponse, NotEnded, StopPolicy};
 
-use crate::jobs::task::{Reply, Step, Task};
+use crate::jobs::sequence::{Host, Sequence};
 use crate::planted::planted;
 use crate::records::context::ContextRecord;
 use crate::records::grants::{Grantee, Principal};
-use crate::time::Time;
-use std::mem::take;
 
 /// Whether the client waits for a reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,12 +40,7 @@ pub enum ResetResponse {
 }
 
 /// The task of one reset. It ends with the names of the contexts that are not known to have ended.
-#[derive(Debug)]
-pub struct Reset {
-    mode: ResetMode,
-    stops: Vec<ContextStop>,
-    remaining: Vec<String>,
-}
+pub type Reset = Sequence<ResetRequest, ResetResponse, Vec<String>>;
 
 impl Reset {
     /// Well below the limit of open context operations (C6).
@@ -66,12 +59,20 @@ impl Reset {
             .filter(|(context, _)| !context.state.is_final() && !context.is_spare())
             .filter(|(_, owner)| may_reset(caller, owner))
             .map(|(context, _)| ContextStop::new(context, policy.clone()));
-        Self {
-            mode,
-            stops: stops.collect(),
-            remaining: Vec::new(),
-        }
+        Self::of(|host| reset(host, stops.collect(), mode))
     }
+}
+
+async fn reset(host: Host<Reset>, stops: Vec<ContextStop>, mode: ResetMode) -> Vec<String> {
+    let ResetResponse::Stopped(outcomes) = host.request(ResetRequest::Stop(stops)).await else {
+        unreachable!("the host responds with the outcomes of the stops");
+    };
+    planted!(ResetStartsNothing => let mode = ResetMode::Background);
+    if mode == ResetMode::Sync {
+        host.request(ResetRequest::StartConfigured).await;
+    }
+    let remaining = outcomes.into_iter().filter_map(Result::err);
+    remaining.map(|context| context.name).collect()
 }
 
 /// Whether this caller's reset covers a context or data file of this owner. One member's reset
@@ -80,25 +81,4 @@ impl Reset {
 pub fn may_reset(caller: &dyn Principal, owner: &Grantee) -> bool {
     planted!(ResetsAllUsers => return true);
     caller.is_administrator() || matches!(owner, Grantee::User(user) if caller.is_user(user))
-}
-
-impl Task for Reset {
-    type Request = ResetRequest;
-    type Response = ResetResponse;
-    type Outcome = Vec<String>;
-
-    fn next(&mut self, _: Time, reply: Reply<ResetResponse>) -> Step<ResetRequest, Vec<String>> {
-        let Reply::Response(response) = reply else {
-            return Step::Request(ResetRequest::Stop(take(&mut self.stops)));
-        };
-        if let ResetResponse::Stopped(outcomes) = response {
-            let remaining = outcomes.into_iter().filter_map(Result::err);
-            self.remaining = remaining.map(|context| context.name).collect();
-            planted!(ResetStartsNothing => self.mode = ResetMode::Background);
-            if self.mode == ResetMode::Sync {
-                return Step::Request(ResetRequest::StartConfigured);
-            }
-        }
-        Step::Done(take(&mut self.remaining))
-    }
 }

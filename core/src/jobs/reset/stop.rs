@@ -1,14 +1,13 @@
 //! The stop of one context in a reset: a deletion, and the wait for the context's end.
 
 use crate::identity::ContextId;
-use crate::jobs::task::{Reply, Step, Task, found};
+use crate::jobs::sequence::{Host, Sequence};
 use crate::output::Answer;
 use crate::planted::planted;
 use crate::records::call::CallOutcome;
 use crate::records::context::ContextRecord;
 use crate::records::layout::Layout;
-use crate::store::transaction::{Query, Snapshot};
-use crate::time::Time;
+use crate::store::transaction::Query;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -63,99 +62,53 @@ pub struct NotEnded {
 }
 
 /// The task that stops one context.
-#[derive(Debug)]
-pub struct ContextStop {
-    deletion: Deletion,
-    policy: StopPolicy,
-    /// Once the deletion is requested.
-    deadline: Option<Time>,
-    /// Of the current poll.
-    read_deadline: Option<Time>,
-}
-
-type Next = Step<Deletion, Result<(), NotEnded>>;
+pub type ContextStop = Sequence<Deletion, DeletionResponse, Result<(), NotEnded>>;
 
 impl ContextStop {
     pub(super) fn new(context: &ContextRecord, policy: StopPolicy) -> Self {
-        Self {
-            deletion: Deletion {
-                name: context.name.clone(),
-                pin: context.id.clone(),
-            },
-            policy,
-            deadline: None,
-            read_deadline: None,
-        }
-    }
-
-    fn answered(&mut self, now: Time, answer: &Answer) -> Next {
-        match answer {
-            Answer::Call(CallOutcome::ContextStopped { .. } | CallOutcome::ContextNotFound) => {
-                Step::Done(Ok(()))
-            }
-            Answer::Call(CallOutcome::StopInProgress { .. })
-            | Answer::CallInProgress { .. }
-            | Answer::Unknown => {
-                planted!(ResetDoesNotWait => return Step::Done(Ok(())));
-                self.poll(now)
-            }
-            _ => self.fail(),
-        }
-    }
-
-    fn poll(&mut self, now: Time) -> Next {
-        if self.read_deadline.is_none() {
-            let is_late = has_passed(self.deadline, now);
-            planted!(ResetWaitsForever => let is_late = false);
-            if is_late {
-                return self.fail();
-            }
-            self.read_deadline = Some(now.after(self.policy.read_timeout));
-        }
-        let key = self.policy.layout.context(&self.deletion.pin);
-        Step::Read(Query::keys([key]))
-    }
-
-    fn polled(&mut self, now: Time, found: Option<Snapshot>) -> Next {
-        let key = self.policy.layout.context(&self.deletion.pin);
-        match found {
-            // The record moves to the history when the context ends.
-            Some(found) if !found.records.contains_key(&key) => Step::Done(Ok(())),
-            Some(_) => {
-                self.read_deadline = None;
-                Step::Wait(POLL_INTERVAL)
-            }
-            None if has_passed(self.read_deadline, now) => self.fail(),
-            None => Step::Wait(READ_RETRY_INTERVAL),
-        }
-    }
-
-    fn fail(&self) -> Next {
-        let name = self.deletion.name.clone();
-        Step::Done(Err(NotEnded { name }))
+        let deletion = Deletion {
+            name: context.name.clone(),
+            pin: context.id.clone(),
+        };
+        Self::of(|host| stop(host, deletion, policy))
     }
 }
 
-fn has_passed(deadline: Option<Time>, now: Time) -> bool {
-    deadline.is_some_and(|deadline| now >= deadline)
-}
-
-impl Task for ContextStop {
-    type Request = Deletion;
-    type Response = DeletionResponse;
-    type Outcome = Result<(), NotEnded>;
-
-    fn next(&mut self, now: Time, reply: Reply<DeletionResponse>) -> Next {
-        if self.deadline.is_none() {
-            self.deadline = Some(now.after(self.policy.timeout));
-            return Step::Request(self.deletion.clone());
+async fn stop(
+    host: Host<ContextStop>,
+    deletion: Deletion,
+    policy: StopPolicy,
+) -> Result<(), NotEnded> {
+    let deadline = host.now().after(policy.timeout);
+    planted!(ResetWaitsForever => let deadline = deadline.after(Duration::MAX));
+    let key = policy.layout.context(&deletion.pin);
+    let name = deletion.name.clone();
+    let DeletionResponse::Answered(answer) = host.request(deletion).await else {
+        // Only an operator can free a full disk.
+        return Err(NotEnded { name });
+    };
+    match answer {
+        Answer::Call(CallOutcome::ContextStopped { .. } | CallOutcome::ContextNotFound) => {
+            return Ok(());
         }
-        match reply {
-            Reply::Response(DeletionResponse::Answered(answer)) => self.answered(now, &answer),
-            // Only an operator can end that.
-            Reply::Response(DeletionResponse::DiskFull) => self.fail(),
-            Reply::Read(outcome) => self.polled(now, found(outcome)),
-            Reply::Resumed | Reply::Committed(_) => self.poll(now),
-        }
+        Answer::Call(CallOutcome::StopInProgress { .. })
+        | Answer::CallInProgress { .. }
+        | Answer::Unknown => {}
+        _ => return Err(NotEnded { name }),
     }
+    planted!(ResetDoesNotWait => return Ok(()));
+    while host.now() < deadline {
+        let read_deadline = host.now().after(policy.read_timeout);
+        loop {
+            match host.read(Query::keys([key.clone()])).await {
+                Ok(found) if found.records.contains_key(&key) => break,
+                // The record moves to the history when the context ends.
+                Ok(_) => return Ok(()),
+                Err(_) if host.now() >= read_deadline => return Err(NotEnded { name }),
+                Err(_) => host.wait(READ_RETRY_INTERVAL).await,
+            }
+        }
+        host.wait(POLL_INTERVAL).await;
+    }
+    Err(NotEnded { name })
 }

@@ -221,6 +221,7 @@ impl Visit<'_> for Survey<'_> {
                 Expr::Call(call) => &call.attrs,
                 Expr::MethodCall(call) => &call.attrs,
                 Expr::Try(call) => &call.attrs,
+                Expr::Await(call) => &call.attrs,
                 Expr::Assign(assignment) => &assignment.attrs,
                 Expr::Binary(assignment) => &assignment.attrs,
                 _ => return visit::visit_stmt(self, statement),
