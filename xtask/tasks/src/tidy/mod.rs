@@ -1,5 +1,6 @@
 //! `tidy`: the rules of the repository that no compiler knows.
 
+mod citations;
 mod connections;
 mod crates;
 mod directions;
@@ -116,6 +117,7 @@ fn check(root: &Path) -> Result<Vec<Complaint>> {
             text: fs::read_to_string(root.join(name))?,
         });
     }
+    complaints.extend(citations::check(root, sources.iter().chain(&top))?);
     let pages = sources.iter().chain(&top);
     let pages: Vec<&Source> = pages.filter(|s| s.path.ends_with(".md")).collect();
     for page in &pages {
