@@ -5,15 +5,18 @@ use super::run::{cores, stop_flag};
 use super::site_config::SiteConfig;
 use super::{Exit, note, say, say_json};
 use crate::backend::HarnessFault;
+use crate::backend::direct::Direct;
 use crate::classic;
 use crate::judge::Verdict;
 use crate::lab::variant::{CLASSIC, Run, Site, Variant, applied};
+use crate::run::build_id::BuildId;
+use crate::run::failure_file;
+use crate::run::origin::Origin;
 use crate::run::report::plain;
 use crate::run::runner::run_all;
-use crate::run::suite::write_schedule;
 use crate::schedule::check::check;
 use crate::schedule::model::Schedule;
-use anyhow::{Context as _, Error, Result, bail};
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use doyen_core::config::Strategy;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -220,7 +223,7 @@ impl Experiment {
         let name: String = plain(&variant.name).chars().take(40).collect();
         let name = format!("{number}-{name}-{}.toml", plain(label));
         let file = self.folder.join("schedules").join(name);
-        write_schedule(&file, &schedule).map_err(Error::msg)?;
+        failure_file::write(&file, &schedule, &Origin::record(&Direct, &schedule))?;
         Ok(format!("doyen-sim replay {}", quoted(&file)))
     }
 
@@ -244,6 +247,7 @@ impl Experiment {
         summary["undecided"] = json!(undecided);
         summary["errors"] = json!(errors);
         summary["interrupted"] = json!(self.interrupted);
+        summary["build"] = json!(BuildId::current());
         self.write("summary.json", format!("{summary:#}\n"))?;
         if self.json {
             say_json(&summary);

@@ -6,7 +6,9 @@ use super::{Outcome, ended, note, recordings};
 use crate::explain::page;
 use crate::explain::record::Recorder;
 use crate::judge::Verdict;
+use crate::run::failure_file;
 use crate::run::measured::measured;
+use crate::run::origin::Origin;
 use crate::run::report::{Standing, plain, standing};
 use crate::run::trial::recorded;
 use anyhow::Context as _;
@@ -28,7 +30,7 @@ pub(super) fn run(options: &Options) -> Outcome {
     if let Some(recordings) = options.recordings.open(&options.subject)? {
         return recordings.explain(options.output.as_deref());
     }
-    let (suite, schedule) = options.subject.read()?;
+    let (suite, schedule, _) = options.subject.read()?;
     if schedule.is_classic() {
         return Err(only_replayed(
             &schedule,
@@ -50,6 +52,9 @@ pub(super) fn run(options: &Options) -> Outcome {
     let mut picture = recorder.finish(violation.as_ref());
     if let (None, Standing::Failed(why) | Standing::Undecided(why)) = (&violation, &standing) {
         picture.remark.clone_from(why);
+    }
+    if standing != Standing::AsExpected {
+        picture.schedule = failure_file::text(&schedule, &Origin::record(&*engine, &schedule))?;
     }
     let causes = picture.items.iter().filter(|item| item.in_slice).count();
     let text = page::html(&picture)?;

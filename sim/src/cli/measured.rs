@@ -7,13 +7,19 @@ use crate::classic;
 use crate::judge::Verdict;
 use crate::run::measured::{Measured, amount, measured};
 use crate::run::report::{Standing, standing};
+use crate::run::reproduction::Reproduction;
 use crate::run::trial::alone;
 use crate::schedule::measures::{Amount, Measure};
 use crate::schedule::model::Schedule;
 use anyhow::anyhow;
 use serde_json::{Map, Value, json};
 
-pub(super) fn replay(engine: &(dyn Backend + Sync), schedule: &Schedule, json: bool) -> Outcome {
+pub(super) fn replay(
+    engine: &(dyn Backend + Sync),
+    schedule: &Schedule,
+    reproduction: Option<&Reproduction>,
+    json: bool,
+) -> Outcome {
     let run = alone(engine, || measured(engine, schedule, None))?;
     let standing = standing(schedule, &Ok(run.trial.clone()));
     let verdict = match &run.trial.verdict {
@@ -35,6 +41,7 @@ pub(super) fn replay(engine: &(dyn Backend + Sync), schedule: &Schedule, json: b
             "as_expected": standing == Standing::AsExpected,
             "events": run.trial.events,
             "measures": Value::Object(Map::from_iter(measures)),
+            "reproduction": reproduction,
         }));
     } else {
         print_history(schedule, &run);

@@ -23,8 +23,9 @@ mod unknown;
 
 use crate::backend::Backend;
 use crate::backend::direct::Direct;
+use crate::run::failure_file::{self, Header};
 use crate::run::report::Standing;
-use crate::run::suite::{Suite, read_schedule};
+use crate::run::suite::Suite;
 use crate::schedule::check::SEED_MAX;
 use crate::schedule::format::rules_mismatch;
 use crate::schedule::generate::generate;
@@ -75,6 +76,9 @@ enum Verb {
     /// Ctrl-C stops early and reports the schedules that have run.
     Run(run::Options),
     /// Run one schedule again, or replay the flight recordings of real servers.
+    ///
+    /// For a failure file it also prints `same run`, `same violation` or `not reproduced`, and which
+    /// commit and flags give the saved run. The exit code depends only on the new run.
     ///
     /// Recordings come from `doyen server --record`. Give files or folders: the decisions of all are
     /// printed in the order of time, and checked against what the servers decided.
@@ -241,12 +245,17 @@ fn suite_of(file: Option<&Path>) -> Result<Suite> {
 /// The schedule in a file, the one that a seed generates under a suite's profile, or the one that a
 /// suite's corpus has under this name.
 fn schedule_of(what: &str, suite: &Suite) -> Result<Schedule> {
+    schedule_with_header(what, suite).map(|(schedule, _)| schedule)
+}
+
+/// The same, with the header if it is a failure file.
+fn schedule_with_header(what: &str, suite: &Suite) -> Result<(Schedule, Option<Header>)> {
     // Generated schedules are named after their seed.
     if let Ok(seed) = what.strip_prefix("seed-").unwrap_or(what).parse::<u64>() {
         if seed > SEED_MAX {
             bail!("seed `{what}` is too large: the largest is {SEED_MAX}");
         }
-        return Ok(generate(seed, &suite.profile().map_err(Error::msg)?));
+        return Ok((generate(seed, &suite.profile().map_err(Error::msg)?), None));
     }
     let file = Path::new(what);
     let named = if file.exists() {
@@ -255,14 +264,21 @@ fn schedule_of(what: &str, suite: &Suite) -> Result<Schedule> {
         suite.named().map_err(Error::msg)?
     };
     let named = named.into_iter().find(|schedule| schedule.name == what);
-    let schedule = named.map_or_else(|| read_schedule(file).map_err(Error::msg), Ok)?;
+    let (schedule, header) = match named {
+        Some(schedule) => (schedule, Ok(None)),
+        None => failure_file::read(file).map(|file| (file.schedule, file.header))?,
+    };
+    let header = header.unwrap_or_else(|error| {
+        note(&format!("{what}: {error:#}"));
+        None
+    });
     remark(what, &schedule);
     if let Expect::Waiting(why) = &schedule.expect {
         note(&format!(
             "{what}: it waits ({why}), so this run does not test its story"
         ));
     }
-    Ok(schedule)
+    Ok((schedule, header))
 }
 
 /// Warns if a schedule may not run as intended: another rules version, or unknown keys.

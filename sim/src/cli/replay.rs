@@ -4,12 +4,16 @@ use super::measured;
 use super::recordings::{self, Listing};
 use super::subject::Subject;
 use super::{Exit, Outcome, ended, note, say_json};
+use crate::backend::Backend;
 use crate::judge::Verdict;
+use crate::run::origin::Origin;
 use crate::run::report::{Standing, counted, standing};
-use crate::run::trial::{alone, recorded};
+use crate::run::reproduction::Reproduction;
+use crate::run::trial::{Trial, alone, recorded};
 use crate::schedule::format;
+use crate::schedule::model::Schedule;
 use crate::trace::seen::{Seen, Sink, TaskSeen};
-use crate::trace::trail::Tracker;
+use crate::trace::trail::{Tracker, Trail};
 use anyhow::bail;
 use clap::Args;
 use doyen_core::time::Time;
@@ -80,7 +84,7 @@ pub(super) fn run(options: &Options) -> Outcome {
         }
         return recordings.replay(options.listing());
     }
-    let (suite, mut schedule) = options.subject.read()?;
+    let (suite, mut schedule, mut header) = options.subject.read()?;
     if options.classic && !schedule.is_classic() {
         schedule.set_classic();
         measured::note_ignored(&schedule.name, &schedule);
@@ -90,21 +94,51 @@ pub(super) fn run(options: &Options) -> Outcome {
         return Ok(Exit::Passed);
     }
     let engine = options.subject.engine(&suite)?;
-    // A trace is Doyen's, and is not measured.
-    if schedule.is_classic() || (schedule.is_measured() && !options.trace) {
-        return measured::replay(&*engine, &schedule, options.json);
+    // `--trace` is for Doyen, and ignores measures. The saved run did not, so it gets a run of its own.
+    let mut reproduction = header
+        .take_if(|_| schedule.is_measured())
+        .map(|header| Reproduction::new(header, Origin::record(&*engine, &schedule)));
+    let outcome = if schedule.is_classic() || (schedule.is_measured() && !options.trace) {
+        measured::replay(&*engine, &schedule, reproduction.as_ref(), options.json)
+    } else {
+        alone(&*engine, || {
+            let (result, trail) = traced(options, &*engine, &schedule);
+            if let Some(header) = header {
+                let origin = Origin::new(engine.name(), &schedule, &result, Some(trail.hash()));
+                reproduction = Some(Reproduction::new(header, origin));
+            }
+            report(options, &schedule, &result, &trail, reproduction.as_ref())
+        })
+    };
+    if let Some(reproduction) = reproduction {
+        note(&reproduction.to_string());
     }
-    let (result, trail) = alone(&*engine, || {
-        let lines = || BufWriter::new(io::stdout().lock());
-        let mut tracer = Tracer {
-            tracker: Tracker::default(),
-            lines: options.trace.then(lines),
-        };
-        let result = recorded(&*engine, &schedule, &mut tracer);
-        (result.map_err(|fault| fault.0), tracer.tracker.trail())
-    });
-    let standing = standing(&schedule, &result);
-    if let Ok(trial) = &result {
+    outcome
+}
+
+fn traced(
+    options: &Options,
+    engine: &dyn Backend,
+    schedule: &Schedule,
+) -> (Result<Trial, String>, Trail) {
+    let lines = || BufWriter::new(io::stdout().lock());
+    let mut tracer = Tracer {
+        tracker: Tracker::default(),
+        lines: options.trace.then(lines),
+    };
+    let result = recorded(engine, schedule, &mut tracer);
+    (result.map_err(|fault| fault.0), tracer.tracker.trail())
+}
+
+fn report(
+    options: &Options,
+    schedule: &Schedule,
+    result: &Result<Trial, String>,
+    trail: &Trail,
+    reproduction: Option<&Reproduction>,
+) -> Outcome {
+    let standing = standing(schedule, result);
+    if let Ok(trial) = result {
         let verdict = match &trial.verdict {
             Verdict::Pass => "pass".to_owned(),
             Verdict::Violation(violation) => format!(
@@ -130,6 +164,7 @@ pub(super) fn run(options: &Options) -> Outcome {
                 "trace": format!("{:016x}", trail.hash()),
                 "observations": trail.length(),
                 "sometimes": counted(&trial.sometimes),
+                "reproduction": reproduction,
             }));
         }
     }

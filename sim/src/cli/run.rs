@@ -7,7 +7,9 @@ use super::{
 };
 use crate::backend::Backend;
 use crate::fnv::fnv;
+use crate::run::build_id::BuildId;
 use crate::run::manifest::{Manifest, Stop, Totals, version};
+use crate::run::origin::Origin;
 use crate::run::report::{Counts, Report, Tried, summary};
 use crate::run::runner::run_all;
 use crate::run::suite::{Suite, Work, swept};
@@ -104,6 +106,7 @@ pub(super) fn run(options: &Options) -> Outcome {
     let work = work_of(options, &suite, seeds.clone())?;
     let mut manifest = Manifest {
         version: version(),
+        build: Some(BuildId::current()),
         suite: suite.name.clone(),
         suite_hash: suite_hash(&suite, &judged, &work),
         judged,
@@ -172,16 +175,19 @@ fn run_work(
         |number| {
             let schedule = work.schedule(number)?;
             let result = tried(engine, &schedule);
-            Some((schedule, result))
+            let tried = (schedule, result);
+            Some((Origin::of_failure(engine, &tried), tried))
         },
-        |number, tried: Option<Tried>| {
+        |number, tried: Option<(Option<Origin>, Tried)>| {
             let is_named = number < named_count(work);
             let totals = if is_named {
                 &mut manifest.named
             } else {
                 &mut manifest.generated
             };
-            let added = tried.map_or(Ok(None), |tried| report.add_to(totals, &tried, is_named));
+            let added = tried.map_or(Ok(None), |(origin, tried)| {
+                report.add_to(totals, &tried, origin, is_named)
+            });
             let counts = report.counts();
             let is_printed = failures(counts) <= FAILURES_PRINTED_MAX;
             stop = added.map(|text| observe(counts, text.as_deref().filter(|_| is_printed)));

@@ -7,8 +7,9 @@ use crate::backend::Backend;
 use crate::judge::Verdict;
 use crate::oracle::Violation;
 use crate::run::expectation::Unmet;
+use crate::run::failure_file;
+use crate::run::origin::Origin;
 use crate::run::report::{plain, standing};
-use crate::run::suite::write_schedule;
 use crate::run::trial::tried;
 use crate::schedule::fairness;
 use crate::schedule::model::{Expect, Schedule};
@@ -37,7 +38,7 @@ pub(super) struct Options {
 }
 
 pub(super) fn run(options: &Options) -> Outcome {
-    let (suite, schedule) = options.subject.read()?;
+    let (suite, schedule, _) = options.subject.read()?;
     let engine = options.subject.engine(&suite)?;
     let Some(violation) = violation(&*engine, &schedule)? else {
         let name = &schedule.name;
@@ -58,7 +59,7 @@ pub(super) fn run(options: &Options) -> Outcome {
     smallest.expect = Expect::Pass;
     let found = self::violation(&*engine, &smallest)?.context("the shrunk schedule passes")?;
     smallest.story = story::tell(&smallest, &found);
-    write_schedule(&file, &smallest).map_err(Error::msg)?;
+    failure_file::write(&file, &smallest, &Origin::record(&*engine, &smallest))?;
     say(&story::test(&smallest));
     note(&format!(
         "{}\n{} runs in {:.1} s: faults {} → {}, requests {} → {}, servers {} → {}{}\nsaved to {}",

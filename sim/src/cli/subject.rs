@@ -1,8 +1,9 @@
 //! The arguments that `replay`, `shrink` and `explain` share: a schedule and a backend.
 
 use super::site_config::{require_seed, suite_with};
-use super::{BackendName, backend_name, backend_of, plant, schedule_of};
+use super::{BackendName, backend_name, backend_of, plant, schedule_with_header};
 use crate::backend::Backend;
+use crate::run::failure_file::Header;
 use crate::run::suite::Suite;
 use crate::schedule::model::Schedule;
 use anyhow::Result;
@@ -30,12 +31,12 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    /// The suite, and the schedule. The suite is read once: its file may be a pipe.
-    pub(super) fn read(&self) -> Result<(Suite, Schedule)> {
+    /// The suite, the schedule and its header. The suite is read once: its file may be a pipe.
+    pub(super) fn read(&self) -> Result<(Suite, Schedule, Option<Header>)> {
         require_seed(&self.what, self.config.as_deref())?;
         let suite = suite_with(self.suite.as_deref(), self.config.as_deref())?;
-        let schedule = schedule_of(&self.what, &suite)?;
-        Ok((suite, schedule))
+        let (schedule, header) = schedule_with_header(&self.what, &suite)?;
+        Ok((suite, schedule, header))
     }
 
     /// The subject as a path, which may be that of a flight recording.

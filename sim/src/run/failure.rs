@@ -87,7 +87,7 @@ fn command(program: &str, backend: &str, file: &str) -> String {
 }
 
 /// A text as one word of a POSIX shell.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     let is_safe = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
     if text.chars().all(is_safe) {
         return text.to_owned();

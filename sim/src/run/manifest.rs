@@ -1,6 +1,7 @@
 //! What a report says about the run that wrote it: enough to join shards, and to tell which belong
 //! together. It is `run` in `summary.json`.
 
+use super::build_id::BuildId;
 use super::report::{Standing, Tried};
 use crate::coverage::CoveragePoint;
 use crate::coverage::checks::Checks;
@@ -19,6 +20,8 @@ const FULL_COVERAGE_FROM: u64 = 10_000;
 pub(crate) struct Manifest {
     /// See [`version`].
     pub(crate) version: String,
+    /// `None` in the report of a build that did not identify itself.
+    pub(crate) build: Option<BuildId>,
     /// The suite's name.
     pub(crate) suite: String,
     /// A hash of the suite's profile, named schedules and required coverage.

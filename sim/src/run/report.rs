@@ -1,15 +1,16 @@
 //! The report of many trials: their counts, the failing schedules, JUnit and a JSON summary.
 
 use super::failure::{Failure, FailureKind, portable_command};
+use super::failure_file;
 use super::manifest::Totals;
-use super::suite::write_schedule;
+use super::origin::Origin;
 use super::trial::Trial;
 use crate::backend::Backend;
 use crate::backend::direct::Direct;
 use crate::coverage::{Counters, CoveragePoint};
 use crate::judge::Verdict;
 use crate::schedule::model::{Expect, Schedule};
-use anyhow::{Context as _, Error, anyhow};
+use anyhow::{Context as _, anyhow};
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -47,25 +48,39 @@ pub fn standing(schedule: &Schedule, result: &Result<Trial, String>) -> Standing
         Err(fault) => return Standing::Fault(fault.clone()),
     };
     match judged(schedule, trial) {
-        Standing::AsExpected => {
-            unreached(schedule, trial).map_or(Standing::AsExpected, Standing::Failed)
-        }
+        Standing::AsExpected => unreached(schedule, trial).map_or(Standing::AsExpected, |point| {
+            Standing::Failed(format!(
+                "`{}` never happened, and should: \"{}\"",
+                point.word(),
+                point.sentence()
+            ))
+        }),
         other => other,
+    }
+}
+
+/// The fingerprint of a run's violation. An unmet `happens` or `expect` has one too.
+pub(super) fn fingerprint(schedule: &Schedule, trial: &Trial) -> Option<String> {
+    if judged(schedule, trial) == Standing::AsExpected
+        && let Some(point) = unreached(schedule, trial)
+    {
+        return Some(format!("happens/{}", point.word()));
+    }
+    match (&trial.verdict, &schedule.expect) {
+        (Verdict::Violation(violation), _) => Some(violation.fingerprint.clone()),
+        (_, Expect::Violation(oracle)) => Some(format!("expect/{oracle}")),
+        _ => None,
     }
 }
 
 /// The first point under `happens` that was not reached. Only in the direct backend: madsim
 /// draws other latencies, so that a fault meets another act there.
-fn unreached(schedule: &Schedule, trial: &Trial) -> Option<String> {
+fn unreached(schedule: &Schedule, trial: &Trial) -> Option<CoveragePoint> {
     if trial.engine != Direct.name() {
         return None;
     }
-    let mut points = schedule.happens.iter();
-    let point = points.find(|point| trial.sometimes.of(**point) == 0)?;
-    let (word, sentence) = (point.word(), point.sentence());
-    Some(format!(
-        "`{word}` never happened, and should: \"{sentence}\""
-    ))
+    let mut points = schedule.happens.iter().copied();
+    points.find(|point| trial.sometimes.of(*point) == 0)
 }
 
 fn judged(schedule: &Schedule, trial: &Trial) -> Standing {
@@ -179,20 +194,28 @@ impl Report {
         &self.sometimes
     }
 
-    /// Adds a trial; what there is to tell when it is not as expected.
+    /// Adds a trial, and returns the text to print if it failed. A failing schedule runs once more,
+    /// so that its file has the hash of the trace.
     ///
     /// # Errors
     /// The schedule of a failure cannot be kept.
     pub fn add(&mut self, tried: &Tried) -> Result<Option<String>, String> {
-        self.add_to(&mut Totals::default(), tried, false)
+        let origin = match self.engine {
+            "direct" => Origin::of_failure(&Direct, tried),
+            #[cfg(madsim)]
+            "madsim" => Origin::of_failure(&crate::backend::madsim::Madsim, tried),
+            _ => None,
+        };
+        self.add_to(&mut Totals::default(), tried, origin, false)
             .map_err(|error| format!("{error:#}"))
     }
 
-    /// The same, and adds it to `totals` too.
+    /// Adds a trial here and to `totals`. Without `origin`, a failure's file has no trace.
     pub(crate) fn add_to(
         &mut self,
         totals: &mut Totals,
         tried: &Tried,
+        origin: Option<Origin>,
         is_named: bool,
     ) -> anyhow::Result<Option<String>> {
         let (schedule, result) = tried;
@@ -211,7 +234,9 @@ impl Report {
             file: String::new(),
             replay: String::new(),
         };
-        self.keep(failure, schedule).map(Some)
+        let origin = origin.unwrap_or_else(|| Origin::new(self.engine, schedule, result, None));
+        self.keep(failure, &failure_file::text(schedule, &origin)?)
+            .map(Some)
     }
 
     /// Counts trials. Their failures are added by [`Self::keep`].
@@ -244,16 +269,12 @@ impl Report {
         format!("required check never judged: {check} ({why})")
     }
 
-    /// Saves a failing schedule, and lists the failure with that file. Returns the text to print.
-    pub(crate) fn keep(
-        &mut self,
-        mut failure: Failure,
-        schedule: &Schedule,
-    ) -> anyhow::Result<String> {
+    /// Saves a failure file, and lists the failure with that file. Returns the text to print.
+    pub(crate) fn keep(&mut self, mut failure: Failure, content: &str) -> anyhow::Result<String> {
         make(&self.failures_folder)?;
-        let name = self.unused_file_name(&schedule.name);
+        let name = self.unused_file_name(&failure.name);
         let file = self.failures_folder.join(&name);
-        write_schedule(&file, schedule).map_err(Error::msg)?;
+        write(&file, content)?;
         failure.file = match self.folder {
             Some(_) => format!("failures/{name}"),
             None => format!("{FAILURES}/{name}"),
@@ -434,7 +455,12 @@ mod tests {
             let file = folder.path().join("failures").join(file);
             let again = format!("replay --backend direct {}", file.display());
             assert!(told.ends_with(&again), "{told}");
-            assert!(crate::run::suite::read_schedule(&file).is_ok());
+            // The second run passes, so its trace is not this failure's.
+            let header = failure_file::read(&file).unwrap().header.unwrap().unwrap();
+            assert_eq!(
+                header.origin.summary(),
+                "error, trace unknown, backend direct"
+            );
         }
     }
 

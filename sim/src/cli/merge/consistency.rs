@@ -1,6 +1,7 @@
 //! Whether shards add up to one whole run: the same work, all of it finished, every seed once.
 
 use super::shard::Shard;
+use crate::run::build_id::BuildId;
 use crate::run::manifest::Stop;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
@@ -48,6 +49,8 @@ fn difference(shard: &Shard, first: &Shard) -> Option<String> {
     let (what, remedy) = if shard.backend != first.backend {
         let what = format!("backend ({}, not {})", shard.backend, first.backend);
         (what, "--backend")
+    } else if let Some(builds) = build_difference(own.build.as_ref(), other.build.as_ref()) {
+        (format!("build ({builds})"), "doyen-sim")
     } else if own.config != other.config {
         let values = config_difference(own.config.as_ref(), other.config.as_ref());
         (format!("configuration ({values})"), "--config")
@@ -66,6 +69,14 @@ fn difference(shard: &Shard, first: &Shard) -> Option<String> {
     Some(format!(
         "{shard} has another {what} than {first}: run all shards with the same {remedy}"
     ))
+}
+
+/// Builds with unknown sources merge only with their like.
+fn build_difference(own: Option<&BuildId>, other: Option<&BuildId>) -> Option<String> {
+    let same = own.zip(other).and_then(|(own, other)| own.same_as(other));
+    let shown =
+        |build: Option<&BuildId>| build.map_or("an unnamed one".to_owned(), BuildId::to_string);
+    (!same.unwrap_or(own == other)).then(|| format!("{}; not {}", shown(own), shown(other)))
 }
 
 fn config_difference(

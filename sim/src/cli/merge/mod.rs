@@ -21,7 +21,7 @@ const EXAMPLES: &str = "Examples:
   doyen-sim merge shard-* --report merged
 
 The exit code is that of one run over all seeds. It is 3 if shards are missing, overlap, were cut
-short, or differ in suite, configuration, backend or version.";
+short, or differ in suite, configuration, backend, version or build.";
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES)]
@@ -53,11 +53,11 @@ pub(super) fn run(options: &Options) -> Outcome {
     report.count(&manifest.generated);
     let mut failures = 0;
     for (index, shard) in shards.iter().enumerate() {
-        for (failure, schedule) in &shard.failures {
+        for (failure, content) in &shard.failures {
             if failure.named && index > 0 {
                 continue;
             }
-            let text = report.keep(failure.clone(), schedule)?;
+            let text = report.keep(failure.clone(), content)?;
             failures += 1;
             if failures <= FAILURES_PRINTED_MAX {
                 note(&text);
@@ -71,6 +71,16 @@ pub(super) fn run(options: &Options) -> Outcome {
     ));
     note(&report.sometimes().checks.table(options.checks));
     for shard in &shards {
+        if shard
+            .run
+            .build
+            .as_ref()
+            .is_none_or(|build| build.sources.is_none())
+        {
+            note(&format!(
+                "{shard} does not name its sources, so only its version was checked"
+            ));
+        }
         let lacks_counts = |totals: &Totals| totals.events > 0 && totals.checks.is_empty();
         if lacks_counts(&shard.run.generated) {
             note(&format!(

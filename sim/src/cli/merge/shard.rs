@@ -1,10 +1,9 @@
 //! Reads the report of one shard.
 
 use crate::run::failure::Failure;
+use crate::run::failure_file;
 use crate::run::manifest::{Manifest, version};
-use crate::run::suite::read_schedule;
 use crate::schedule::format::text_file::read_text;
-use crate::schedule::model::Schedule;
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde::Deserialize;
 use serde_json::Value;
@@ -21,7 +20,8 @@ pub(super) struct Shard {
     pub(super) backend: &'static str,
     pub(super) took: Duration,
     pub(super) run: Manifest,
-    pub(super) failures: Vec<(Failure, Schedule)>,
+    /// Each with the content of its file, whose header names the build that ran it.
+    pub(super) failures: Vec<(Failure, String)>,
 }
 
 /// The part of `summary.json` that is read here.
@@ -44,9 +44,9 @@ impl Shard {
         for failure in summary.failures {
             // A report names only files in its own folder.
             let name = Path::new(&failure.file).file_name().unwrap_or_default();
-            let schedule = read_schedule(&folder.join("failures").join(name))
-                .map_err(|error| anyhow!("a failing schedule is lost: {error}; {DAMAGED}"))?;
-            failures.push((failure, schedule));
+            let file = failure_file::read(&folder.join("failures").join(name))
+                .map_err(|error| anyhow!("a failing schedule is lost: {error:#}; {DAMAGED}"))?;
+            failures.push((failure, file.text));
         }
         Ok(Self {
             folder: folder.to_owned(),

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_doyen-sim");
 /// Schedules that cost next to nothing.
-const PROFILE: &str = "[profile]\nservers = { min = 1, max = 1 }\ncontexts = { min = 0, max = 0 }\n\
+pub(super) const PROFILE: &str = "[profile]\nservers = { min = 1, max = 1 }\ncontexts = { min = 0, max = 0 }\n\
     requests = { min = 0, max = 0 }\nfaults = { min = 0, max = 0 }\n";
 const PASSES: &str = "format = 1\nrules = 24\nseed = 1\nservers = [{ name = \"s1\" }]\n";
 
@@ -246,6 +246,43 @@ fn shards_of_another_suite_backend_or_version_are_refused() {
         machine.run("--seeds 0..2 --shard 2/2 --report shard-2");
         machine.assert_refused("shard-*", &["shard-2 (shard 2/2)", words, "--suite"]);
     }
+}
+
+#[test]
+fn shards_need_the_same_sources() {
+    let machine = Machine::with_suite("seeds = \"0..2\"");
+    machine.shards(2);
+    let set = |shard: &str, build: &Value| {
+        let mut summary = machine.summary(shard);
+        summary["run"]["build"] = build.clone();
+        machine.write(&format!("{shard}/summary.json"), &summary.to_string());
+    };
+    let clean = json!({ "version": "1", "commit": "a", "modified": false, "sources": "x" });
+    let later = json!({ "version": "1", "commit": "b", "modified": false, "sources": "x" });
+    let edited = json!({ "version": "1", "commit": "a", "modified": true, "sources": "y" });
+    assert!(machine.summary("shard-1")["run"]["build"]["sources"].is_string());
+    set("shard-1", &clean);
+    set("shard-2", &later);
+    assert_eq!(
+        machine.shell("doyen-sim merge shard-* --report all").code,
+        0
+    );
+    assert_eq!(machine.summary("all")["run"]["build"], clean);
+    for (build, words) in [
+        (edited, "commit a with uncommitted changes, sources y"),
+        (json!({ "version": "1" }), "sources unknown"),
+        (Value::Null, "an unnamed one"),
+    ] {
+        set("shard-2", &build);
+        machine.assert_refused("shard-*", &["another build", words, "commit a, sources x"]);
+    }
+    set("shard-1", &Value::Null);
+    let old = machine.shell("doyen-sim merge shard-*");
+    assert!(
+        old.code == 0 && old.stderr.contains("only its version"),
+        "{}",
+        old.stderr
+    );
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod classic;
 mod compare;
 mod explore;
+mod failure_files;
 mod merge;
 mod recorder;
 mod strategies;
