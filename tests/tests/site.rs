@@ -2,7 +2,7 @@
 
 use doyen_tests::cluster::Options;
 use doyen_tests::fixtures::{CONTEXT, SOON, prepare_process_context};
-use doyen_tests::load::{Load, Orders, Plan, gap_ms, sum_up};
+use doyen_tests::load::{Load, Orders, Plan, Sample, gap_ms, sum_up};
 use doyen_tests::program::find_doyen;
 use doyen_tests::site::{Fault, Site, Who};
 use doyen_tests::{hosts, wait};
@@ -73,6 +73,33 @@ async fn whatever_breaks_no_job_is_lost_or_doubled_no_call_fails_and_all_come_ba
     }
     let account = orders.finish(&site.cluster.api(0), SOON).await.unwrap();
     assert_eq!((account.lost, account.doubled), (vec![], vec![]));
+}
+
+#[needs(Java, Hosts, HaProxy, Heavy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cut_off_driver_catches_up_without_refusals() {
+    let mut site = site(3, "", true).await;
+    let proxy = site.proxy().await.unwrap();
+    let orders = Orders::start(proxy.address(), site.cluster.path(), EVERY);
+    let mut orders = orders.await.unwrap();
+    for _ in 0..3 {
+        assert_eq!(site.cluster.look_after(CALM).await.unwrap(), []);
+        let cut = site.suffer(Fault::Alone(Who::WithDriver), Duration::from_secs(18));
+        let back = cut.await.unwrap().up;
+        wait::until("a new job is accepted promptly", SOON, async || {
+            let is_prompt =
+                |call: &Sample| call.job.is_some() && call.sent > back && call.took() < CALM;
+            let found = orders.samples().into_iter().find(is_prompt);
+            found.ok_or_else(|| "the backlog remains".to_owned())
+        })
+        .await
+        .unwrap();
+        eprintln!("the backlog lasted {:.1?}", back.elapsed());
+        let account = orders.so_far(&site.cluster.api(0), SOON).await.unwrap();
+        let summary = sum_up(&account.samples);
+        assert_eq!(summary.failed, 0, "{summary:#?}");
+        assert_eq!((account.lost, account.doubled), (vec![], vec![]));
+    }
 }
 
 #[needs(Java, Hosts)]
