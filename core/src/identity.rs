@@ -286,7 +286,10 @@ pub fn hour_of(id: &str) -> Option<u64> {
 /// A UUID of version 7 for this time, whose other bits follow from a unique text.
 pub(crate) fn derived_id(millis: u64, unique: &str) -> String {
     let digest = Sha256::digest(unique);
-    let bits = (digest.iter().take(16)).fold(0, |all, byte| all << 8 | u128::from(*byte));
+    let bits = digest
+        .iter()
+        .take(16)
+        .fold(0, |all, byte| all << 8 | u128::from(*byte));
     format!(
         "{:08x}-{:04x}-7{:03x}-{:04x}-{:012x}",
         (millis >> 16) & 0xffff_ffff,

@@ -210,7 +210,9 @@ impl Sink for Judge<'_> {
         self.tracker.task_seen(seen);
         self.note_forbidden(at);
         if self.violation.is_none() {
-            let found = (self.oracles.active_mut())
+            let found = self
+                .oracles
+                .active_mut()
                 .find_map(|oracle| oracle.task_seen(at, seen, &self.facts).err());
             self.violation = found.map(|violation| self.named(violation));
         }

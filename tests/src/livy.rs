@@ -26,7 +26,9 @@ pub async fn expect(api: &Api, call: Call, status: u16) -> Result<Value> {
 }
 
 fn id_of(object: &Value) -> Result<u64> {
-    (object["id"].as_u64()).with_context(|| format!("no id in {object}"))
+    object["id"]
+        .as_u64()
+        .with_context(|| format!("no id in {object}"))
 }
 
 impl Session {

@@ -49,7 +49,10 @@ impl Seal {
             return true;
         }
         let since = *self.since.get_or_insert(state.now);
-        let is_committing = (state.operations.iter()).any(|sent| matches!(sent.tag, Purpose::Seal));
+        let is_committing = state
+            .operations
+            .iter()
+            .any(|sent| matches!(sent.tag, Purpose::Seal));
         if has_fences && !is_committing {
             let mut seal = state.outbox.transaction();
             // The guard makes the store confirm the read, which may have been stale.

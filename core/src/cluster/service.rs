@@ -215,12 +215,14 @@ impl<T> Handle<'_, T> {
 
     /// Commits a transaction; [`Service::committed`] gets the outcome.
     pub fn commit(&mut self, transaction: Transaction, tag: T) {
-        (self.operations).push(&mut self.protocol.state, Some(transaction), None, tag);
+        self.operations
+            .push(&mut self.protocol.state, Some(transaction), None, tag);
     }
 
     /// Reads; [`Service::was_read`] gets the outcome.
     pub fn read(&mut self, query: Query, tag: T) {
-        (self.operations).push(&mut self.protocol.state, None, Some(query), tag);
+        self.operations
+            .push(&mut self.protocol.state, None, Some(query), tag);
     }
 
     /// Decodes one record of a snapshot. A damaged one is reported as a warning that calls it `what`,

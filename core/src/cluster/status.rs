@@ -12,7 +12,8 @@ pub(super) fn view(protocol: &Protocol, now: Time) -> ClusterView {
     let state = &protocol.state;
     let others_have_store = others_have_store(state, &protocol.detector);
     let damage = state.damage.as_ref();
-    let not_ready = (damage.map(ToString::to_string))
+    let not_ready = damage
+        .map(ToString::to_string)
         .or_else(|| not_ready(protocol, others_have_store).map(str::to_owned));
     let age = state
         .store

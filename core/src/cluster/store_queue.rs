@@ -66,7 +66,8 @@ impl<T> StoreQueue<T> {
         ticket: Ticket,
         has_responded: bool,
     ) -> Option<Box<Pending<T>>> {
-        (self.window).ended(state.now, ticket, has_responded, state.times().store_call);
+        self.window
+            .ended(state.now, ticket, has_responded, state.times().store_call);
         self.sent.take(ticket)
     }
 

@@ -62,7 +62,10 @@ impl Watermark {
         };
         for key in layout.own().into_iter().chain([&cluster_key()]) {
             if let Some(stored) = found.records.get(key)
-                && (seen.writes.get(key)).is_none_or(|(version, _)| *version < stored.version)
+                && seen
+                    .writes
+                    .get(key)
+                    .is_none_or(|(version, _)| *version < stored.version)
             {
                 let write = (stored.version, stored.written_by.clone());
                 seen.writes.insert(key.clone(), write);

@@ -29,7 +29,8 @@ fn state(members: &[(u16, Status)]) -> Gossip {
     let listed: Vec<u16> = listed.map(|(port, _)| *port).collect();
     Gossip {
         roster: roster(4, &listed),
-        members: (members.iter())
+        members: members
+            .iter()
             .map(|(port, status)| (id(*port), member(*port, *status)))
             .collect(),
         ..Gossip::default()
@@ -97,7 +98,9 @@ fn a_later_roster_removes_who_it_does_not_list_and_keeps_who_joins() {
         (5, Status::Joining),
     ]);
     gossip.take_roster(&roster(5, &[1, 4, 6]), &BTreeSet::new());
-    let statuses: Vec<(u16, Status)> = (gossip.members.values())
+    let statuses: Vec<(u16, Status)> = gossip
+        .members
+        .values()
         .map(|member| (member.identity.address.port(), member.status))
         .collect();
     assert_eq!(

@@ -432,7 +432,10 @@ impl Admission {
         if self.waiting.len() <= WAITING_MAX {
             return;
         }
-        let longest = (self.flows.iter()).max_by_key(|(_, flow)| (flow.waiting(), flow.turn));
+        let longest = self
+            .flows
+            .iter()
+            .max_by_key(|(_, flow)| (flow.waiting(), flow.turn));
         if let Some(key) = longest.map(|(key, _)| key.clone())
             && let Some(evicted) = self.change_flow(&key, Flow::pop_newest)
         {

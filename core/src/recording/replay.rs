@@ -83,7 +83,10 @@ impl<R: Read> Replay<R> {
         let Some((mut step, recorded)) = self.decode_step()? else {
             return Ok(None);
         };
-        let is_due = (self.server.poll_timeout()).is_some_and(|due| due <= self.clock);
+        let is_due = self
+            .server
+            .poll_timeout()
+            .is_some_and(|due| due <= self.clock);
         // A host sends a timeout only when it is due.
         if step.input == Some(Input::Timeout) && !is_due {
             let difference = "the server's timer fired, but the replay has none that is due".into();

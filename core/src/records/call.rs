@@ -212,7 +212,9 @@ impl CallRecord {
 
     /// `None` for any other route.
     pub(crate) fn origin(&self) -> Option<Origin> {
-        (Origin::ALL.into_iter()).find(|origin| origin.route() == self.route)
+        Origin::ALL
+            .into_iter()
+            .find(|origin| origin.route() == self.route)
     }
 
     /// Whether it is a deletion that does not wait for the driver.
@@ -264,7 +266,8 @@ impl CallRecord {
 
 impl Versioned<CallRecord> {
     pub(crate) fn deadline(&self) -> Stamp {
-        (self.created).after(Duration::from_millis(self.value.deadline_ms))
+        self.created
+            .after(Duration::from_millis(self.value.deadline_ms))
     }
 
     /// The time from the store time `reached` to the call's deadline; `None` if that has passed

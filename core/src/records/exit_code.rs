@@ -35,7 +35,9 @@ impl JobRecord {
         if self.state == JobState::Finished {
             return Some(0);
         }
-        (FIELD.get(&self.rest)).or_else(|| of_old_record(self.error.as_ref()?))
+        FIELD
+            .get(&self.rest)
+            .or_else(|| of_old_record(self.error.as_ref()?))
     }
 
     pub(crate) fn set_exit_code(&mut self, code: i32) {

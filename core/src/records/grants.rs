@@ -155,8 +155,14 @@ impl Grants {
 
     /// The grants to users, then those to roles, each sorted by name.
     pub fn entries(&self) -> impl Iterator<Item = (Grantee, Right)> {
-        let users = (self.users.iter()).map(|(name, right)| (Grantee::User(name.clone()), right));
-        let roles = (self.roles.iter()).map(|(name, right)| (Grantee::Role(name.clone()), right));
+        let users = self
+            .users
+            .iter()
+            .map(|(name, right)| (Grantee::User(name.clone()), right));
+        let roles = self
+            .roles
+            .iter()
+            .map(|(name, right)| (Grantee::Role(name.clone()), right));
         let known = |(grantee, right): (_, &String)| Some((grantee, Right::grantable(right)?));
         users.chain(roles).filter_map(known)
     }
@@ -188,7 +194,9 @@ impl Grants {
     #[must_use]
     pub fn right_of(&self, owner: &str, principal: &dyn Principal) -> Option<Right> {
         let is_creator = || principal.is_user(owner);
-        let is_owner = (self.new_owner()).map_or_else(is_creator, |new| new.includes(principal));
+        let is_owner = self
+            .new_owner()
+            .map_or_else(is_creator, |new| new.includes(principal));
         planted!(CreatorKeepsRights => let is_owner = is_owner || is_creator());
         if principal.is_administrator() || is_owner {
             return Some(Right::Own);

@@ -157,7 +157,9 @@ impl JobRecord {
     /// `None` if it has finished all the same.
     #[must_use]
     pub fn killed_by(&self) -> Option<&str> {
-        (KILLED_BY.text(&self.rest)).filter(|_| self.state != JobState::Finished)
+        KILLED_BY
+            .text(&self.rest)
+            .filter(|_| self.state != JobState::Finished)
     }
 
     /// Asks the driver to kill it. It must not have been asked before.

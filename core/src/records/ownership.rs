@@ -56,7 +56,9 @@ impl BinaryRecord {
     #[doc(hidden)]
     pub fn uploads(&self) -> impl Iterator<Item = (&BinaryVersion, Option<String>)> {
         let mut uploaders = UPLOADERS.get(&self.rest).unwrap_or_default();
-        (self.versions.iter()).map(move |version| (version, uploaders.remove(&key_of(version))))
+        self.versions
+            .iter()
+            .map(move |version| (version, uploaders.remove(&key_of(version))))
     }
 
     pub(crate) fn set_owner(&mut self, user: &str) {

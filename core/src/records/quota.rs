@@ -141,7 +141,10 @@ fn digest<'a>(names: impl Iterator<Item = &'a String>) -> String {
         hasher.chain_update(name).chain_update([0])
     });
     let hash = hasher.finalize();
-    (hash.iter().take(16).map(|byte| format!("{byte:02x}"))).collect()
+    hash.iter()
+        .take(16)
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }
 
 /// The owner of what a request creates, and the quotas that may apply to it.

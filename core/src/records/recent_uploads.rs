@@ -40,7 +40,9 @@ impl RecentUploads {
     }
 
     pub(crate) fn names(&self, object: &str) -> bool {
-        (self.0.iter()).any(|upload| upload.object.as_deref() == Some(object))
+        self.0
+            .iter()
+            .any(|upload| upload.object.as_deref() == Some(object))
     }
 
     /// Whether an object that is not tracked by name may still be counted, in a sum.
@@ -62,7 +64,8 @@ impl RecentUploads {
     /// Adds an object, or renews it.
     pub(crate) fn add(&mut self, object: &str, bytes: u64, now: Stamp) {
         let hours = now.after(UNNAMED_AFTER).0.div_ceil(HOUR_MS);
-        (self.0).retain(|upload| upload.object.as_deref() != Some(object));
+        self.0
+            .retain(|upload| upload.object.as_deref() != Some(object));
         self.0.push(RecentUpload {
             object: Some(object.to_owned()),
             bytes,

@@ -75,7 +75,9 @@ pub fn row_objects(job: &JobRecord) -> impl Iterator<Item = String> {
         Some(Payload::Inline(text)) if job.kind() == JobKind::Query => RowObjects::of_result(text),
         _ => None,
     };
-    (result.into_iter()).flat_map(|objects| objects.names(&job.id))
+    result
+        .into_iter()
+        .flat_map(|objects| objects.names(&job.id))
 }
 
 /// The job of an object, if that holds rows.

@@ -46,7 +46,9 @@ impl UploadsRecord {
     /// The files that the sweep cannot have deleted yet.
     pub fn current(&self, now: Stamp) -> impl Iterator<Item = &UploadedFile> {
         let age = move |file: &UploadedFile| u128::from(now.0.saturating_sub(file.uploaded.0));
-        (self.files.iter()).filter(move |file| age(file) < UNNAMED_AFTER.as_millis())
+        self.files
+            .iter()
+            .filter(move |file| age(file) < UNNAMED_AFTER.as_millis())
     }
 
     /// Adds a file or renews it, and forgets those that have expired.

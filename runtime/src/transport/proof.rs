@@ -27,7 +27,12 @@ pub fn attempt_secret(cluster: &Secret, attempt: &AttemptId) -> Secret {
     mac.update(&attempt.intent.0.to_be_bytes());
     mac.update(attempt.context.as_str().as_bytes());
     let mut secret = "doyen-attempt-".to_owned();
-    secret.extend((mac.finalize().into_bytes().iter()).map(|byte| format!("{byte:02x}")));
+    secret.extend(
+        mac.finalize()
+            .into_bytes()
+            .iter()
+            .map(|byte| format!("{byte:02x}")),
+    );
     Secret(secret)
 }
 

@@ -72,7 +72,8 @@ async fn of_tables(
     tables: &[&str],
 ) -> anyhow::Result<(PlainConnection, Space)> {
     let connection = PlainConnection::open(options).await?;
-    let row = (connection.client())
+    let row = connection
+        .client()
         .query_typed_one(TABLE_BYTES, &[(&tables, Type::TEXT_ARRAY)])
         .await;
     let bytes: i64 = row
@@ -86,7 +87,8 @@ async fn of_tables(
 }
 
 async fn old_snapshot(connection: &PlainConnection) -> anyhow::Result<Option<Warning>> {
-    let rows = (connection.client())
+    let rows = connection
+        .client()
         .query_typed(OLDEST_SNAPSHOT, &[(&SNAPSHOT_AGE_HIGH, Type::INT4)])
         .await;
     let Some(row) = rows.map_err(|error| connection.failure(&error))?.pop() else {
@@ -114,7 +116,10 @@ async fn of_hdfs(options: &HdfsOptions) -> anyhow::Result<Space> {
             remedy: "raise the quota, or lower spark.jobserver.dao-cleanup-after",
         })
     };
-    let free_bytes = (found.bytes.limit).map(|limit| limit.saturating_sub(found.bytes.used));
+    let free_bytes = found
+        .bytes
+        .limit
+        .map(|limit| limit.saturating_sub(found.bytes.used));
     let too_little = free_bytes.filter(|free| *free < found.open_file_bytes);
     let too_little = too_little.map(|free| Warning {
         problem: format!(

@@ -126,7 +126,10 @@ impl Process {
     }
 
     pub(super) fn handle_timeout(&mut self, now: Time) {
-        let step = (self.joiner.as_mut()).and_then(|joiner| joiner.handle_timeout(now));
+        let step = self
+            .joiner
+            .as_mut()
+            .and_then(|joiner| joiner.handle_timeout(now));
         self.join_step(now, step);
         if self.extra_gossip.pop_if(|at| *at <= now).is_some() && self.needs_fast_gossip() {
             self.gossip_round();
@@ -137,7 +140,10 @@ impl Process {
         }
         if self.next_heartbeat <= now {
             self.next_heartbeat = now.after(self.settings.heartbeat_interval);
-            for member in (self.monitor).receivers(now, self.id, &self.gossip, &self.settings) {
+            for member in self
+                .monitor
+                .receivers(now, self.id, &self.gossip, &self.settings)
+            {
                 self.send(member.node, Message::Heartbeat);
             }
         }

@@ -144,7 +144,8 @@ impl Recordings {
                 if listing == Listing::Json {
                     decisions.push(json!({ "time": time, "server": server, "text": text }));
                 } else {
-                    (self.progress).suspend(|| say(&format!("{time}  {server:width$}  {text}")));
+                    self.progress
+                        .suspend(|| say(&format!("{time}  {server:width$}  {text}")));
                 }
             }
         });

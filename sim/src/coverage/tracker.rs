@@ -492,6 +492,8 @@ impl Tracker {
 fn is_announcement(split: &SplitRecord, facts: &Facts) -> bool {
     let written = split.writer.as_ref().zip(facts.roster());
     written.is_some_and(|(writer, roster)| {
-        !(facts.strategies).prefers(&facts.name(writer), roster, &split.connected)
+        !facts
+            .strategies
+            .prefers(&facts.name(writer), roster, &split.connected)
     })
 }

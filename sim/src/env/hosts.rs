@@ -172,7 +172,10 @@ impl Hosts {
     /// Gives a container that ends with its server a new PID namespace. Returns whether it is one.
     pub(crate) fn renew_container(&mut self, id: HostId) -> bool {
         let host = &mut self.hosts[id.0];
-        let ends = (host.container.as_ref()).is_some_and(|container| container.ends_with_server);
+        let ends = host
+            .container
+            .as_ref()
+            .is_some_and(|container| container.ends_with_server);
         host.namespace += u32::from(ends);
         ends
     }

@@ -114,7 +114,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             LoadEvent::Retry(index, retries) => self.send_attempt(index, retries),
             LoadEvent::HangUp(number) => {
-                let entry = (self.load.attempts.get(&number)).and_then(|attempt| attempt.entry);
+                let entry = self
+                    .load
+                    .attempts
+                    .get(&number)
+                    .and_then(|attempt| attempt.entry);
                 if let Some((life, id)) = entry {
                     self.with_door(life, |door, now| {
                         if door.waiting.remove(&id).is_some() {
@@ -183,7 +187,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return self.end_attempt(number, LoadOutcome::Failed);
         };
         let timeout = self.now.after(load.timeout.duration());
-        (self.queue).push(timeout, Event::Load(LoadEvent::HangUp(number)));
+        self.queue
+            .push(timeout, Event::Load(LoadEvent::HangUp(number)));
         let class = match load.ask {
             LoadRequest::Submit | LoadRequest::CreateContext => Class::Write,
             LoadRequest::DeleteContext => Class::Stop,
@@ -202,7 +207,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     fn ready_server(&mut self) -> Option<NodeId> {
-        let running = (self.nodes.servers()).filter(|node| node.is_alive() && !node.is_paused());
+        let running = self
+            .nodes
+            .servers()
+            .filter(|node| node.is_alive() && !node.is_paused());
         let mut servers: Vec<NodeId> = running.map(|node| node.id).collect();
         let first = self.load.random.below(servers.len() as u64);
         servers.rotate_left(usize::try_from(first).ok()?);
@@ -222,7 +230,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let until = Time::ZERO.after(self.load.loads[attempt.load].until.duration());
         if outcome != LoadOutcome::Served && attempt.retries > 0 && self.now < until {
             let retry = LoadEvent::Retry(attempt.load, attempt.retries - 1);
-            (self.queue).push(self.now.after(RETRY_PAUSE), Event::Load(retry));
+            self.queue
+                .push(self.now.after(RETRY_PAUSE), Event::Load(retry));
         }
     }
 

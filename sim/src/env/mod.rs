@@ -192,7 +192,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             hosts: Hosts::default(),
             manager: None,
             objects: typed.uses_objects().then(Objects::default),
-            livy: (schedule.workload.iter().any(|ask| ask.what.is_of_livy()))
+            livy: schedule
+                .workload
+                .iter()
+                .any(|ask| ask.what.is_of_livy())
                 .then(Default::default),
             has_callbacks: typed.has_callbacks(),
             receivers: BTreeMap::new(),

@@ -66,7 +66,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let Some(edit) = self.edit(&layout, what, &id, &login) else {
             return;
         };
-        (self.sink).task_seen(
+        self.sink.task_seen(
             self.now,
             &TaskSeen::ChangeAuthenticated {
                 id: &id,
@@ -207,7 +207,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             _ => return Duration::ZERO,
         };
         if let Some(name) = &newest {
-            (self.sink).task_seen(self.now, &TaskSeen::ObjectChosen { name, by: &by });
+            self.sink
+                .task_seen(self.now, &TaskSeen::ObjectChosen { name, by: &by });
         }
         self.preparation_time(node)
     }
@@ -258,11 +259,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// The folder of reports after this one that was ever used.
     pub(super) fn next_shard(&self, last: u8) -> Option<u8> {
         let shards = &self.objects.as_ref()?.shards;
-        (shards
+        shards
             .iter()
             .find(|shard| **shard > last)
-            .or(shards.first()))
-        .copied()
+            .or(shards.first())
+            .copied()
     }
 
     pub(super) fn list_objects(&self, after: Option<&str>) -> StorageResponse {
@@ -291,10 +292,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let Some(objects) = &mut self.objects else {
             return false;
         };
-        let is_due = (objects.stored.get(name)).is_some_and(|at| self.now.since(*at) >= age_min);
+        let is_due = objects
+            .stored
+            .get(name)
+            .is_some_and(|at| self.now.since(*at) >= age_min);
         if is_due {
             objects.stored.remove(name);
-            (self.sink).task_seen(self.now, &TaskSeen::ObjectDeleted { node, name });
+            self.sink
+                .task_seen(self.now, &TaskSeen::ObjectDeleted { node, name });
         }
         is_due
     }
@@ -302,7 +307,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(super) fn put_object(&mut self, name: &str, by: &str) {
         let objects = self.objects.get_or_insert_default();
         objects.stored.insert(name.to_owned(), self.now);
-        (self.sink).task_seen(self.now, &TaskSeen::ObjectStored { name, by });
+        self.sink
+            .task_seen(self.now, &TaskSeen::ObjectStored { name, by });
     }
 
     /// The layout, if this server takes requests and reaches the stores.

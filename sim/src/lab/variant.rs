@@ -91,7 +91,10 @@ impl Variant {
     }
 
     fn set(&mut self, key: &str, value: &str) -> Result<()> {
-        let setting = (value.parse().map(Setting::Switch).ok())
+        let setting = value
+            .parse()
+            .map(Setting::Switch)
+            .ok()
             .or_else(|| value.parse().map(Setting::Number).ok())
             .or_else(|| value.parse().map(Setting::Time).ok())
             .unwrap_or_else(|| Setting::Word(value.to_owned()));

@@ -45,7 +45,10 @@ impl Schedule {
         };
         let quotas = quotas.try_into::<Vec<ScheduledQuota>>();
         let quotas = quotas.map_err(|error| wrong(error.message()))?;
-        match (quotas.iter()).all(|quota| quota.role.is_some() || quota.users.len() == 1) {
+        match quotas
+            .iter()
+            .all(|quota| quota.role.is_some() || quota.users.len() == 1)
+        {
             true => Ok(quotas),
             false => Err(wrong("a quota without `role` has one user")),
         }

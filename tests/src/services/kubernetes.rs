@@ -149,7 +149,8 @@ impl Admin {
         let roots = Certificate::from_pem_bundle(&fs::read(self.ca_file())?).map_err(failed)?;
         let client = Client::builder().no_proxy().tls_certs_only(roots);
         let client = client.timeout(Duration::from_secs(30)).build();
-        let mut request = (client.map_err(failed)?)
+        let mut request = client
+            .map_err(failed)?
             .request(method.clone(), format!("{}{path}", self.url))
             .bearer_auth(fs::read_to_string(token_file(&self.folder, ADMIN))?);
         if method == Method::PATCH {

@@ -100,7 +100,9 @@ fn read(source: &mut impl Read) -> io::Result<(u8, Vec<u8>)> {
     let head = take(2)?;
     let length = match usize::from(head[1]) {
         short @ ..0x80 => short,
-        long => (take(long - 0x80)?.iter()).fold(0, |sum, byte| sum << 8 | usize::from(*byte)),
+        long => take(long - 0x80)?
+            .iter()
+            .fold(0, |sum, byte| sum << 8 | usize::from(*byte)),
     };
     Ok((head[0], take(length)?))
 }

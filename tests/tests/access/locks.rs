@@ -71,7 +71,11 @@ async fn start() -> (Cluster, TokenFile) {
     options.extra = format!("{}{RULES}", tokens.settings());
     let cluster = Cluster::start(options).await.unwrap();
     let content = executable("quick_job").unwrap();
-    (cluster.api(0).upload_executable("quick", content).await).unwrap();
+    cluster
+        .api(0)
+        .upload_executable("quick", content)
+        .await
+        .unwrap();
     (cluster, tokens)
 }
 

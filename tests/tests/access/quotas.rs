@@ -46,7 +46,11 @@ impl Site {
         let cluster = Cluster::start(options).await.unwrap();
         for name in ["long", "quick"] {
             let content = executable(&format!("{name}_job")).unwrap();
-            (cluster.api(0).upload_executable(name, content).await).unwrap();
+            cluster
+                .api(0)
+                .upload_executable(name, content)
+                .await
+                .unwrap();
         }
         Self { cluster, tokens }
     }
@@ -64,7 +68,10 @@ impl Site {
 
     async fn wait_for_shared(&self) {
         let admin = self.cluster.api(0);
-        (admin.wait_context("shared", &["RUNNING"], SOON).await).unwrap();
+        admin
+            .wait_context("shared", &["RUNNING"], SOON)
+            .await
+            .unwrap();
     }
 
     /// Kills each server in turn, and starts it with these further settings.
@@ -133,7 +140,9 @@ async fn race(
     let sent = (0..count).map(|n| send(&users[n % 2].at[n / 2 % 2], call(n)));
     let replies = join_all(sent).await.into_iter();
     let (taken, refused): (Vec<_>, Vec<_>) = replies.partition(|reply| reply.status < 300);
-    (refused.iter()).for_each(|reply| assert_refused(reply, reason));
+    refused
+        .iter()
+        .for_each(|reply| assert_refused(reply, reason));
     taken
 }
 
@@ -177,7 +186,12 @@ async fn two_users_at_two_servers_get_exactly_the_places_of_their_role() {
     assert_eq!((&own[0]["name"], &own[1]), (&json!("bob"), &role));
     assert_eq!(own[0]["jobs"]["limit"], Value::Null);
     let all = get(&admin, "/quotas").await;
-    let names: Vec<&Value> = (all.as_array().unwrap().iter().map(|one| &one["name"])).collect();
+    let names: Vec<&Value> = all
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|one| &one["name"])
+        .collect();
     assert_eq!(
         json!(names),
         json!(["admin", "ann", "anonymous", "bob", "etl"])

@@ -111,9 +111,15 @@ async fn many_statements_keep_their_order(sessions: &[Session; 2], user: &User) 
     let code = format!("order = []\nwhile not os.path.exists({gate:?}): time.sleep(0.01)");
     let first = sessions[0].post("pyspark", &code).await.unwrap();
     let codes: Vec<String> = (0..200).map(|n| format!("order.append({n})")).collect();
-    let posts =
-        (codes.iter().zip(sessions.iter().cycle())).map(|(code, at)| at.post("python", code));
-    let ids: Vec<u64> = (join_all(posts).await.into_iter().map(Result::unwrap)).collect();
+    let posts = codes
+        .iter()
+        .zip(sessions.iter().cycle())
+        .map(|(code, at)| at.post("python", code));
+    let ids: Vec<u64> = join_all(posts)
+        .await
+        .into_iter()
+        .map(Result::unwrap)
+        .collect();
     let skipped = ids.iter().position(|id| *id == first + 150).unwrap();
     sessions[1].cancel(first + 150).await.unwrap();
     assert_eq!(sessions[1].get("/state").await.unwrap()["state"], "busy");

@@ -37,7 +37,11 @@ fn server_in_use(cluster: &Cluster) -> Option<usize> {
 }
 
 async fn until_not_at(cluster: &Cluster, left: Option<usize>) -> usize {
-    let moved = async || (server_in_use(cluster).filter(|now| Some(*now) != left)).ok_or("not yet");
+    let moved = async || {
+        server_in_use(cluster)
+            .filter(|now| Some(*now) != left)
+            .ok_or("not yet")
+    };
     wait::until("the driver has another server", SOON, moved)
         .await
         .unwrap()

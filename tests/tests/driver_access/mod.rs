@@ -35,7 +35,9 @@ async fn has_echoed(api: &Api, job: &str, config: &Value) {
     assert!(report["result"]["text"] == config["text"], "job {job}");
     let logged = async || {
         let log = api.get(format!("/jobs/{job}/log")).await.unwrap().text();
-        (log.contains(config["text"].as_str().unwrap()).then_some(())).ok_or(log.len())
+        log.contains(config["text"].as_str().unwrap())
+            .then_some(())
+            .ok_or(log.len())
     };
     doyen_tests::wait::until("the whole log", SOON, logged)
         .await

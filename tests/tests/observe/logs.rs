@@ -137,7 +137,9 @@ async fn a_gibibyte_of_output_with_a_stalled_follower_is_bounded_in_store_and_se
     assert!(stalled.text().contains("\n[doyen: "));
     let shards = std::fs::read_dir(cluster.data_dir().join("binaries")).unwrap();
     let objects = shards.flat_map(|shard| std::fs::read_dir(shard.unwrap().path()).unwrap());
-    let sizes: Vec<u64> = (objects.flatten().flat_map(|object| object.metadata()))
+    let sizes: Vec<u64> = objects
+        .flatten()
+        .flat_map(|object| object.metadata())
         .map(|object| object.len())
         .collect();
     assert!(sizes.iter().sum::<u64>() < 4 << 20, "{sizes:?}");

@@ -33,7 +33,9 @@ async fn expired_operations_drain_while_new_ones_succeed_and_what_is_stuck_is_re
     let ensemble = servers(1).await;
     let mut options = Options::new(find_doyen(), 1);
     options.use_zookeeper(&ensemble.connection_string());
-    (options.extra).push_str("spark.jobserver.zookeeperdao.dir = backlog\n");
+    options
+        .extra
+        .push_str("spark.jobserver.zookeeperdao.dir = backlog\n");
     let mut cluster = Cluster::start(options).await.unwrap();
     cluster.kill(0).await.unwrap();
     let store = patient(&ensemble.connection_string(), "backlog");

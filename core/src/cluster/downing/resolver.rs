@@ -285,17 +285,25 @@ impl Resolver {
         let Some(contest) = self.contest.filter(|contest| !is_highest(contest)) else {
             return Some(Time::ZERO);
         };
-        let spent = (contest.began).saturating_add(extensions(state, OUTAGE_WAITS_MAX));
+        let spent = contest
+            .began
+            .saturating_add(extensions(state, OUTAGE_WAITS_MAX));
         let back = state.store.reachable_since().max(self.reconnected);
         let from = back.min(state.store.reaches_uptime(spent));
-        (state.store.is_reachable()).then(|| from.after(extensions(state, 1)))
+        state
+            .store
+            .is_reachable()
+            .then(|| from.after(extensions(state, 1)))
     }
 }
 
 /// One extension is long enough for a side that has just resumed to learn who is reachable, and to act.
 fn extensions(state: &State, count: u32) -> Duration {
     let times = state.times();
-    (times.detection.saturating_add(times.witness_delay)).saturating_mul(count)
+    times
+        .detection
+        .saturating_add(times.witness_delay)
+        .saturating_mul(count)
 }
 
 #[cfg(debug_assertions)]

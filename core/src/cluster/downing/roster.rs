@@ -109,7 +109,10 @@ impl RosterKeeper {
             Action::Announce => (due.max(self.announce_at), action),
             Action::Replace => (due.max(self.change_at), action),
         });
-        let answer = (self.resolver.must_answer()).then_some((self.answer_at, Action::Announce));
+        let answer = self
+            .resolver
+            .must_answer()
+            .then_some((self.answer_at, Action::Announce));
         let is_free = !self.committing && !state.leaving;
         next.into_iter().chain(answer).filter(move |_| is_free)
     }

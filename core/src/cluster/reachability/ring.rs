@@ -93,7 +93,8 @@ mod tests {
         ring.sort_by(|a, b| place(a).cmp(&place(b)));
         let mut dead: BTreeSet<Identity> = ring.drain(..12).collect();
         for _round in 0..4 {
-            let seen: Vec<Identity> = (dead.iter())
+            let seen: Vec<Identity> = dead
+                .iter()
                 .filter(|one| ring.iter().any(|s| neighbours(s, &all, 4).contains(*one)))
                 .cloned()
                 .collect();

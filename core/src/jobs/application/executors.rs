@@ -122,7 +122,10 @@ impl Earlier {
     #[must_use]
     pub fn of_ending(cluster: &ClusterId, context: &ContextRecord) -> Option<Self> {
         let last = Tag::new(cluster, &context.id, IntentNumber(u64::MAX), Incarnation(0));
-        let stored = (context.application_id.clone()).or(context.restarts().application_id);
+        let stored = context
+            .application_id
+            .clone()
+            .or(context.restarts().application_id);
         (context.ending.is_some() || context.state.is_final()).then(|| Self::new(last, stored))
     }
 

@@ -171,7 +171,10 @@ impl Accountant {
     }
 
     fn see(&mut self, query: &Query, found: &Snapshot) {
-        let absent = (query.keys.iter()).filter(|key| !found.records.contains_key(key));
+        let absent = query
+            .keys
+            .iter()
+            .filter(|key| !found.records.contains_key(key));
         let present = found.records.iter().map(|(key, one)| (key, Some(&**one)));
         for (key, stored) in absent.map(|key| (key, None)).chain(present) {
             self.ledger.see(key, stored);
@@ -367,7 +370,11 @@ fn resized(mut query: Query, records: fn(usize) -> usize) -> Query {
 
 fn job_to_move(stored: &Stored) -> Option<JobRecord> {
     let job: JobRecord = stored.value.read().ok()?;
-    let has_any = (job.result.iter().chain([&job.config])).any(|one| movable(one).is_some());
+    let has_any = job
+        .result
+        .iter()
+        .chain([&job.config])
+        .any(|one| movable(one).is_some());
     has_any.then_some(job)
 }
 

@@ -126,7 +126,9 @@ impl Site {
     fn step(&mut self, index: usize) {
         let (fails, reason) = (self.fails(), String::new());
         let host = &mut self.hosts[index];
-        let step = (host.accountant).next(Time::from_millis(self.millis), host.reply.clone());
+        let step = host
+            .accountant
+            .next(Time::from_millis(self.millis), host.reply.clone());
         self.hosts[index].reply = match step {
             Step::Wait(pause) => {
                 self.millis += u64::try_from(pause.as_millis()).unwrap();
@@ -160,7 +162,9 @@ impl Site {
     }
 
     fn published(&self) -> Option<u64> {
-        let found = (self.store).read(&Query::keys([Usage::key()]), Stamp(self.millis));
+        let found = self
+            .store
+            .read(&Query::keys([Usage::key()]), Stamp(self.millis));
         Usage::of(&found).map(|usage| usage.bytes)
     }
 

@@ -163,7 +163,8 @@ impl UserSearch {
 impl Decide for Deletion {
     fn query(&self, layout: &Layout) -> Query {
         let next = self.search.as_ref().and_then(|search| search.reads.last());
-        (next.cloned()).unwrap_or_else(|| Query::keys([layout.binary(&self.name)]))
+        next.cloned()
+            .unwrap_or_else(|| Query::keys([layout.binary(&self.name)]))
     }
 
     fn decide(

@@ -64,7 +64,10 @@ impl Decide for Addition {
             }
         }
         // The object of a deleted file is gone, so it must not be recorded again.
-        let may_be_deleted = (self.in_doubt.iter()).any(|(_, then)| index.may_have_deleted(then));
+        let may_be_deleted = self
+            .in_doubt
+            .iter()
+            .any(|(_, then)| index.may_have_deleted(then));
         planted!(RecordsDeletedFile => let may_be_deleted = false);
         if may_be_deleted {
             return Err(ChangeError::Uncommitted(

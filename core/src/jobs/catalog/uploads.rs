@@ -84,7 +84,9 @@ impl Decide for Removal {
         let key = layout.uploads_of(&self.user);
         let stored = found.records.get(&key).ok_or(ChangeError::NotFound)?;
         let mut record = decode::<UploadsRecord>(&key, "a user's uploads", stored)?.value;
-        let file = (record.current(found.stamp)).find(|file| file.hash == self.hash);
+        let file = record
+            .current(found.stamp)
+            .find(|file| file.hash == self.hash);
         let uploaded = file.map(|file| file.uploaded);
         // A file with another time is a new upload, which stays.
         if self.is_in_doubt && uploaded != Some(self.uploaded) {

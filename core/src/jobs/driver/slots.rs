@@ -285,7 +285,7 @@ impl Jobs {
 
     /// The next job whose postponed read is due.
     pub(super) fn next_echo(&mut self, now: Time) -> Option<JobId> {
-        (self.echoes).pop(now, |id| self.ended.contains(id))
+        self.echoes.pop(now, |id| self.ended.contains(id))
     }
 
     /// The jobs whose outcome must be looked up.

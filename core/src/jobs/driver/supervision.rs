@@ -44,7 +44,10 @@ impl Attempt {
         };
         // The last failure ends the job here, where its exit code is known.
         let (past, now) = (context.restarts(), env.stamp());
-        if (env.policy).is_none_or(|policy| policy.is_spent(policy.counted(&past, now))) {
+        if env
+            .policy
+            .is_none_or(|policy| policy.is_spent(policy.counted(&past, now)))
+        {
             return false;
         }
         self.stop(Reason::ApplicationFailed(error.clone()), env);

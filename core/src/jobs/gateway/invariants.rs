@@ -37,7 +37,10 @@ impl Gateway {
             Purpose::SharedRead(readers) => readers.contains(&request),
             Purpose::Supervisor(_) => false,
         });
-        let awaits_turn = (self.charges.get(&request)).is_some_and(|charge| charge.awaits_turn());
+        let awaits_turn = self
+            .charges
+            .get(&request)
+            .is_some_and(|charge| charge.awaits_turn());
         sent.count() + usize::from(awaits_turn) + self.reads.places_of(request)
     }
 }

@@ -97,7 +97,9 @@ impl Gateway {
             return context.mark_busy(node.now(), slots);
         }
         context.acknowledged(node.now(), round(node), slots, |time| {
-            let others = (self.held.values())
+            let others = self
+                .held
+                .values()
                 .filter(|other| other.wrote && other.kind.shared_context() == Some(name));
             let arrivals = others.filter_map(|other| other.unacknowledged_since);
             arrivals.filter(|arrived| *arrived < time).count()

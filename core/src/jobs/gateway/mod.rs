@@ -309,7 +309,9 @@ impl Gateway {
     /// C4: answers the requests whose store operations have outlasted their cutoff.
     fn cut_off(&mut self, node: &mut NodeHandle<'_>) {
         let now = node.now();
-        let late: Vec<_> = (self.held.iter())
+        let late: Vec<_> = self
+            .held
+            .iter()
             .filter(|(_, held)| held.pending_cutoff().is_some_and(|cutoff| now >= cutoff))
             .map(|(request, _)| *request)
             .collect();

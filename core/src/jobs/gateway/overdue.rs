@@ -68,7 +68,10 @@ pub(super) fn settle(
     // Only a driver with a lease numbers a job before it starts it (J6); one of release 0.1 has
     // none.
     let lessee = life.value.lease().map(|lease| lease.driver);
-    let numbers_first = (owner.value.owner).is_none_or(|owner| Some(owner.driver) == lessee);
+    let numbers_first = owner
+        .value
+        .owner
+        .is_none_or(|owner| Some(owner.driver) == lessee);
     numbers_first.then(|| {
         let removal = withdraw(node, layout, &job.value, job.version, false);
         Settlement::Withdraw(removal.check(owner_key, owner.version))

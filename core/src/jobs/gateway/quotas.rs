@@ -76,7 +76,11 @@ impl Gateway {
             let Some(admission) = &charge.admission else {
                 continue;
             };
-            if (self.held.get(request)).is_some_and(|held| node.now() >= held.deadline) {
+            if self
+                .held
+                .get(request)
+                .is_some_and(|held| node.now() >= held.deadline)
+            {
                 late.push(*request);
                 continue;
             }
@@ -167,7 +171,10 @@ impl Gateway {
         request: RequestId,
         outcome: &CommitOutcome,
     ) {
-        let admission = (self.charges.get(&request)).and_then(|charge| charge.admission.as_ref());
+        let admission = self
+            .charges
+            .get(&request)
+            .and_then(|charge| charge.admission.as_ref());
         let transaction = admission.map(|admission| Transaction {
             id: TransactionId(String::new()),
             operations: admission.operations().to_vec(),

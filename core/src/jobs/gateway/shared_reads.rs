@@ -111,7 +111,9 @@ impl SharedReads {
     }
 
     pub(super) fn check_invariants(&self, node: &NodeHandle<'_>) {
-        let sent = (node.pending()).filter(|purpose| matches!(purpose, Purpose::SharedRead(_)));
+        let sent = node
+            .pending()
+            .filter(|purpose| matches!(purpose, Purpose::SharedRead(_)));
         assert_eq!(self.in_flight, sent.count());
         assert!(self.in_flight <= FULL_READS_MAX);
         assert!(self.waiting.is_empty() || self.in_flight >= READS_MAX, "A7");

@@ -96,7 +96,9 @@ impl Acting {
             return Err(OperationError::Full(limit));
         }
         // The last one that was submitted may still run.
-        let kept_from = (statements.submitted).saturating_sub(policy.statements_kept.max(1));
+        let kept_from = statements
+            .submitted
+            .saturating_sub(policy.statements_kept.max(1));
         let old = statements.first..kept_from.min(statements.first + DELETIONS_MAX);
         statements.first = old.start.max(old.end);
         statements.cancelled.retain(|other| *other >= old.end);
@@ -159,7 +161,10 @@ impl Acting {
 fn get(scene: &Scene, writer: &mut Writer, mut report: Box<Report>) -> Decision {
     let record = &mut report.object;
     let age = scene.now().0.abs_diff(record.heartbeat.0);
-    let is_due = (record.timeouts.heartbeat_ms).is_some_and(|ms| age > heartbeat_slack(ms));
+    let is_due = record
+        .timeouts
+        .heartbeat_ms
+        .is_some_and(|ms| age > heartbeat_slack(ms));
     if !is_due || record.end.is_some() {
         return Decision::Done(report);
     }

@@ -140,8 +140,14 @@ fn limit_against(counter: &CounterRecord, policy: &Policy, kind: Kind) -> Option
 impl Decide for Creation {
     fn query(&self, layout: &Layout) -> Query {
         let kind = self.new.kind;
-        let name = (self.new.name.as_ref()).map(|name| layout.livy_name(kind, name));
-        let tried = (self.in_doubt).map(|number| layout.livy_object(kind.id(number)));
+        let name = self
+            .new
+            .name
+            .as_ref()
+            .map(|name| layout.livy_name(kind, name));
+        let tried = self
+            .in_doubt
+            .map(|number| layout.livy_object(kind.id(number)));
         Query::keys(
             [name, tried, Some(layout.livy_counter(kind))]
                 .into_iter()
@@ -176,7 +182,10 @@ impl Decide for Creation {
         counter.next = counter.next.saturating_add(1);
         counter.objects += 1;
         counter.starting_bytes += record.starting_bytes;
-        let name = (record.name.as_ref()).map(|name| layout.livy_name(kind, name));
+        let name = record
+            .name
+            .as_ref()
+            .map(|name| layout.livy_name(kind, name));
         let is_taken = name
             .as_ref()
             .is_some_and(|key| found.records.contains_key(key));

@@ -263,9 +263,13 @@ fn expiry(scene: &Scene, observed: Duration) -> Option<(Duration, &'static str)>
         JobStatus::Ended(job) => record.active.max(job.ended.unwrap_or_default()),
         JobStatus::NotSubmitted | JobStatus::Live(_) | JobStatus::Gone => record.active,
     };
-    let idle = (record.timeouts.idle_ms)
+    let idle = record
+        .timeouts
+        .idle_ms
         .map(|timeout| (left(active, timeout.max(1)), "it reached its idle timeout"));
-    let ttl = (record.timeouts.ttl_ms)
+    let ttl = record
+        .timeouts
+        .ttl_ms
         .map(|timeout| (left(record.created, timeout), "it reached its ttl"));
     [heartbeat, idle, ttl].into_iter().flatten().min()
 }
@@ -317,7 +321,9 @@ fn stop_context(
     let is_done = context.adhoc && matches!(scene.job, JobStatus::Ended(_)) && !record.deleted;
     let stops = context.state == ContextState::Stopping || context.ending.is_some();
     let is_recent = scene.now().0.abs_diff(scene.object.modified.0) < STOP_RETRY_MS;
-    let is_requested = (record.stop_call.as_ref())
+    let is_requested = record
+        .stop_call
+        .as_ref()
         .is_some_and(|call| is_recent || scene.has(&writer.layout.call(call)));
     if is_done || stops || is_requested {
         return Next::Wait;
@@ -330,7 +336,10 @@ fn stop_context(
 
 /// When a released object is removed or, before that, frees its name (L6).
 pub(super) fn due(record: &ObjectRecord, policy: &Policy) -> Option<Stamp> {
-    let has_expired = (record.end.as_ref()).is_some_and(|end| end.outcome == Outcome::Expired);
+    let has_expired = record
+        .end
+        .as_ref()
+        .is_some_and(|end| end.outcome == Outcome::Expired);
     let released = record.released?;
     Some(match record.holds_name {
         _ if record.deleted => Stamp(0),

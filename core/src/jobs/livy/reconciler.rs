@@ -191,7 +191,10 @@ impl Reconciler {
     }
 
     fn idle(&self, now: Time) -> Action {
-        let next = (self.due.first()).map_or(self.poll_at, |(at, _)| self.poll_at.min(*at));
+        let next = self
+            .due
+            .first()
+            .map_or(self.poll_at, |(at, _)| self.poll_at.min(*at));
         Step::Request(ReconcilerRequest::Await(next.since(now)))
     }
 
@@ -205,8 +208,11 @@ impl Reconciler {
 
     fn polled(&mut self, now: Time, found: &Snapshot) -> Result<Action, RecordError> {
         self.poll_at = now.after(self.writer.policy.poll_interval);
-        while let Some((_, id)) =
-            (self.resting.first().copied()).filter(|(at, _)| *at <= found.stamp)
+        while let Some((_, id)) = self
+            .resting
+            .first()
+            .copied()
+            .filter(|(at, _)| *at <= found.stamp)
         {
             self.resting.pop_first();
             self.plan(id, now.after(self.delay));
@@ -316,7 +322,8 @@ impl Reconciler {
                 self.listed(now, &found);
                 Ok(self.list(now, query.next_pages(&found), numbers))
             }
-            Stage::Following(id) => (self.follow(now, id, &found))
+            Stage::Following(id) => self
+                .follow(now, id, &found)
                 .inspect_err(|_| self.plan(id, now.after(DAMAGE_PAUSE))),
         };
         action.unwrap_or_else(|error| Step::Request(ReconcilerRequest::Warn(error.to_string())))

@@ -156,7 +156,8 @@ impl Site {
         let process = json!({"host": "h", "boot": "b", "pid": 1, "start_time": 1});
         let owner = json!({"intent": 1, "owner": {"driver": "1", "process": process}});
         self.commit(|transaction, layout| {
-            (transaction.create(layout.context(&id), encode(&context)))
+            transaction
+                .create(layout.context(&id), encode(&context))
                 .create(layout.owner(&id), encode(&owner))
         });
         let name = "etl".to_owned();
@@ -183,7 +184,9 @@ impl Site {
         let mut job: JobRecord = self.get(&key).unwrap();
         (job.state, job.ended) = (JobState::Finished, Some(Stamp(self.millis)));
         self.commit(|transaction, layout| {
-            (transaction.delete_any(key)).create(layout.done(&job.id), encode(&job))
+            transaction
+                .delete_any(key)
+                .create(layout.done(&job.id), encode(&job))
         });
     }
 
@@ -397,7 +400,8 @@ fn a_session_ends_when_its_last_right_to_use_the_context_is_revoked() {
         let version = site.store.get(&key).unwrap().version;
         let shared = json!({"context": "shared", "owner": "ann", "grants": grants});
         site.commit(|transaction, layout| {
-            (transaction.put(key, encode(&session), version))
+            transaction
+                .put(key, encode(&session), version)
                 .create(layout.context_grants(&session.context), encode(&shared))
         });
         site.reconcile(1);

@@ -61,7 +61,8 @@ impl Writer {
     /// A transaction that replaces the object's record, guarded by the version that was read (L2).
     pub(super) fn replace(&mut self, scene: &Scene, record: &ObjectRecord) -> Transaction {
         let key = self.layout.livy_object(record.id);
-        (self.transaction()).put(key, encode(record), scene.object.version)
+        self.transaction()
+            .put(key, encode(record), scene.object.version)
     }
 
     /// Like `replace`, and the object no longer counts as starting.

@@ -95,7 +95,7 @@ impl Guard {
     fn has_room(&self, user: &str, generation: Generation) -> bool {
         let record = &self.record;
         self.covers(user, generation)
-            && (record.index.as_ref()).is_none_or(|index| index.admitted < INDEX_ADMISSIONS_MAX)
+            && record.index.as_ref().is_none_or(|index| index.admitted < INDEX_ADMISSIONS_MAX)
             && record.bound.saturating_add(self.demand.amount) <= self.limit
             // Only a count shows whether content that is recorded only in a sum is being uploaded
             // again.
@@ -104,11 +104,15 @@ impl Guard {
 
     /// Whether the demand adds to the last day's uploads, assuming that its user does not hold it.
     fn is_new_today(&self) -> bool {
-        (self.demand.swept_object()).is_some_and(|object| !self.record.recent.names(object))
+        self.demand
+            .swept_object()
+            .is_some_and(|object| !self.record.recent.names(object))
     }
 
     fn full_until(&self) -> Option<Stamp> {
-        (self.record.recent).full_until(self.demand.amount, self.limit)
+        self.record
+            .recent
+            .full_until(self.demand.amount, self.limit)
     }
 
     fn note_upload(&mut self, now: Stamp) {
@@ -131,7 +135,9 @@ impl Guard {
         planted!(QuotaLeaks => let used = used.max(self.record.bound));
         let is_held = census.holds(user, &self.demand);
         let requested = if is_held { 0 } else { self.demand.amount };
-        let freed = (users.iter()).map(|other| census.freed(other, user, &self.demand));
+        let freed = users
+            .iter()
+            .map(|other| census.freed(other, user, &self.demand));
         let bound = used.saturating_sub(freed.sum()).saturating_add(requested);
         let exceeded = |used, relief| Exceeded {
             subject: self.quota.subject.clone(),
@@ -154,12 +160,12 @@ impl Guard {
         }
         let record = &mut self.record;
         if record.users.len() > USERS_KEPT {
-            (record.users).retain(|user| census.used(user, resource) > 0);
+            record.users.retain(|user| census.used(user, resource) > 0);
         }
         // Record even a configured member: another server's configuration may not name that user
         // yet.
         record.users.insert(user.to_owned());
-        (record.members_digest).clone_from(&self.quota.members_digest);
+        record.members_digest.clone_from(&self.quota.members_digest);
         record.bound = bound;
         let paths = users.iter().flat_map(|user| census.paths(user, resource));
         record.index = (resource != Resource::Bytes).then(|| QuotaIndex {
@@ -205,7 +211,12 @@ impl Admission {
                 record: QuotaRecord::default(),
             })
         };
-        let of_demand = |demand| (account.quotas.iter()).filter_map(move |one| guard(one, demand));
+        let of_demand = |demand| {
+            account
+                .quotas
+                .iter()
+                .filter_map(move |one| guard(one, demand))
+        };
         let guards: Vec<Guard> = demands.iter().flat_map(of_demand).collect();
         (!guards.is_empty()).then(|| Self::with_guards(layout, account, generation, guards))
     }
@@ -236,7 +247,10 @@ impl Admission {
 
     /// The quota records that it will write. Admissions that share one conflict.
     pub(crate) fn contended(&self) -> impl Iterator<Item = &Key> {
-        let applying = (self.guards.iter()).filter(|guard| guard.applies_to(&self.user));
+        let applying = self
+            .guards
+            .iter()
+            .filter(|guard| guard.applies_to(&self.user));
         applying.map(|guard| &guard.key)
     }
 
@@ -254,7 +268,9 @@ impl Admission {
             Stage::Counting(census) => census.query().unwrap_or_default(),
             Stage::Confirming(_, departures) => {
                 let own = self.operations.iter().map(|one| one.key().clone());
-                let adhoc = (departures.iter()).filter(|(how, _)| *how == Departure::AfterItsJob);
+                let adhoc = departures
+                    .iter()
+                    .filter(|(how, _)| *how == Departure::AfterItsJob);
                 adhoc.fold(Query::keys(guards.chain(own)), |query, (_, context)| {
                     query.with_page(self.layout.jobs(context), ADHOC_JOBS_MAX)
                 })
@@ -294,7 +310,11 @@ impl Admission {
     fn has_live_job(&self, context: &ContextId, found: &Snapshot) -> bool {
         let folder = self.layout.jobs(context);
         let mut jobs = found.in_folder(&folder);
-        jobs.any(|(_, job)| (job.value.read::<JobRecord>()).is_ok_and(|job| !job.state.is_final()))
+        jobs.any(|(_, job)| {
+            job.value
+                .read::<JobRecord>()
+                .is_ok_and(|job| !job.state.is_final())
+        })
     }
 
     /// The admitted transaction, with the writes of its quotas.
@@ -317,7 +337,9 @@ impl Admission {
             }
             if let Some(index) = &mut record.index {
                 let resource = guard.demand.resource;
-                (index.paths).extend(paths_of(&self.layout, resource, &self.operations));
+                index
+                    .paths
+                    .extend(paths_of(&self.layout, resource, &self.operations));
                 index.admitted = index.admitted.saturating_add(1);
                 index.version = guard.version.map_or(Version(0), Version::next);
             }
@@ -344,21 +366,36 @@ impl Admission {
             let record = stored.and_then(|stored| stored.value.read().ok());
             guard.record = record.unwrap_or_default();
             guard.record.recent.expire(found.stamp);
-            (guard.record.index).take_if(|index| Some(index.version) != guard.version);
+            guard
+                .record
+                .index
+                .take_if(|index| Some(index.version) != guard.version);
         }
         let (user, generation) = (&self.user, self.generation);
-        let full = (self.guards.iter())
+        let full = self
+            .guards
+            .iter()
             .filter(|guard| guard.applies_to(user) && !guard.has_room(user, generation));
         let resources: BTreeSet<Resource> = full.clone().map(|one| one.demand.resource).collect();
         if resources.is_empty() {
             return self.see_count(&Census::new(&self.layout, resources, None));
         }
-        let indexes: Option<Vec<&QuotaIndex>> = (full.clone())
-            .map(|guard| (guard.record.index.as_ref()).filter(|_| guard.covers(user, generation)))
+        let indexes: Option<Vec<&QuotaIndex>> = full
+            .clone()
+            .map(|guard| {
+                guard
+                    .record
+                    .index
+                    .as_ref()
+                    .filter(|_| guard.covers(user, generation))
+            })
             .collect();
         let users = full.flat_map(|guard| guard.counted_users(user)).collect();
         let mut census = Census::new(&self.layout, resources, Some(users));
-        census.binary = (self.guards.iter()).find_map(|guard| guard.demand.binary.clone());
+        census.binary = self
+            .guards
+            .iter()
+            .find_map(|guard| guard.demand.binary.clone());
         if let Some(indexes) = indexes {
             census.start_from(indexes.into_iter().flat_map(|index| &index.paths));
         }

@@ -109,7 +109,7 @@ struct Planned {
 }
 
 fn pages(folders: impl IntoIterator<Item = Key>) -> Query {
-    (folders.into_iter()).fold(Query::default(), |all, one| {
+    folders.into_iter().fold(Query::default(), |all, one| {
         all.with_page(one, PAGE_RECORDS)
     })
 }
@@ -237,7 +237,8 @@ impl Census {
             }
         } else if source == Source::SettledCalls && !missing.is_empty() {
             // The outcome of a creation was deleted, and its context may be a spare with any id.
-            (self.reads).push_back((Source::Contexts, pages([self.layout.contexts()])));
+            self.reads
+                .push_back((Source::Contexts, pages([self.layout.contexts()])));
         }
         self.plan_leads();
     }
@@ -278,7 +279,10 @@ impl Census {
 
     /// The contexts of these users that may end by themselves, as many as one read can check.
     pub(super) fn departures(&self, users: &BTreeSet<String>) -> Vec<(Departure, ContextId)> {
-        let own = (self.departures.iter()).filter(|(_, (user, _))| users.contains(user));
+        let own = self
+            .departures
+            .iter()
+            .filter(|(_, (user, _))| users.contains(user));
         let mut own: Vec<_> = own.map(|(id, (_, how))| (*how, id.clone())).collect();
         own.sort();
         own.truncate(PARTS_PER_READ);
@@ -290,8 +294,10 @@ impl Census {
     pub(super) fn holds(&self, user: &str, demand: &Demand) -> bool {
         let things = self.holdings.get(&(user.to_owned(), demand.resource));
         let things = things.into_iter().flatten();
-        let replaced = (self.replaced(user)).map(|version| (&version.hash, &version.bytes));
-        (things.chain(replaced)).any(|(id, amount)| match &demand.id {
+        let replaced = self
+            .replaced(user)
+            .map(|version| (&version.hash, &version.bytes));
+        things.chain(replaced).any(|(id, amount)| match &demand.id {
             Some(wanted) => id == wanted,
             None => *amount == demand.amount,
         })
@@ -316,7 +322,8 @@ impl Census {
                     self.add(&context.user, Resource::Contexts, &context.name, 1);
                     self.note_path(&context.user, Resource::Contexts, key);
                     if let Some(departure) = Departure::of(&context) {
-                        (self.departures).insert(context.id, (context.user, departure));
+                        self.departures
+                            .insert(context.id, (context.user, departure));
                     }
                 }
             }
@@ -412,7 +419,8 @@ impl Census {
             .collect();
         for keys in waiting.chunks(PARTS_PER_READ) {
             let query = Query::keys(keys.iter().cloned());
-            (self.reads).push_front((Source::Statements(owner.clone()), query));
+            self.reads
+                .push_front((Source::Statements(owner.clone()), query));
         }
     }
 

@@ -147,7 +147,8 @@ pub(super) fn paths_of(
         Some(RecordKind::Job) => resource == Resource::Jobs,
         _ => false,
     };
-    (operations.iter())
+    operations
+        .iter()
         .filter(|operation| matches!(operation, Operation::Create { .. } | Operation::Put { .. }))
         .map(Operation::key)
         .filter(leads_there)

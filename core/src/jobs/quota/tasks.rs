@@ -136,7 +136,9 @@ impl RoomCheck {
     ) -> Self {
         let demand = Demand {
             resource: Resource::Bytes,
-            awaits_sweep: (object.as_ref()).is_some_and(|name| !name.contains(DATA_OBJECT)),
+            awaits_sweep: object
+                .as_ref()
+                .is_some_and(|name| !name.contains(DATA_OBJECT)),
             id: object,
             amount: bytes,
             binary: None,

@@ -42,7 +42,11 @@ impl Evidence {
     pub(super) fn see(&mut self, now: Time, scope: &Scope, query: &Query, found: &Snapshot) {
         self.clock = (now, found.stamp);
         self.see_owner(now, scope, found.records.get(&scope.owner));
-        if (query.pages.get(&scope.jobs)).is_some_and(|page| page.after.is_empty()) {
+        if query
+            .pages
+            .get(&scope.jobs)
+            .is_some_and(|page| page.after.is_empty())
+        {
             self.jobs.clear();
             self.job_bytes = 0;
         }
@@ -79,7 +83,10 @@ impl Evidence {
             return true;
         }
         let is_own = found.records.contains_key(&live)
-            || (found.records.get(&done)).is_some_and(|done| is_own_job(scope, done));
+            || found
+                .records
+                .get(&done)
+                .is_some_and(|done| is_own_job(scope, done));
         planted!(RelayProvesAnyJob if found.records.contains_key(&done) => return true);
         if is_own {
             remember(&mut self.proved, job.clone());
@@ -97,7 +104,8 @@ impl Evidence {
     }
 
     pub(super) fn is_current(&self, now: Time) -> bool {
-        (self.confirmed).is_some_and(|at| now.since(at) < OWNERSHIP_HOLDS)
+        self.confirmed
+            .is_some_and(|at| now.since(at) < OWNERSHIP_HOLDS)
     }
 
     pub(super) const fn has_ended(&self) -> bool {
@@ -122,7 +130,10 @@ impl Evidence {
     fn see_owner(&mut self, now: Time, scope: &Scope, stored: Option<&Arc<Stored>>) {
         let is_own = |owner: &OwnerRecord| {
             owner.intent == scope.attempt.intent
-                && (owner.owner.as_ref()).is_none_or(|owner| owner.driver == scope.attempt.driver)
+                && owner
+                    .owner
+                    .as_ref()
+                    .is_none_or(|owner| owner.driver == scope.attempt.driver)
         };
         match stored.map(|stored| stored.value.read::<OwnerRecord>()) {
             Some(Ok(owner)) if is_own(&owner) && !self.has_ended => self.confirmed = Some(now),
@@ -156,7 +167,10 @@ pub(super) fn places(scope: &Scope, job: &JobId) -> [Key; 2] {
 }
 
 pub(super) fn is_own_job(scope: &Scope, stored: &Stored) -> bool {
-    (stored.value.read::<JobRecord>()).is_ok_and(|job| job.context == scope.attempt.context)
+    stored
+        .value
+        .read::<JobRecord>()
+        .is_ok_and(|job| job.context == scope.attempt.context)
 }
 
 fn remember<T>(recent: &mut VecDeque<T>, new: T) {

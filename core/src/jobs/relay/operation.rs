@@ -180,7 +180,10 @@ impl Operation {
             }
             (Stage::GetFile(name, rights), _) => {
                 return search(rights.next(env.now, reply), |forbidden| {
-                    (forbidden.is_empty().then_some(MAY_GET)).ok_or(Denial::Object(name.clone()))
+                    forbidden
+                        .is_empty()
+                        .then_some(MAY_GET)
+                        .ok_or(Denial::Object(name.clone()))
                 });
             }
         };
@@ -226,7 +229,10 @@ fn prove(
     foreign: impl FnOnce() -> Denial,
 ) -> Result<Option<Step<String, Response>>, Denial> {
     let nothing = Snapshot::default();
-    let is_own = |job| (env.evidence).proves(env.scope, job, found.unwrap_or(&nothing));
+    let is_own = |job| {
+        env.evidence
+            .proves(env.scope, job, found.unwrap_or(&nothing))
+    };
     let are_own = jobs.iter().all(is_own);
     match (env.evidence.is_current(env.now), are_own, found) {
         (true, true, _) => Ok(None),
@@ -298,7 +304,12 @@ fn without_secret(stored: &Stored) -> Option<Arc<Stored>> {
 fn without_files(found: &Snapshot, forbidden: impl IntoIterator<Item = Key>) -> Snapshot {
     let blank = |key| Some((blank_file(found.records.get(&key)?), key));
     let mut shown = found.clone();
-    shown.add((forbidden.into_iter().filter_map(blank)).map(|(stored, key)| (key, stored)));
+    shown.add(
+        forbidden
+            .into_iter()
+            .filter_map(blank)
+            .map(|(stored, key)| (key, stored)),
+    );
     shown
 }
 
@@ -333,13 +344,18 @@ fn is_named(scope: &Scope, name: &str, found: &Snapshot) -> bool {
     let context = found.records.get(&scope.context);
     let context = context.and_then(|stored| stored.value.read().ok());
     context.is_some_and(|context| class_path_objects(&context).iter().any(|own| own == name))
-        || (found.in_folder(&scope.jobs)).any(|(_, job)| is_input(job, name))
+        || found
+            .in_folder(&scope.jobs)
+            .any(|(_, job)| is_input(job, name))
 }
 
 fn is_input(job: &Stored, name: &str) -> bool {
     job.value.read::<JobRecord>().is_ok_and(|job| {
         matches!(&job.config, Payload::Object(config) if config == name)
-            || (job.class_path.iter()).any(|entry| entry.hash.as_deref() == Some(name))
+            || job
+                .class_path
+                .iter()
+                .any(|entry| entry.hash.as_deref() == Some(name))
     })
 }
 

@@ -148,8 +148,9 @@ impl<T> Queue<T> {
             let driver = self.turns.pop_front()?;
             let mut flow = self.flows.remove(&driver).unwrap_or_default();
             drop_expired(&mut flow, &self.waiting);
-            let is_read =
-                (flow.front()).is_some_and(|first| self.waiting[first].access == Access::Read);
+            let is_read = flow
+                .front()
+                .is_some_and(|first| self.waiting[first].access == Access::Read);
             let reads = self.reads.values().filter(|reader| **reader == driver);
             let must_wait = is_read && reads.count() >= reads_max;
             planted!(RelayWithoutWindow => let must_wait = false);
@@ -170,7 +171,10 @@ impl<T> Queue<T> {
 }
 
 fn drop_expired<T>(line: &mut VecDeque<Ticket>, waiting: &BTreeMap<Ticket, T>) {
-    while (line.pop_front_if(|ticket| !waiting.contains_key(ticket))).is_some() {}
+    while line
+        .pop_front_if(|ticket| !waiting.contains_key(ticket))
+        .is_some()
+    {}
 }
 
 #[cfg(debug_assertions)]

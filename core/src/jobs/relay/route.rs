@@ -193,7 +193,8 @@ impl Route {
         let ticket = Ticket(self.last_ticket);
         let sent = self.server().map(|_| now);
         if sent.is_some() {
-            (self.outputs).push_back(RouteOutput::Send(ticket, request.clone()));
+            self.outputs
+                .push_back(RouteOutput::Send(ticket, request.clone()));
         }
         let pending = Pending {
             request,
@@ -215,7 +216,8 @@ impl Route {
             self.outputs.push_back(RouteOutput::Watching);
             for (ticket, pending) in &mut self.requests {
                 pending.sent = Some(now);
-                (self.outputs).push_back(RouteOutput::Send(*ticket, pending.request.clone()));
+                self.outputs
+                    .push_back(RouteOutput::Send(*ticket, pending.request.clone()));
             }
         }
     }
@@ -303,7 +305,9 @@ impl Route {
     /// The connected server, and then the other members.
     pub fn servers(&self) -> impl Iterator<Item = &Address> {
         let others = self.members.keys();
-        (self.server().into_iter()).chain(others.filter(|other| Some(*other) != self.server()))
+        self.server()
+            .into_iter()
+            .chain(others.filter(|other| Some(*other) != self.server()))
     }
 
     fn complete(&mut self, now: Time, ticket: Ticket, response: Response) {
@@ -315,7 +319,8 @@ impl Route {
             Response::Unavailable(_) => true,
             Response::Snapshot(_) | Response::Allowed { .. } | Response::Denied(_) => false,
         };
-        (self.outputs).push_back(RouteOutput::Complete(ticket, response));
+        self.outputs
+            .push_back(RouteOutput::Complete(ticket, response));
         let health = &mut self.health[usize::from(matches!(pending.request, Request::Commit(_)))];
         if !has_failed {
             health.succeeded = Some(now);
@@ -358,7 +363,8 @@ impl Route {
             planted!(RouteResendsCommit => let is_unknown = false);
             if is_unknown {
                 let outcome = Response::Commit(CommitOutcome::Unknown);
-                (self.outputs).push_back(RouteOutput::Complete(*ticket, outcome));
+                self.outputs
+                    .push_back(RouteOutput::Complete(*ticket, outcome));
             }
             !is_unknown
         });
@@ -376,7 +382,10 @@ impl Route {
     fn candidates(&self) -> impl Iterator<Item = &Address> {
         let seeds = self.seeds.iter();
         let seeds = seeds.filter(|seed| !self.members.contains_key(seed));
-        (self.members.keys().chain(seeds)).filter(|server| !self.tried.contains(server))
+        self.members
+            .keys()
+            .chain(seeds)
+            .filter(|server| !self.tried.contains(server))
     }
 
     /// Prefers a member that confirms heartbeats, then any member. Drivers spread over equal ones.
@@ -403,7 +412,8 @@ impl Route {
         planted!(RouteKnowsOneServer => let server = self.seeds.first());
         self.state = match server.cloned() {
             Some(server) => {
-                (self.outputs).push_back(RouteOutput::Connect(self.link, server.clone()));
+                self.outputs
+                    .push_back(RouteOutput::Connect(self.link, server.clone()));
                 State::Using {
                     server,
                     since: now,

@@ -142,7 +142,11 @@ impl Scope {
             let is_plain = page.after.is_empty() || is_id(&page.after);
             **folder != self.jobs || page.records > PAGE_RECORDS_MAX || !is_plain
         });
-        if let Some(folder) = (query.folders.first()).or(foreign_page.map(|(folder, _)| folder)) {
+        if let Some(folder) = query
+            .folders
+            .first()
+            .or(foreign_page.map(|(folder, _)| folder))
+        {
             return Err(Denial::Record(folder.clone()));
         }
         let mut jobs = Vec::new();

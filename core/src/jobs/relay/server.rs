@@ -146,14 +146,17 @@ impl Relay {
                 self.advance(now, ticket, Reply::Resumed);
                 self.step(now);
             }
-            Err(refusal) => (self.outputs).push_back(RelayOutput::Respond(ticket, refusal)),
+            Err(refusal) => self
+                .outputs
+                .push_back(RelayOutput::Respond(ticket, refusal)),
         }
         ticket
     }
 
     /// The outcome of [`RelayOutput::Commit`].
     pub fn committed(&mut self, now: Time, ticket: Ticket, outcome: CommitOutcome) {
-        (self.queue).ended(now, ticket, outcome.is_response(), self.store_timeout);
+        self.queue
+            .ended(now, ticket, outcome.is_response(), self.store_timeout);
         self.advance(now, ticket, Reply::Committed(outcome));
         self.step(now);
     }
@@ -162,7 +165,8 @@ impl Relay {
     pub fn was_read(&mut self, now: Time, ticket: Ticket, outcome: ReadOutcome) {
         for (ticket, outcome) in self.merger.split(now, ticket, outcome) {
             let has_responded = matches!(outcome, ReadOutcome::Snapshot(_));
-            (self.queue).ended(now, ticket, has_responded, self.store_timeout);
+            self.queue
+                .ended(now, ticket, has_responded, self.store_timeout);
             self.advance(now, ticket, Reply::Read(outcome));
         }
         self.step(now);
@@ -242,7 +246,8 @@ impl Relay {
             return;
         }
         for attempt in std::iter::from_fn(|| self.uninformed.pop_first()).take(NOTIFIED_AT_ONCE) {
-            (self.outputs).push_back(RelayOutput::Notify(attempt, Change::Everything));
+            self.outputs
+                .push_back(RelayOutput::Notify(attempt, Change::Everything));
         }
         self.notify_at = (!self.uninformed.is_empty()).then(|| now.after(NOTIFY_INTERVAL));
     }
@@ -328,7 +333,8 @@ impl Relay {
             session.bytes -= open.bytes;
             session.writes_status &= !open.operation.is_urgent();
         });
-        (self.outputs).push_back(RelayOutput::Respond(ticket, response));
+        self.outputs
+            .push_back(RelayOutput::Respond(ticket, response));
     }
 
     /// Changes a session, and forgets it once it has nothing left.
@@ -350,7 +356,9 @@ impl Relay {
             return Some(ContextId::new(context));
         }
         let watched = [RecordKind::Context, RecordKind::Owner, RecordKind::Job];
-        (self.layout.kind_of(key)).filter(|kind| watched.contains(kind))?;
+        self.layout
+            .kind_of(key)
+            .filter(|kind| watched.contains(kind))?;
         Some(ContextId::new(self.layout.path_of(key)?.split('/').nth(1)?))
     }
 }

@@ -143,7 +143,9 @@ impl Write {
             let is_so = owner.intent == scope.attempt.intent
                 && owner.owner.as_ref().map(|owner| owner.driver) == driver;
             planted!(RelayTakesAnyFence => let is_so = true);
-            (is_so.then_some(owner)).ok_or(Obstacle::Denied(Denial::NotOwner))
+            is_so
+                .then_some(owner)
+                .ok_or(Obstacle::Denied(Denial::NotOwner))
         };
         let driver = Some(scope.attempt.driver);
         match self {
@@ -217,7 +219,10 @@ fn report(scope: &Scope, operation: &Operation) -> Result<Write, Denial> {
             let is_own = report.attempt == scope.attempt.intent;
             require(is_own, key, "it names another attempt")?;
             let is_valid = |segment: &Segment| {
-                (segment.end.checked_sub(segment.start)).is_some_and(|n| n <= SEGMENT_BYTES_MAX)
+                segment
+                    .end
+                    .checked_sub(segment.start)
+                    .is_some_and(|n| n <= SEGMENT_BYTES_MAX)
             };
             let are_valid = match &report.segments {
                 Some(segments) => is_log && segments.iter().all(is_valid),

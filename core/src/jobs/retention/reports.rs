@@ -127,7 +127,10 @@ impl ReportCleanup {
         }
         self.owner_reads_left = 0;
         let Some(report) = self.orphans.last_mut() else {
-            return (self.page.clone()).map_or(Step::Done(Ok(self.deleted)), Step::Read);
+            return self
+                .page
+                .clone()
+                .map_or(Step::Done(Ok(self.deleted)), Step::Read);
         };
         // Delete the segments before their record, so that an interrupted cleanup finds them again.
         if let Some(segment) = report.segments.pop() {

@@ -158,13 +158,19 @@ impl Sweep {
             planted!(SweepsUploadedAgain => return Step::Request(StorageRequest::Delete(name)));
             // An object that was stored again since the listing stays, however long the round has
             // taken.
-            let age = (self.policy.age_min).saturating_add(now.since(self.round.listed_at));
+            let age = self
+                .policy
+                .age_min
+                .saturating_add(now.since(self.round.listed_at));
             return Step::Request(StorageRequest::DeleteOlder(name, age));
         }
         self.cursor = self.round.next.take();
         let pause = match self.cursor {
             Some(_) => self.policy.round_interval,
-            None => (self.policy.sweep_interval).saturating_add(self.policy.start_delay),
+            None => self
+                .policy
+                .sweep_interval
+                .saturating_add(self.policy.start_delay),
         };
         self.end_round(pause, Ok(self.round.deleted))
     }

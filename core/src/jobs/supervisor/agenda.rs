@@ -121,7 +121,10 @@ impl Supervisor {
         let contact = owner.and_then(|owner| drivers.get(owner.driver));
         context.is_some_and(|context| context.value.state == ContextState::Running)
             && (contact.is_some_and(|contact| contact.linked) || self.agenda.active.contains(id))
-            && (self.locals.get(id)).is_some_and(|local| !local.busy && local.over.is_none())
+            && self
+                .locals
+                .get(id)
+                .is_some_and(|local| !local.busy && local.over.is_none())
     }
 }
 

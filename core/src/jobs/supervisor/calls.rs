@@ -51,7 +51,9 @@ impl Supervisor {
         let mut left_over: Vec<_> = left_over.cloned().collect();
         let mut cursor = Bound::Unbounded;
         while self.busy_calls.len() + self.call_retries.len() < DECISIONS_MAX
-            && let Some(call) = (left_over.pop()).or_else(|| self.view.calls.next_open(&mut cursor))
+            && let Some(call) = left_over
+                .pop()
+                .or_else(|| self.view.calls.next_open(&mut cursor))
         {
             let id = call.value.id.clone();
             if self.busy_calls.contains_key(&id) || self.call_retries.contains_key(&id) {
@@ -453,7 +455,10 @@ pub(super) fn accept_creation(
     call: &Versioned<CallRecord>,
     context: ContextId,
 ) -> Transaction {
-    let wait = (node.times().driver_take).saturating_add(node.times().context_init);
+    let wait = node
+        .times()
+        .driver_take
+        .saturating_add(node.times().context_init);
     let record = accepted(&call.value, context, node.store_time().after(wait));
     transaction.put(layout.call(&call.value.id), encode(&record), call.version)
 }

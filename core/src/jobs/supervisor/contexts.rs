@@ -232,7 +232,9 @@ impl Supervisor {
             compilation,
             ..
         } = self.local(id).clone();
-        let late = (compilation.timed_from(since)).after(node.times().driver_take);
+        let late = compilation
+            .timed_from(since)
+            .after(node.times().driver_take);
         if let Some(error) = over {
             self.fail_launch(node, id, records, error);
         } else if node.now() >= late {

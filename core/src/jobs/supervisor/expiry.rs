@@ -81,7 +81,9 @@ impl Supervisor {
             if !self.expiry.batch.is_empty() {
                 break;
             }
-            (self.expiry.postponed).insert(id.clone(), now.after(DAMAGED_RETRY));
+            self.expiry
+                .postponed
+                .insert(id.clone(), now.after(DAMAGED_RETRY));
         }
         if !self.expiry.batch.is_empty() {
             let op = SupervisorOp::Expire(self.epoch);

@@ -206,7 +206,9 @@ impl Supervisor {
                     error.stack.clone_from(last_output);
                     HostFault::unmark(&mut error);
                     self.local(context).over = Some(error);
-                } else if (self.locals.get(context))
+                } else if self
+                    .locals
+                    .get(context)
                     .is_some_and(|local| driver.is_some() && local.killed == *driver)
                 {
                     self.local(context).confirmed_dead = *driver;
@@ -279,7 +281,10 @@ impl Supervisor {
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
-        let read_at = (self.reads.retry_at).map_or(self.relist_at, |at| at.min(self.relist_at));
+        let read_at = self
+            .reads
+            .retry_at
+            .map_or(self.relist_at, |at| at.min(self.relist_at));
         match self.phase {
             Phase::Idle => return None,
             Phase::TakingOver => return Some(read_at),

@@ -139,7 +139,9 @@ impl Supervisor {
 
     /// Marks a context, its owner and its driver status to be read again.
     pub(super) fn mark_context(&mut self, layout: &Layout, id: &ContextId) {
-        (self.reads.dirty).extend([layout.context(id), layout.owner(id), layout.life(id)]);
+        self.reads
+            .dirty
+            .extend([layout.context(id), layout.owner(id), layout.life(id)]);
     }
 
     /// Starts the next read, if one is needed and none is under way.
@@ -199,9 +201,9 @@ impl Supervisor {
                 contexts.add_keys([layout.drains()]);
                 reads.with_page(contexts, layout, String::new())
             }),
-            Kind::Scan => {
-                (scan.is_urgent()).then(|| scan.next_query(layout, limits, reads.halvings))
-            }
+            Kind::Scan => scan
+                .is_urgent()
+                .then(|| scan.next_query(layout, limits, reads.halvings)),
             Kind::Records => reads.take_records(),
             Kind::Page => {
                 let cursor = reads.cursor.clone()?;
@@ -351,7 +353,9 @@ impl Supervisor {
             }
             self.scan.advance(folder, &names);
         }
-        (self.reads.unread_creations).retain(|_, call| !query.keys.contains(call));
+        self.reads
+            .unread_creations
+            .retain(|_, call| !query.keys.contains(call));
         for key in query.keys.iter() {
             let stored = found.records.get(key).map(|stored| &**stored);
             if stored.is_some() && self.view.calls.get(&CallId::new(key.name())).is_none() {
@@ -394,7 +398,7 @@ impl Supervisor {
             // deleted.
             let was_there =
                 key.is_in(&layout.calls()) || self.locals.contains_key(&ContextId::new(key.name()));
-            if (self.view).is_past(layout, &key, stored.as_ref(), was_there) {
+            if self.view.is_past(layout, &key, stored.as_ref(), was_there) {
                 self.reads.dirty.insert(key);
                 continue;
             }

@@ -36,7 +36,10 @@ impl Refusals {
     /// Remembers the refusals that a committed transaction has settled.
     pub(super) fn note(&mut self, node: &NodeHandle<'_>, layout: &Layout, done: &Transaction) {
         // The operation's gateway may still write and read it until the client's deadline.
-        let due = (node.now().after(node.times().client_deadline)).after(LATE_WRITE_MAX);
+        let due = node
+            .now()
+            .after(node.times().client_deadline)
+            .after(LATE_WRITE_MAX);
         for operation in &done.operations {
             if let Operation::Create { key, value } = operation
                 && self.queue.len() < REMEMBERED_MAX

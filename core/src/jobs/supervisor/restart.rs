@@ -216,7 +216,9 @@ impl Supervisor {
         };
         // The owner record keeps a lost driver through later attempts.
         let is_last = owner.intent.0 <= lost.intent.0.saturating_add(1);
-        let is_reachable = (node.members().iter())
+        let is_reachable = node
+            .members()
+            .iter()
             .any(|member| node.is_alive(member) && member.address.to_string() == server);
         is_last && is_reachable && self.local(&context.id).confirmed_dead != Some(lost.owner.driver)
     }

@@ -108,7 +108,10 @@ impl Supervisor {
     }
 
     pub(super) fn find_ready_spares(&mut self, node: &NodeHandle<'_>, drivers: &Contacts) {
-        let silence = (node.times().driver_beat).saturating_mul(HEARTBEATS_MISSED_MAX);
+        let silence = node
+            .times()
+            .driver_beat
+            .saturating_mul(HEARTBEATS_MISSED_MAX);
         let ids = Vec::from_iter(&self.view.spares);
         planted!(SpareGivenTwice => let ids = Vec::from_iter(self.view.contexts.keys()));
         let ready = ids.into_iter().filter_map(|id| {
@@ -200,7 +203,8 @@ impl Supervisor {
             pool,
         };
         self.spares.news.insert(call.value.id.clone(), event);
-        (self.spares).vacate(&spare.value.name, node.now().after(REFILL_DELAY));
+        self.spares
+            .vacate(&spare.value.name, node.now().after(REFILL_DELAY));
         Some(accept_creation(node, transaction, layout, call, id.clone()))
     }
 
@@ -236,7 +240,9 @@ impl Supervisor {
             .map(|context| (context.value.name.clone(), Arc::clone(context)))
             .collect();
         let (now, contexts) = (node.now(), &self.view.contexts);
-        (self.spares.unread).take_if(|(id, until)| contexts.contains_key(id) || now >= *until);
+        self.spares
+            .unread
+            .take_if(|(id, until)| contexts.contains_key(id) || now >= *until);
         let (mut names, mut unwanted) = (BTreeSet::new(), Vec::new());
         for pool in Arc::clone(&self.pools).iter() {
             let mut kept = Vec::new();
@@ -262,7 +268,10 @@ impl Supervisor {
     /// pool keeps serving.
     fn too_old(&self, node: &NodeHandle<'_>, pool: &Pool, kept: Vec<Context>) -> Option<Context> {
         let is_ready = |spare: &&Context| {
-            (self.spares.ready.iter()).any(|(_, ready)| ready.value.id == spare.value.id)
+            self.spares
+                .ready
+                .iter()
+                .any(|(_, ready)| ready.value.id == spare.value.id)
         };
         let is_full = u32::try_from(kept.iter().filter(is_ready).count()) == Ok(pool.size);
         let oldest = kept.into_iter().min_by_key(|spare| spare.value.started)?;
@@ -317,7 +326,11 @@ impl Supervisor {
             fit: pool.fit.clone(),
         });
         let transaction = new_context(self, node, transaction, &layout, record);
-        (self.spares.slots.entry(name.to_owned()).or_default()).launched(node.now());
+        self.spares
+            .slots
+            .entry(name.to_owned())
+            .or_default()
+            .launched(node.now());
         self.spares.unread = Some((id.clone(), node.now().after(BACKOFF_MIN)));
         self.commit_context(node, &id, transaction);
     }

@@ -65,13 +65,16 @@ impl View {
         names: &Range<&str>,
         found: &Snapshot,
     ) -> Vec<RecordError> {
-        let gone: Vec<CallId> = (self.calls.ids_from(names.start))
+        let gone: Vec<CallId> = self
+            .calls
+            .ids_from(names.start)
             .take_while(|id| id.as_str() < names.end)
             .filter(|id| !found.records.contains_key(&layout.call(id)))
             .cloned()
             .collect();
         gone.iter().for_each(|id| self.calls.remove(id));
-        (found.in_folder(&layout.calls()))
+        found
+            .in_folder(&layout.calls())
             .filter_map(|(key, stored)| self.take_call(key, Some(stored)).err())
             .collect()
     }
@@ -127,7 +130,9 @@ impl View {
         let context = ContextId::new(key.name());
         let [calls, contexts, owners, _] = layout.decided_from();
         let known = if key.is_in(calls) {
-            (self.calls.get(&CallId::new(key.name()))).map(|call| call.version)
+            self.calls
+                .get(&CallId::new(key.name()))
+                .map(|call| call.version)
         } else if key.is_in(contexts) {
             version(&self.contexts, &context)
         } else if key.is_in(owners) {
@@ -201,12 +206,15 @@ fn differences<'a, T>(
     names: &Range<&str>,
     found: &'a Snapshot,
 ) -> Vec<(Key, Option<&'a Stored>)> {
-    let gone = (known.range(ContextId::new(names.start)..))
+    let gone = known
+        .range(ContextId::new(names.start)..)
         .take_while(|(id, _)| id.as_str() < names.end)
         .map(|(id, _)| (folder.child(id.as_str()), None))
         .filter(|(key, _)| !found.records.contains_key(key));
     let changed = found.in_folder(folder).filter(|(key, stored)| {
-        (known.get(&ContextId::new(key.name()))).is_none_or(|record| !record.is_of(stored))
+        known
+            .get(&ContextId::new(key.name()))
+            .is_none_or(|record| !record.is_of(stored))
     });
     gone.chain(changed.map(|(key, stored)| (key.clone(), Some(stored))))
         .collect()

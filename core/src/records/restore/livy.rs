@@ -88,7 +88,10 @@ impl LivySurvey {
         }
         (batch.planned, batch.starting_bytes) = (None, 0);
         let number = batch.id.number;
-        let name = (batch.name.as_ref()).filter(|name| self.names.get(*name) == Some(&number));
+        let name = batch
+            .name
+            .as_ref()
+            .filter(|name| self.names.get(*name) == Some(&number));
         let name = name.map(|name| layout.livy_name(Kind::Batch, name));
         batch.holds_name = name.is_some();
         let name = name.map(|key| (key, encode(&NumberRecord { number })));

@@ -200,7 +200,9 @@ impl Restoration {
     fn is_void(&self, record: &SavedRecord) -> bool {
         let (survey, name) = (&self.survey, record.name());
         match record.kind() {
-            "key" => (record.value.read::<KeyRecord>())
+            "key" => record
+                .value
+                .read::<KeyRecord>()
                 .is_ok_and(|key| survey.dangling.contains(id_of(&key.object))),
             "callback" => {
                 self.callbacks == Callbacks::Cancel

@@ -147,8 +147,12 @@ impl Survey {
         self.counts.ended_jobs += 1;
         self.live_jobs.remove(&id);
         self.dangling.remove(id.as_str());
-        let has_report =
-            || (record.value.read::<JobRecord>()).is_ok_and(|job| job.callback().is_some());
+        let has_report = || {
+            record
+                .value
+                .read::<JobRecord>()
+                .is_ok_and(|job| job.callback().is_some())
+        };
         if self.callbacks.contains_key(&id) && has_report() {
             self.callbacks.remove(&id);
         }

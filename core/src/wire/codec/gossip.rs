@@ -33,7 +33,10 @@ pub(super) fn encode(to: &Identity, gossip: &Gossip) -> frames::Gossip {
         version: version
             .map(|(one, changes)| count((one, *changes)))
             .collect(),
-        rows: (gossip.reachability.rows().iter())
+        rows: gossip
+            .reachability
+            .rows()
+            .iter()
             .map(|(observer, row)| frames::Row {
                 observer: indexes.index(observer),
                 version: row.version,
@@ -54,7 +57,8 @@ pub(super) fn decode(frame: frames::Gossip) -> Result<Gossip, WireError> {
         .collect();
     let named = Named(identities?);
     let listed = bounded("gossip.listed", frame.listed, MEMBERS_MAX)?;
-    let listed: Result<Vec<Identity>, WireError> = (listed.into_iter())
+    let listed: Result<Vec<Identity>, WireError> = listed
+        .into_iter()
         .map(|index| named.at("gossip.listed", index))
         .collect();
     let members = bounded("gossip.members", frame.members, MEMBERS_MAX)?;
@@ -93,7 +97,10 @@ struct Indexes<'a>(BTreeMap<&'a Identity, u32>);
 
 impl<'a> Indexes<'a> {
     fn of(gossip: &'a Gossip) -> Self {
-        let all = (gossip.roster.listed.iter())
+        let all = gossip
+            .roster
+            .listed
+            .iter()
             .chain(gossip.members.keys())
             .chain(&gossip.seen)
             .chain(gossip.version.entries().keys())

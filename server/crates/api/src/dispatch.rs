@@ -283,7 +283,10 @@ async fn perform(
         body,
         connection.peer,
     ));
-    let wants_progress = (request.headers.get("prefer")).is_some_and(|value| value == "progress");
+    let wants_progress = request
+        .headers
+        .get("prefer")
+        .is_some_and(|value| value == "progress");
     let handler = progress::with_preference(wants_progress, handler);
     let outcome = deadline::after_wait(arrival.elapsed(), handler).await;
     let response = outcome.unwrap_or_else(Failure::into_response);

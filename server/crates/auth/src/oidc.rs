@@ -66,7 +66,11 @@ impl Oidc {
         if !self.is_audience_of(&claims) {
             return Err(Rejection::Invalid("the token is for another audience"));
         }
-        if (settings.token_type.as_ref()).is_some_and(|wanted| !claims.has_type(wanted)) {
+        if settings
+            .token_type
+            .as_ref()
+            .is_some_and(|wanted| !claims.has_type(wanted))
+        {
             return Err(Rejection::Invalid(
                 "the token's typ is not doyen.access.oidc.token-type",
             ));

@@ -155,7 +155,9 @@ impl SigningKeys {
         let lacks = |what| Rejection::Unavailable(format!("{url} has no {what}"));
         let issuer = document["issuer"].as_str().ok_or_else(|| lacks("issuer"))?;
         let is_safe = |url: &&str| url.parse().is_ok_and(|url| outbound::is_confidential(&url));
-        let keys_url = (self.keys_url.as_deref())
+        let keys_url = self
+            .keys_url
+            .as_deref()
             .or_else(|| document["jwks_uri"].as_str().filter(is_safe))
             .ok_or_else(|| lacks("jwks_uri with https"))?;
         let set = outbound::get(&self.client, keys_url).await?;

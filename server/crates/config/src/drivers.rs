@@ -93,7 +93,10 @@ fn resolved(
         Some(roots) => serde_json::from_value(roots.clone()).unwrap_or_default(),
         None => Vec::new(),
     };
-    let paths = (shipped.iter().copied()).chain(roots.iter().map(|root| root.trim()));
+    let paths = shipped
+        .iter()
+        .copied()
+        .chain(roots.iter().map(|root| root.trim()));
     keep(&mut tree, &paths.collect::<Vec<_>>());
     Ok(tree)
 }

@@ -113,7 +113,9 @@ pub struct SecurityConfig {
 impl SourceConfig {
     /// Whether the file or the command line sets this key of the table, even to its default value.
     pub fn is_set(&self, key: &str) -> bool {
-        (self.keys.get(key)).is_some_and(|source| *source != Source::Default)
+        self.keys
+            .get(key)
+            .is_some_and(|source| *source != Source::Default)
     }
 }
 
@@ -153,7 +155,9 @@ impl StorageConfig {
         let data_dir = data_dir?;
         let cache_dir = cache_dir.unwrap_or_else(|| {
             let path = data_dir.join("cache");
-            (context.report).describe_default(CACHE_DIR, path.display().to_string());
+            context
+                .report
+                .describe_default(CACHE_DIR, path.display().to_string());
             path
         });
         Some(Self {

@@ -32,7 +32,9 @@ impl Values {
 
     /// Whether this is a key of the table that takes a path.
     pub(super) fn is_path(&self, key: &str) -> bool {
-        (self.0.get(key)).is_some_and(|setting| setting.kind == Kind::Path)
+        self.0
+            .get(key)
+            .is_some_and(|setting| setting.kind == Kind::Path)
     }
 
     /// Where the value of a key comes from.

@@ -124,7 +124,9 @@ pub fn all() -> BTreeMap<u32, Entry> {
 pub(super) fn session(leader: u32) -> BTreeSet<u32> {
     static SESSIONS: SharedScan<Vec<(u32, u32)>> = SharedScan::new();
     let sessions = SESSIONS.after(Instant::now(), || of_live_processes(session_of));
-    let members = (sessions.iter()).filter(|(pid, session)| *pid != leader && *session == leader);
+    let members = sessions
+        .iter()
+        .filter(|(pid, session)| *pid != leader && *session == leader);
     members.map(|(pid, _)| *pid).collect()
 }
 

@@ -74,7 +74,7 @@ impl<'a> StoreWait<'a> {
                     true => "until the binary store is back".to_owned(),
                     false => format!("for up to {} s", patience.as_secs()),
                 };
-                (self.files).note(&format!(
+                self.files.note(&format!(
                     "this job waits {limit} to store its {what}: {error}"
                 ));
             }

@@ -185,7 +185,9 @@ impl Spec {
         if self.args.iter().any(|argument| argument.contains('\0')) {
             bail!("an argument contains a NUL character, which no program can get");
         }
-        (self.env.iter()).try_for_each(|(name, value)| driver_variables::check(name, value))?;
+        self.env
+            .iter()
+            .try_for_each(|(name, value)| driver_variables::check(name, value))?;
         match &self.class {
             Some(_) if self.is_python() => Err(anyhow!(
                 "{name} is a Python script, so it has no class: leave that out"

@@ -44,6 +44,8 @@ impl StoredFile {
 
     /// `None` for a jar, which is an entry like any other.
     pub fn of(entry: &ClassPathItem) -> Option<Self> {
-        (Self::deserialize(json!(entry)).ok()).filter(|file| file.setting != JARS)
+        Self::deserialize(json!(entry))
+            .ok()
+            .filter(|file| file.setting != JARS)
     }
 }

@@ -105,7 +105,10 @@ pub(crate) struct Reader(FramedRead<Box<dyn AsyncRead + Send + Unpin>, LengthDel
 pub(crate) struct Writer(Box<dyn AsyncWrite + Send + Unpin>);
 
 pub(crate) fn split(mut connection: StoreConnection, frame_bytes_max: usize) -> (Reader, Writer) {
-    (connection.reader.decoder_mut()).set_max_frame_length(frame_bytes_max);
+    connection
+        .reader
+        .decoder_mut()
+        .set_max_frame_length(frame_bytes_max);
     (Reader(connection.reader), Writer(connection.writer))
 }
 

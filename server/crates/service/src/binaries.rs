@@ -202,7 +202,9 @@ fn name_taken(name: &str) -> Error {
 
 fn requester(service: &Service, caller: &Caller) -> Option<Requester> {
     let policy = service.extras.upload_policy;
-    (caller.name()).map(|_| Requester::new(Box::new(caller.clone()), policy))
+    caller
+        .name()
+        .map(|_| Requester::new(Box::new(caller.clone()), policy))
 }
 
 /// Stores a new version of a binary. `E` is the caller's error, for content that does not arrive.

@@ -99,7 +99,9 @@ impl Selection {
     }
 
     pub(super) fn admits_status(&self, status: &str) -> bool {
-        (self.criteria.statuses.as_ref())
+        self.criteria
+            .statuses
+            .as_ref()
             .is_none_or(|all| all.iter().any(|wanted| wanted == status))
     }
 }

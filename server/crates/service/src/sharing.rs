@@ -187,7 +187,9 @@ async fn find(service: &Service, caller: &Caller, kind: Kind, name: &str) -> Res
     };
     Ok(Found {
         object,
-        owner: (creator.map(|creator| grants.owner(&creator))).filter(|owner| !is_site(owner)),
+        owner: creator
+            .map(|creator| grants.owner(&creator))
+            .filter(|owner| !is_site(owner)),
         grants,
     })
 }

@@ -183,7 +183,9 @@ impl Service {
     }
 
     pub fn admission_status(&self) -> Status {
-        (self.extras.admission).change(|state, now| state.admission.status(now))
+        self.extras
+            .admission
+            .change(|state, now| state.admission.status(now))
     }
 
     /// For operators, while requests are refused because of the store's capacity.

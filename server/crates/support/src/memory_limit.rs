@@ -10,7 +10,10 @@ use std::path::Path;
 pub fn bytes() -> Option<u64> {
     let rlimits = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
     let groups = read_to_string("/proc/self/cgroup").unwrap_or_default();
-    (rlimits.into_iter().flatten().map(|limit| limit / 2))
+    rlimits
+        .into_iter()
+        .flatten()
+        .map(|limit| limit / 2)
         .chain(of_cgroups(&groups, Path::new("/sys/fs/cgroup")))
         .chain(Meminfo::current().ok().map(|machine| machine.mem_total))
         .min()

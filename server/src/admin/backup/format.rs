@@ -130,7 +130,9 @@ impl<W: Write> Writer<W> {
     }
 
     pub(super) fn data(&mut self, bytes: &[u8]) -> io::Result<()> {
-        (bytes.chunks(ENTRY_BYTES)).try_for_each(|part| self.entry("data", part))
+        bytes
+            .chunks(ENTRY_BYTES)
+            .try_for_each(|part| self.entry("data", part))
     }
 
     pub(super) fn end_object(&mut self) -> io::Result<()> {

@@ -90,7 +90,9 @@ impl Site {
                     pages.for_each(|page| page.records = page.records.div_ceil(2));
                 })
             })?;
-            (found.in_folder(folder)).try_for_each(|(key, stored)| see(key, stored))?;
+            found
+                .in_folder(folder)
+                .try_for_each(|(key, stored)| see(key, stored))?;
             next = query.next_pages(&found);
             if next.is_none() && !found.more.is_empty() {
                 bail!("the folder `{folder}` cannot be read to its end");

@@ -101,7 +101,8 @@ impl World {
         world.put("file");
         world.put("unknown");
         world.commit(|empty| {
-            (empty.create(cluster_key(), encode(&cluster)))
+            empty
+                .create(cluster_key(), encode(&cluster))
                 .create(layout.job(&job.context, &job.id), encode(&job))
                 .create(layout.data_files().child("1"), encode(&file))
                 .create(layout.root().child("later/kind/1"), "not JSON".into())
@@ -128,7 +129,8 @@ impl World {
         let (layout, job) = (layout(), job(JobState::Finished));
         self.put("result");
         self.commit(|empty| {
-            (empty.delete_any(layout.job(&job.context, &job.id)))
+            empty
+                .delete_any(layout.job(&job.context, &job.id))
                 .create(layout.done(&job.id), encode(&job))
                 .delete_any(layout.data_files().child("1"))
         });
@@ -455,7 +457,8 @@ fn without_the_cluster_record_a_repair_does_not_guess_among_clusters() {
     let world = World::new();
     let other = Layout::new(&ClusterId::new("other")).pulse();
     world.commit(|empty| {
-        (empty.delete_any(cluster_key()))
+        empty
+            .delete_any(cluster_key())
             .create(layout().pulse(), "{}".into())
             .create(other.clone(), "{}".into())
     });

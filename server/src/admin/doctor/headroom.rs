@@ -65,7 +65,9 @@ async fn finding(
         });
     }
     let used = space.used_bytes.map(|bytes| format!("uses {}", mib(bytes)));
-    let free = (space.free_bytes).map(|bytes| format!("has {} free", mib(bytes)));
+    let free = space
+        .free_bytes
+        .map(|bytes| format!("has {} free", mib(bytes)));
     let facts = Vec::from_iter(used.into_iter().chain(free)).join(" and ");
     (!facts.is_empty()).then(|| Finding::ok(CHECK, format!("{store} {facts}")))
 }

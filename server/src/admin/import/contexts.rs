@@ -65,7 +65,10 @@ impl Contexts {
 
     /// Writes them as `spark.contexts`. Only the owner may read the file: settings hold passwords.
     pub(super) fn save(self, file: &Path) -> Result<()> {
-        let contexts: Map<_, _> = (self.running.into_inner().into_iter())
+        let contexts: Map<_, _> = self
+            .running
+            .into_inner()
+            .into_iter()
             .map(|(name, settings)| (name, settings.unwrap_or_else(|| json!({}))))
             .collect();
         let mut options = OpenOptions::new();

@@ -160,7 +160,9 @@ pub(super) async fn hand_over(
     args: &HandOverArgs,
     json: bool,
 ) -> Result<(), Error> {
-    let request = (args.object.request(Method::PUT, "owner"))
+    let request = args
+        .object
+        .request(Method::PUT, "owner")
         .query("user", args.to_user.as_ref())
         .query("role", args.to_role.as_ref());
     let owner = user_or_role(args.to_user.as_deref(), args.to_role.as_deref());

@@ -100,7 +100,9 @@ pub(super) fn not_shown(client: &Client, id: &str, error: Error) -> Result<Error
             "{why}\ndoyen: job {id} goes on; use `doyen logs -f` or `doyen wait`"
         )));
     }
-    (client.progress).note(&format!("the output cannot be shown: {error}"));
+    client
+        .progress
+        .note(&format!("the output cannot be shown: {error}"));
     Ok(error)
 }
 

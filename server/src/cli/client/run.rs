@@ -316,9 +316,9 @@ impl File {
         let (place, alias) = text.split_at(text.find('#').unwrap_or(text.len()));
         let unusable = |why: &dyn std::fmt::Display| Error::Usage(format!("{place}: {why}"));
         let path = match url::Url::parse(place) {
-            Ok(url) if url.scheme() == "file" => {
-                (url.to_file_path()).map_err(|()| unusable(&"expected file:///PATH"))?
-            }
+            Ok(url) if url.scheme() == "file" => url
+                .to_file_path()
+                .map_err(|()| unusable(&"expected file:///PATH"))?,
             Ok(_) if !Path::new(place).exists() => return Ok(Self::Uri(text.to_owned())),
             _ => PathBuf::from(place),
         };

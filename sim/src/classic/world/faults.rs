@@ -254,7 +254,11 @@ impl World<'_> {
         let isolated = 2 * targets.len() - step;
         let chosen = usize::try_from(self.random.below(isolated as u64)).unwrap_or(0);
         let side = Side::of(targets[chosen]);
-        (self.faults.entry(index).or_default().nodes).swap(chosen, isolated - 1);
+        self.faults
+            .entry(index)
+            .or_default()
+            .nodes
+            .swap(chosen, isolated - 1);
         self.undo(
             index,
             |undo| matches!(undo, Undo::Repair(from, to, _) if *from == side || *to == side),

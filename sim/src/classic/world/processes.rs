@@ -51,7 +51,9 @@ impl World<'_> {
         }
         let (now, seeds) = (self.now, self.seeds_of(id));
         let incarnation = self.node(id).incarnations + 1;
-        let random = (self.streams).stream(Purpose::Host, id.0.into(), incarnation.into());
+        let random = self
+            .streams
+            .stream(Purpose::Host, id.0.into(), incarnation.into());
         let member = MemberId {
             node: id,
             incarnation,
@@ -109,7 +111,10 @@ impl World<'_> {
     pub(super) fn wake(&mut self, id: NodeId) {
         let now = self.now;
         let running = self.node_mut(id).running.as_mut();
-        if (running.and_then(|running| running.wake_at.take_if(|at| *at == now))).is_some() {
+        if running
+            .and_then(|running| running.wake_at.take_if(|at| *at == now))
+            .is_some()
+        {
             self.step(id, Process::handle_timeout);
         }
     }

@@ -58,7 +58,8 @@ impl ManagedApplication {
 impl Manager {
     pub(super) fn current_applications(&self, now: Time) -> Vec<Application> {
         let listed = self.applications.iter().enumerate().filter(|(_, one)| {
-            (one.listed_from).is_some_and(|from| self.shows(one.tag, from, now))
+            one.listed_from
+                .is_some_and(|from| self.shows(one.tag, from, now))
         });
         let entry = |(index, one): (usize, &ManagedApplication)| {
             Application::new(index.to_string(), one.tag, one.state(), String::new())
@@ -197,7 +198,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             self.plan_manager(SIDECAR_DELAY, ManagerEvent::SidecarKills(attempt));
         }
         if !is_copy {
-            (self.sink).task_seen(self.now, &TaskSeen::ApplicationEnded { driver });
+            self.sink
+                .task_seen(self.now, &TaskSeen::ApplicationEnded { driver });
         }
     }
 }

@@ -27,7 +27,8 @@ fn id_of(tag: Tag) -> String {
 impl Manager {
     pub(super) fn current_executors(&self, now: Time) -> Vec<Executors> {
         let is_shown = |one: &&ManagedExecutors| {
-            (one.listed_from).is_some_and(|from| self.shows(one.tag, from, now))
+            one.listed_from
+                .is_some_and(|from| self.shows(one.tag, from, now))
         };
         let entry = |one: &ManagedExecutors| {
             let state = match (self.has_lost(one.worker), one.is_alive, one.is_ending) {
@@ -125,7 +126,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let executors = &mut self.manager().executors[index];
         if std::mem::take(&mut executors.is_alive) {
             let driver = executors.tag.driver();
-            (self.sink).task_seen(self.now, &TaskSeen::ExecutorsEnded { driver });
+            self.sink
+                .task_seen(self.now, &TaskSeen::ExecutorsEnded { driver });
         }
     }
 }

@@ -68,7 +68,9 @@ impl Manager {
     }
 
     fn has_lost(&self, worker: HostId) -> bool {
-        (self.faults.iter()).any(|(_, fault, hit)| fault.loses_worker() && *hit == worker)
+        self.faults
+            .iter()
+            .any(|(_, fault, hit)| fault.loses_worker() && *hit == worker)
     }
 
     /// A worker that it reaches.

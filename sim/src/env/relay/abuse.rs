@@ -47,7 +47,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return;
         };
         self.plan_relay(self.now.after(INTERVAL), RelayEvent::Abuse(id, abuse));
-        let running = (self.nodes.servers()).filter(|node| node.is_alive() && !node.is_paused());
+        let running = self
+            .nodes
+            .servers()
+            .filter(|node| node.is_alive() && !node.is_paused());
         let servers: Vec<_> = running.map(|node| node.life).collect();
         let layout = self.layout(cluster.id.clone());
         let driver = &self.hosts[id];
@@ -63,7 +66,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let requests = match abuse {
             Abuse::Trespass => forger.trespass().into_iter().collect(),
             Abuse::Flood => {
-                (self.sink).task_seen(self.now, &TaskSeen::RelayFlooded { node });
+                self.sink
+                    .task_seen(self.now, &TaskSeen::RelayFlooded { node });
                 vec![forger.listing(&attempt.context); FLOOD_READS]
             }
         };
@@ -168,7 +172,9 @@ impl Forger<'_> {
             self.fenced(own)?
         } else {
             let context = self.layout.context(own);
-            let checked = (self.transaction()).check(context.clone(), self.version(&context)?);
+            let checked = self
+                .transaction()
+                .check(context.clone(), self.version(&context)?);
             self.put(checked, owner_key, &owner)?
         };
         self.put(guarded, life_key, &life)

@@ -55,7 +55,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             server: None,
             calls: BTreeMap::new(),
         }));
-        (self.sink).task_seen(self.now, &TaskSeen::RouteStarted { node: id });
+        self.sink
+            .task_seen(self.now, &TaskSeen::RouteStarted { node: id });
         self.plan_relay(self.now, RelayEvent::Step(life));
         self.plan_abuse(attempt);
     }
@@ -159,7 +160,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             RouteOutput::Watching => {
                 let last = std::mem::replace(&mut host.server, host.route.server().cloned());
                 if last.is_some() && last != host.server {
-                    (self.sink).task_seen(self.now, &TaskSeen::RouteMoved { node: life.node });
+                    self.sink
+                        .task_seen(self.now, &TaskSeen::RouteMoved { node: life.node });
                 }
                 self.give_input(life, Input::StoreChanged(Change::Everything));
             }
@@ -188,7 +190,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     fn give_input(&mut self, life: Life, input: Input) {
-        (self.queue).push(self.now, Event::Input(life, Box::new(input)));
+        self.queue
+            .push(self.now, Event::Input(life, Box::new(input)));
     }
 
     fn route_host(&mut self, life: Life) -> &mut RouteHost {

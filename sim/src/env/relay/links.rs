@@ -129,7 +129,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     return self.deliver_frame(link, to.other(), Frame::Close);
                 }
             };
-            (self.links.socket(link, to).inbound).push_front((due, frame));
+            self.links.socket(link, to).inbound.push_front((due, frame));
             return self.plan_relay(again, RelayEvent::Transmit(link, to));
         }
     }

@@ -179,7 +179,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     fn notify_driver(&mut self, life: Life, attempt: &AttemptId, change: &Change) {
-        (self.sink).task_seen(self.now, &TaskSeen::RelayNotified { attempt, change });
+        self.sink
+            .task_seen(self.now, &TaskSeen::RelayNotified { attempt, change });
         let links = self.relay_host(life).links.iter();
         let links = links.filter_map(|(link, of)| (of == attempt).then_some(*link));
         for link in links.collect::<Vec<_>>() {

@@ -34,7 +34,7 @@ impl StoreQueue {
             Call::Read(_, query) | Call::Rest(_, query, _) | Call::Client(_, query) => {
                 // As in `torn`, released schedules keep their timing.
                 let keys = query.keys.iter().filter(|key| !is_drains(key));
-                (model.read(query, Stamp(0)).records.len()).max(keys.count())
+                model.read(query, Stamp(0)).records.len().max(keys.count())
             }
         };
         let records = u32::try_from(records).unwrap_or(u32::MAX);

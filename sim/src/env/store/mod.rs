@@ -172,8 +172,11 @@ pub(crate) fn torn(
     Arc::make_mut(&mut first.keys)
         .retain(|key| is_drains(key) || index.next().is_some_and(in_first));
     first.folders.retain(|_| index.next().is_some_and(in_first));
-    (first.pages).retain(|_, _| index.next().is_some_and(in_first));
-    (rest.pages).retain(|folder, _| !first.pages.contains_key(folder));
+    first
+        .pages
+        .retain(|_, _| index.next().is_some_and(in_first));
+    rest.pages
+        .retain(|folder, _| !first.pages.contains_key(folder));
     Arc::make_mut(&mut rest.keys).retain(|key| !first.keys.contains(key));
     rest.folders
         .retain(|folder| !first.folders.contains(folder));

@@ -119,8 +119,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return;
         };
         let layout = self.layout(cluster.clone());
-        let record =
-            (self.record(&layout.context(context))).or(self.record(&layout.ended(context)));
+        let record = self
+            .record(&layout.context(context))
+            .or(self.record(&layout.ended(context)));
         if let Some(earlier) = record.and_then(|record| Earlier::of_ending(&cluster, &record)) {
             self.clear(life, earlier, Duration::MAX, AfterClearance::Nothing);
         }
@@ -235,7 +236,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         if let Some(tag) = tag {
             let (node, driver) = (life.node, tag.driver());
-            (self.sink).task_seen(self.now, &TaskSeen::Reaped { node, driver });
+            self.sink
+                .task_seen(self.now, &TaskSeen::Reaped { node, driver });
         }
         self.request_of_manager(life, request, None);
     }

@@ -83,7 +83,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 self.events,
             ))
         };
-        (task.accountant.get_or_insert_with(new)).notify(changes.unwrap_or_default());
+        task.accountant
+            .get_or_insert_with(new)
+            .notify(changes.unwrap_or_default());
         self.tasks(life).unmeasured = Some(Changes::default());
         let round = TaskSeen::AccountingRound {
             node: life.node,

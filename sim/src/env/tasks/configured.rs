@@ -34,7 +34,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let node = life.node;
         let names = &self.configured_contexts(node);
         if !names.is_empty() {
-            (self.sink).task_seen(self.now, &TaskSeen::ContextsConfigured { node, names });
+            self.sink
+                .task_seen(self.now, &TaskSeen::ContextsConfigured { node, names });
             self.start_configured(life);
         }
     }

@@ -13,8 +13,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(super) fn ask_gateway(&mut self, life: Life, command: Command) {
         let tasks = self.tasks(life);
         let step = tasks.steps;
-        (tasks.requests).extend(command.request().map(|request| (request, step)));
-        (self.queue).push(self.now, Event::Request(life, Box::new(command)));
+        tasks
+            .requests
+            .extend(command.request().map(|request| (request, step)));
+        self.queue
+            .push(self.now, Event::Request(life, Box::new(command)));
     }
 
     /// Resumes the task that waits for this request, if any. Without an answer its outcome is unknown.

@@ -209,7 +209,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 (session, Action::Post(planned(id, *lasts, false)))
             }
             Request::CancelStatement { session, statement } => {
-                let number = (clients.statements).get(&(session.clone(), statement.clone()))?;
+                let number = clients
+                    .statements
+                    .get(&(session.clone(), statement.clone()))?;
                 (session, Action::Cancel(*number))
             }
             Request::ReadLivy { object } => (object, Action::Get(0..Action::STATEMENTS_MAX)),
@@ -289,7 +291,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 session, statement, ..
             } => {
                 let number = report.statements.first().map(|posted| posted.number);
-                (clients.statements).extend(number.map(|number| ((session, statement), number)));
+                clients
+                    .statements
+                    .extend(number.map(|number| ((session, statement), number)));
             }
             _ => {}
         }

@@ -77,7 +77,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             Progress::Done(verdicts) => {
                 let host = self.nodes[life.node].host;
-                let survivors: Vec<_> = (self.hosts.lock_holders(host))
+                let survivors: Vec<_> = self
+                    .hosts
+                    .lock_holders(host)
                     .filter(|attempt| attempt.host == host)
                     .map(|attempt| attempt.driver)
                     .collect();
@@ -110,8 +112,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     fn await_kills(&mut self, life: Life, search: Box<Search>, drivers: Vec<(ContextId, Owner)>) {
         let host = self.nodes[life.node].host;
-        let mut attempts =
-            (drivers.iter()).filter_map(|(_, owner)| self.hosts.of_driver(owner.driver));
+        let mut attempts = drivers
+            .iter()
+            .filter_map(|(_, owner)| self.hosts.of_driver(owner.driver));
         if attempts.any(|id| self.hosts[id].host == host && self.hosts[id].lives()) {
             let task = Running::Search(SearchTask::Killing(search, drivers));
             return self.start_task(life, KILL_POLL, task);

@@ -297,7 +297,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     fn resume_step(&mut self, life: Life, step: u64, after: Duration, result: StepResult) {
         let event = TaskEvent::Resume(step, result);
-        (self.queue).push(self.now.after(after), Event::Task(life, Box::new(event)));
+        self.queue
+            .push(self.now.after(after), Event::Task(life, Box::new(event)));
     }
 
     /// Keeps a task until the step that was just begun has its result.

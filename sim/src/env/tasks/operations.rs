@@ -69,7 +69,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if !self.is_active(fault) {
             return self.perform(life, operation, Response::Delivered);
         }
-        (self.sink).task_seen(self.now, &TaskSeen::CrashPointReached { node });
+        self.sink
+            .task_seen(self.now, &TaskSeen::CrashPointReached { node });
         match point.what {
             Accident::StoreLost => {
                 self.break_store(

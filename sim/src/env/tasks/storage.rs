@@ -68,7 +68,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         what: &Request,
     ) {
         let node = life.node;
-        (self.sink).task_seen(
+        self.sink.task_seen(
             self.now,
             &TaskSeen::ChangeRequested {
                 node,
@@ -205,7 +205,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     fn change_ended(&mut self, life: Life, id: &str, outcome: &Result<Changed, ChangeError>) {
-        (self.sink).task_seen(self.now, &TaskSeen::ChangeAnswered { id, outcome });
+        self.sink
+            .task_seen(self.now, &TaskSeen::ChangeAnswered { id, outcome });
         if let Ok(changed) = outcome
             && !changed.released.is_empty()
         {

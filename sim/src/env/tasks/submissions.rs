@@ -50,7 +50,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 return self.refuse_submission(*request);
             };
             self.receivers.insert(job.id.clone(), errors);
-            (self.sink).task_seen(self.now, &TaskSeen::CallbackRequested { job: &job.id });
+            self.sink
+                .task_seen(self.now, &TaskSeen::CallbackRequested { job: &job.id });
             callback = Some(CallbackWriter::new(
                 &layout,
                 &job.id,
@@ -84,7 +85,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Progress::Waits => {}
             Progress::Requests(_) => {
                 // A server drops the request of a client that has hung up.
-                if (self.clients.request_mut(task.request)).is_none_or(|asked| asked.is_over) {
+                if self
+                    .clients
+                    .request_mut(task.request)
+                    .is_none_or(|asked| asked.is_over)
+                {
                     return;
                 }
                 self.ask_gateway(life, task.command.clone());

@@ -109,7 +109,8 @@ impl FlightPicture {
         if let Some(pause) = track.pause {
             let pauses = &mut self.recorder.picture.lanes[lane].pauses;
             pauses.push((now.saturating_sub(micros(pause)), now));
-            (self.recorder).act(lane, ItemKind::Event, words::pause(pause), String::new());
+            self.recorder
+                .act(lane, ItemKind::Event, words::pause(pause), String::new());
         }
         if let Some(input) = &step.input {
             self.input(identity, input);
@@ -117,7 +118,10 @@ impl FlightPicture {
         for output in &step.outputs {
             self.output(identity, output);
         }
-        let has_event = (step.outputs.iter()).any(|output| matches!(output, Output::Event(_)));
+        let has_event = step
+            .outputs
+            .iter()
+            .any(|output| matches!(output, Output::Event(_)));
         let is_due = |viewed: &u64| now >= viewed.saturating_add(VIEW_INTERVAL);
         // After a divergence its view is not known.
         if track.rest.is_none() && (has_event || self.viewed.get(identity).is_none_or(is_due)) {
@@ -138,7 +142,8 @@ impl FlightPicture {
                 if self.early.len() >= IN_FLIGHT_MAX {
                     self.early.pop_front();
                 }
-                (self.early).push_back((self.recorder.now, sender, lane, message.clone()));
+                self.early
+                    .push_back((self.recorder.now, sender, lane, message.clone()));
             }
             _ => {}
         }
@@ -169,7 +174,8 @@ impl FlightPicture {
                 transaction,
             } => {
                 self.recorder.commits(lane, *ticket, &transaction.id);
-                (self.transactions).insert((identity.clone(), *ticket), transaction.clone());
+                self.transactions
+                    .insert((identity.clone(), *ticket), transaction.clone());
             }
             Output::Answer { request, answer } => {
                 let request = unique(*request, node);
@@ -182,7 +188,8 @@ impl FlightPicture {
                         Output::Effect(_) => ItemKind::Deed,
                         _ => ItemKind::Event,
                     };
-                    (self.recorder).act(lane, kind, text, describe::detail(output));
+                    self.recorder
+                        .act(lane, kind, text, describe::detail(output));
                 }
             }
         }

@@ -76,7 +76,7 @@ impl Oracle for AbandonedApplications {
             }
             TaskSeen::ExecutorsStarted { driver, .. } => {
                 let launch = facts.launched.get(&driver);
-                (self.managed)
+                self.managed
                     .extend(launch.map(|one| (driver, (one.context.clone(), one.intent))));
                 self.alive.insert((driver, "executors"));
             }

@@ -56,9 +56,11 @@ impl Oracle for BoundedLease {
                 self.sent.insert(transaction.id.clone(), driver.clock);
             }
             Output::Effect(Effect::Adopt { context }) => {
-                let expiry =
-                    (context.restart_policy()).map(|policy| driver.clock.after(policy.lease()));
-                (self.expiries).extend(expiry.map(|expiry| (driver.identity.incarnation, expiry)));
+                let expiry = context
+                    .restart_policy()
+                    .map(|policy| driver.clock.after(policy.lease()));
+                self.expiries
+                    .extend(expiry.map(|expiry| (driver.identity.incarnation, expiry)));
             }
             Output::Effect(Effect::Lease { until }) => {
                 let expiry = self.expiries.get(&driver.identity.incarnation);

@@ -149,7 +149,8 @@ impl Engine {
                     );
                 }
                 Change::Life(context, step)
-                    if (step.now())
+                    if step
+                        .now()
                         .is_some_and(|it| matches!(it.phase, DriverPhase::Ended { .. })) =>
                 {
                     for job in &self.finished {

@@ -102,7 +102,11 @@ impl Oracle for LostDriversKilled {
 fn has_moved_on(context: &ContextId, before: Time, facts: &Facts) -> bool {
     match facts.records.contexts.get(context) {
         Some(live) => live.value.ending.is_none(),
-        None => (facts.records.ended.get(context)).is_some_and(|ended| ended.since < before),
+        None => facts
+            .records
+            .ended
+            .get(context)
+            .is_some_and(|ended| ended.since < before),
     }
 }
 

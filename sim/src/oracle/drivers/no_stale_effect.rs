@@ -202,9 +202,11 @@ impl NoStaleEffect {
         let given_up = owner.is_none_or(|owner| owner.value.owner.is_none());
         let told = match self.intents.get(&(context.clone(), intent)) {
             Some((IntentKind::Stop, recorded)) => Some(at.since(*recorded)),
-            _ if facts.is_moving(context) => {
-                (facts.records.contexts.get(context)).map(|stored| at.since(stored.at))
-            }
+            _ if facts.is_moving(context) => facts
+                .records
+                .contexts
+                .get(context)
+                .map(|stored| at.since(stored.at)),
             _ => None,
         };
         let wait = percent(facts.times.context_stop, 95);

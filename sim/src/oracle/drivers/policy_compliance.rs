@@ -286,8 +286,10 @@ fn job_ended(at: Time, job: &JobRecord, facts: &Facts) -> Result<(), Violation> 
     let Some(policy) = job.supervision() else {
         return Ok(());
     };
-    let is_own =
-        (job.error.as_ref()).is_some_and(|error| error.error_class == "java.lang.RuntimeException");
+    let is_own = job
+        .error
+        .as_ref()
+        .is_some_and(|error| error.error_class == "java.lang.RuntimeException");
     let context = facts.records.contexts.get(&job.context);
     let attempt = job
         .attempt()

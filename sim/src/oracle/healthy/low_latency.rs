@@ -64,7 +64,10 @@ impl Oracle for LowLatency {
                 Deed::JobStarted { job, .. } => _ = self.returned.remove(job),
                 // The end of an attempt need not be that of a supervised application (J8).
                 Deed::JobEnded { job, .. }
-                    if (facts.records.jobs.get(job))
+                    if facts
+                        .records
+                        .jobs
+                        .get(job)
                         .is_some_and(|job| job.value.supervision().is_some()) => {}
                 Deed::JobEnded { job, .. } => _ = self.returned.insert(job.clone(), at),
                 _ => {}
@@ -81,8 +84,14 @@ impl Oracle for LowLatency {
                         "the operation on context {id} is undecided after {waited:.3?}"
                     );
                 }
-                (records.contexts.values()).try_for_each(|it| check_context(at, it, facts))?;
-                (records.jobs.values()).try_for_each(|job| self.check_job(at, job, facts))?;
+                records
+                    .contexts
+                    .values()
+                    .try_for_each(|it| check_context(at, it, facts))?;
+                records
+                    .jobs
+                    .values()
+                    .try_for_each(|job| self.check_job(at, job, facts))?;
             }
             _ => {}
         }

@@ -53,7 +53,11 @@ impl Oracle for CleanLivyEnds {
             return Ok(());
         };
         let change = self.objects.apply(written);
-        self.awaited = (self.objects.0.values()).find_map(|object| awaited(object, facts));
+        self.awaited = self
+            .objects
+            .0
+            .values()
+            .find_map(|object| awaited(object, facts));
         change.map_or(Ok(()), |change| self.changed(at, &change, facts))
     }
 
@@ -153,7 +157,10 @@ impl CleanLivyEnds {
                 "{id} was released while its job or its context {context} had not ended"
             );
         }
-        let has_expired = (after.end.as_ref()).is_some_and(|end| end.outcome == Outcome::Expired);
+        let has_expired = after
+            .end
+            .as_ref()
+            .is_some_and(|end| end.outcome == Outcome::Expired);
         match before.end.is_none() && has_expired {
             true => self.check_expiry(at, before, facts),
             false => Ok(()),

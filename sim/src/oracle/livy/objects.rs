@@ -32,7 +32,10 @@ impl Objects {
         if !is_of_livy(written) {
             return None;
         }
-        let (key, id) = (written.changed.iter()).find_map(|key| Some((key, id_of(key)?)))?;
+        let (key, id) = written
+            .changed
+            .iter()
+            .find_map(|key| Some((key, id_of(key)?)))?;
         let after = written.store.get(key);
         let after = after.and_then(|stored| stored.value.read::<ObjectRecord>().ok());
         let before = match &after {
@@ -59,5 +62,8 @@ pub(super) fn added_statement(written: &Written<'_>) -> Option<(u32, JobId)> {
 
 /// Whether the store's clock jumps in this run, so that its times say nothing of real ones.
 pub(super) fn clock_jumps(facts: &Facts) -> bool {
-    (facts.faults.iter()).any(|fault| matches!(fault, FaultKind::StampStep { .. }))
+    facts
+        .faults
+        .iter()
+        .any(|fault| matches!(fault, FaultKind::StampStep { .. }))
 }

@@ -60,7 +60,8 @@ impl Oracle for OrderedLivyRuns {
                     return Ok(());
                 };
                 let added = added_statement(written);
-                (self.waiting).extend(added.map(|(number, job)| ((change.id, number), job)));
+                self.waiting
+                    .extend(added.map(|(number, job)| ((change.id, number), job)));
                 self.changed(at, &change, facts)
             }
             Seen::Deed {
@@ -73,9 +74,10 @@ impl Oracle for OrderedLivyRuns {
 
     fn task_seen(&mut self, _: Time, seen: &TaskSeen<'_>, _: &Facts) -> Result<(), Violation> {
         let job_of = |what: &Request| match what {
-            Request::CancelStatement { session, statement } => {
-                (self.posted.get(&(session.clone(), statement.clone()))).cloned()
-            }
+            Request::CancelStatement { session, statement } => self
+                .posted
+                .get(&(session.clone(), statement.clone()))
+                .cloned(),
             _ => None,
         };
         match *seen {
@@ -93,7 +95,8 @@ impl Oracle for OrderedLivyRuns {
                     },
                 outcome: Ok(_),
             } => {
-                (self.posted).insert((session.clone(), statement.clone()), JobId::new(id));
+                self.posted
+                    .insert((session.clone(), statement.clone()), JobId::new(id));
             }
             TaskSeen::LivyAnswered {
                 what,
@@ -110,7 +113,11 @@ impl Oracle for OrderedLivyRuns {
     }
 
     fn waits_for(&self) -> Option<String> {
-        let mut live = (self.objects.0.values()).filter(|object| object.end.is_none());
+        let mut live = self
+            .objects
+            .0
+            .values()
+            .filter(|object| object.end.is_none());
         live.find_map(|object| match object.statements.upcoming() {
             _ if object.driver.is_none() => Some(format!("{} was not launched", object.id)),
             Some(number) => Some(format!("statement {number} of {} waits", object.id)),
@@ -161,7 +168,8 @@ impl OrderedLivyRuns {
             "order",
             "job {job} of {id} was submitted out of turn"
         );
-        (self.waiting).retain(|key, _| !session.contains(key) || Some(key.1) > number);
+        self.waiting
+            .retain(|key, _| !session.contains(key) || Some(key.1) > number);
         Ok(())
     }
 

@@ -49,8 +49,10 @@ impl Oracle for TruthfulLivyStates {
             && let Some(change) = self.objects.apply(written)
             && let Some(object) = &change.after
         {
-            let has_failed =
-                (object.end.as_ref()).is_some_and(|end| end.outcome == Outcome::Failure);
+            let has_failed = object
+                .end
+                .as_ref()
+                .is_some_and(|end| end.outcome == Outcome::Failure);
             let is_session = object.id.kind == Kind::Session && object.owns_context;
             ensure!(
                 NAME,
@@ -102,8 +104,12 @@ fn has_its_driver(session: &ObjectRecord, facts: &Facts) -> bool {
 
 fn check_report(at: Time, sent: Time, report: &Report, facts: &Facts) -> Result<(), Violation> {
     let records = &facts.records;
-    let is_live =
-        |job: &JobId| (records.jobs.get(job)).is_some_and(|job| !job.value.state.is_final());
+    let is_live = |job: &JobId| {
+        records
+            .jobs
+            .get(job)
+            .is_some_and(|job| !job.value.state.is_final())
+    };
     let had_ended = |job: &JobId| records.done.get(job).is_some_and(|job| job.since < sent);
     let object = &report.object;
     let has_more = object.statements.upcoming().is_some();
@@ -126,7 +132,10 @@ fn check_report(at: Time, sent: Time, report: &Report, facts: &Facts) -> Result<
     );
     for statement in &report.statements {
         let job = &statement.planned.id;
-        let was_killed = (records.done.get(job)).map(|job| job.value.state == JobState::Killed);
+        let was_killed = records
+            .done
+            .get(job)
+            .map(|job| job.value.state == JobState::Killed);
         let is_true = match statement.state {
             StatementState::Waiting | StatementState::Running | StatementState::Cancelling => {
                 !had_ended(job)

@@ -134,7 +134,11 @@ impl UniqueLivyIds {
         written: &Written<'_>,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let objects = (self.objects.0.values()).filter(|object| object.id.kind == kind);
+        let objects = self
+            .objects
+            .0
+            .values()
+            .filter(|object| object.id.kind == kind);
         let mut names = BTreeSet::new();
         let mut holders = objects.clone().filter(|object| object.holds_name);
         ensure!(

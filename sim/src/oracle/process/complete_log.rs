@@ -142,7 +142,7 @@ impl CompleteLog {
             let sample @ (logged, shown) = (log.standing, Standing::of(view));
             let is_lasting = std::mem::replace(&mut log.sampled, sample) == sample;
             let runs = || {
-                (facts.envelope).spared(
+                facts.envelope.spared(
                     at,
                     Duration::from_secs(2),
                     envelope::STOPPED | envelope::CLOCK,
@@ -165,7 +165,10 @@ impl CompleteLog {
 impl Log {
     /// Notes an input. False if an earlier one was a proof of death that is not logged.
     fn takes(&mut self, input: &Input) -> bool {
-        let is_logged = (self.dead.take()).is_none_or(|dead| self.proved_dead.contains(&dead));
+        let is_logged = self
+            .dead
+            .take()
+            .is_none_or(|dead| self.proved_dead.contains(&dead));
         match input {
             Input::Link(LinkEvent::Down { peer })
                 if self.holder.as_ref() == Some(peer) && self.members.contains(peer) =>

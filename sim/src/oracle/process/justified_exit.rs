@@ -278,7 +278,9 @@ impl JustifiedExit {
         if free || facts.leaves(me) {
             // A pause before its first input hides its age.
             let span = facts.times.driver_take;
-            let slept = !(facts.envelope).spared(at, span, envelope::STOPPED, life.node);
+            let slept = !facts
+                .envelope
+                .spared(at, span, envelope::STOPPED, life.node);
             ensure_unless!(
                 slept || facts.mixed,
                 NAME,
@@ -306,7 +308,7 @@ impl JustifiedExit {
         let classes = envelope::CLOCK | envelope::STOPPED;
         let true_clock = facts.envelope.spared(at, bound, classes, life.node);
         // A paused server also delays its acknowledgement.
-        let answered = (facts.envelope).free_of(at, bound, envelope::STOPPED);
+        let answered = facts.envelope.free_of(at, bound, envelope::STOPPED);
         ensure_unless!(
             facts.mixed || !true_clock || !answered,
             NAME,

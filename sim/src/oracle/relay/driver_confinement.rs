@@ -51,7 +51,8 @@ impl Oracle for DriverConfinement {
                 }
                 Change::Job(id, step) if step.was().is_none() => {
                     let context = step.now().map(|job| job.context.to_string());
-                    (self.jobs).extend(context.map(|context| (id.to_string(), context)));
+                    self.jobs
+                        .extend(context.map(|context| (id.to_string(), context)));
                 }
                 _ => {}
             }
@@ -116,7 +117,10 @@ impl DriverConfinement {
         found: &Snapshot,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let has_ended = (self.ended.get(&attempt.driver)).is_some_and(|at| *at < received);
+        let has_ended = self
+            .ended
+            .get(&attempt.driver)
+            .is_some_and(|at| *at < received);
         for (key, stored) in found.records.iter() {
             ensure!(
                 NAME,
@@ -141,15 +145,17 @@ impl DriverConfinement {
     fn may_see(&self, attempt: &AttemptId, key: &Key, stored: &Stored) -> bool {
         let value = &stored.value;
         match kind(key) {
-            Kind::Cluster => {
-                (value.read::<ClusterRecord>()).is_ok_and(|all| all.secret.0.is_empty())
-            }
-            Kind::Done => {
-                (value.read::<JobRecord>()).is_ok_and(|job| job.context == attempt.context)
-            }
+            Kind::Cluster => value
+                .read::<ClusterRecord>()
+                .is_ok_and(|all| all.secret.0.is_empty()),
+            Kind::Done => value
+                .read::<JobRecord>()
+                .is_ok_and(|job| job.context == attempt.context),
             // Simulated uploads are not private.
             Kind::Other if key.as_str().contains("/data/") => true,
-            Kind::Other => (key.name().strip_suffix("-log"))
+            Kind::Other => key
+                .name()
+                .strip_suffix("-log")
                 .and_then(|job| self.jobs.get(job))
                 .is_some_and(|context| context == attempt.context.as_str()),
             _ => is_of_context(attempt, key),

@@ -46,7 +46,8 @@ impl Oracle for TransparentRelay {
                         transaction,
                     },
             } if facts.relayed.contains(node) => {
-                (self.open).insert((*node, *ticket), (transaction.id.clone(), false));
+                self.open
+                    .insert((*node, *ticket), (transaction.id.clone(), false));
             }
             Seen::Store(written) if !written.changed.is_empty() => {
                 for (id, is_committed) in self.open.values_mut() {

@@ -221,7 +221,10 @@ impl CallbackDelivery {
 pub(super) fn changed_callbacks(
     written: &Written<'_>,
 ) -> impl Iterator<Item = (JobId, Option<CallbackRecord>)> {
-    let keys = (written.changed.iter()).filter(|key| key.as_str().contains("/callback/"));
+    let keys = written
+        .changed
+        .iter()
+        .filter(|key| key.as_str().contains("/callback/"));
     keys.map(|key| {
         let record = written
             .store

@@ -108,8 +108,10 @@ impl CleanRefusals {
             self.due.insert(job.clone());
         }
         let has_callback = !is_invalid && self.waiting.contains(job);
-        let has_config =
-            (self.objects.iter()).any(|(name, by)| by == job.as_str() && name.contains("-config-"));
+        let has_config = self
+            .objects
+            .iter()
+            .any(|(name, by)| by == job.as_str() && name.contains("-config-"));
         ensure!(
             NAME,
             at,

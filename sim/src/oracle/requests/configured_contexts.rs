@@ -55,8 +55,10 @@ impl Oracle for ConfiguredContexts {
             Seen::Store(_) => {
                 for start in &mut self.due {
                     start.has_existed |= facts.records.names.contains_key(&start.name);
-                    start.has_hit_limit |=
-                        (facts.changes.iter()).any(|change| hits_limit(change, &start.name));
+                    start.has_hit_limit |= facts
+                        .changes
+                        .iter()
+                        .any(|change| hits_limit(change, &start.name));
                 }
             }
             _ => {}
@@ -80,8 +82,10 @@ impl Oracle for ConfiguredContexts {
                 name,
                 outcome,
             } => {
-                let oldest =
-                    (self.due.iter()).position(|start| start.node == node && start.name == name);
+                let oldest = self
+                    .due
+                    .iter()
+                    .position(|start| start.node == node && start.name == name);
                 let start = oldest.map(|index| self.due.remove(index));
                 let is_error = matches!(outcome, StartOutcome::Failed(_));
                 ensure!(

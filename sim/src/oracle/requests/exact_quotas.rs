@@ -103,12 +103,18 @@ impl ExactQuotas {
         };
         let key = key.as_ref().map(|key| key.digest.clone());
         let peak = self.claimed.clone();
-        (self.requests).insert(*request, OpenRequest { began, key, peak });
+        self.requests
+            .insert(*request, OpenRequest { began, key, peak });
     }
 
     fn note_closing_jobs(&mut self, written: &Written<'_>, facts: &Facts) {
         let object = |key| read::<ObjectRecord>(written, key, "/livy-session/");
-        if (written.changed.iter().filter_map(object)).any(|one| one.released.is_some()) {
+        if written
+            .changed
+            .iter()
+            .filter_map(object)
+            .any(|one| one.released.is_some())
+        {
             let jobs = facts.changes.iter().filter_map(|change| match change {
                 Change::Job(id, _) => Some(id.clone()),
                 _ => None,
@@ -155,7 +161,10 @@ impl ExactQuotas {
     /// What must be within the limit, and what a refusal may count.
     fn count(&self, quota: &ScheduledQuota, resource: Resource, facts: &Facts) -> (u64, u64) {
         let (records, is_own) = (&facts.records, |user: &String| quota.users.contains(user));
-        let objects = (self.objects.values()).filter(|one| one.end.is_none() && is_own(&one.owner));
+        let objects = self
+            .objects
+            .values()
+            .filter(|one| one.end.is_none() && is_own(&one.owner));
         let (used, claimed) = match resource {
             Resource::Contexts => {
                 let live = records.contexts.values().map(|one| &one.value);
@@ -170,7 +179,9 @@ impl ExactQuotas {
             Resource::Jobs => {
                 let live = records.jobs.values().map(|one| &one.value);
                 let live = live.filter(|job| !job.state.is_final() && is_own(&job.user));
-                let closing = (live.clone()).filter(|job| self.closing_jobs.contains(&job.id));
+                let closing = live
+                    .clone()
+                    .filter(|job| self.closing_jobs.contains(&job.id));
                 let all = live.count() + objects.map(waiting_jobs).sum::<usize>();
                 (all - closing.count(), all)
             }
@@ -197,7 +208,10 @@ fn read<T: doyen_core::store::content::Record>(
     key: &Key,
     folder: &str,
 ) -> Option<T> {
-    let stored = (written.store.get(key)).filter(|_| key.as_str().contains(folder))?;
+    let stored = written
+        .store
+        .get(key)
+        .filter(|_| key.as_str().contains(folder))?;
     stored.value.read().ok()
 }
 
@@ -220,7 +234,10 @@ fn check_refusal(
         "a request was refused because {subject} has {used} {}; it had at most {peak}",
         resource.name()
     );
-    let key = (request.key.as_ref()).and_then(|digest| facts.records.keys.get(digest));
+    let key = request
+        .key
+        .as_ref()
+        .and_then(|digest| facts.records.keys.get(digest));
     ensure!(
         NAME,
         at,

@@ -56,7 +56,8 @@ impl Oracle for KeptPools {
                 ..
             } => {
                 let server = facts.at_node(*node).map(|life| life.identity.incarnation);
-                (self.pools).extend(server.map(|server| (server, pools.clone())));
+                self.pools
+                    .extend(server.map(|server| (server, pools.clone())));
             }
             _ if self.pools.is_empty() => {}
             Seen::Store(_) => {

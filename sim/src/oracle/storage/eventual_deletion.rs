@@ -54,14 +54,19 @@ impl Oracle for EventualDeletion {
             Seen::Store(written) => {
                 self.stamp = written.stamp;
                 self.inventory.written(written);
-                let calls = (written.changed.iter()).filter(|key| kind(key) == Kind::Settled);
-                (self.settled).extend(calls.map(|key| (key.name().to_owned(), written.stamp)));
+                let calls = written
+                    .changed
+                    .iter()
+                    .filter(|key| kind(key) == Kind::Settled);
+                self.settled
+                    .extend(calls.map(|key| (key.name().to_owned(), written.stamp)));
             }
             Seen::Phase(Phase::Converge) => self.healed = Some(at),
             Seen::Views { .. }
                 if self.inventory.is_in_use() && facts.phase.0 == Phase::Converge =>
             {
-                self.left = (self.expired_history(facts))
+                self.left = self
+                    .expired_history(facts)
                     .or_else(|| self.expired_log(facts))
                     .or_else(|| self.unneeded_object(facts));
             }
@@ -74,7 +79,8 @@ impl Oracle for EventualDeletion {
         self.inventory.observe(at, seen);
         if let TaskSeen::Store(written) = seen {
             let jobs = written.changed.iter().filter(|key| kind(key) == Kind::Done);
-            (self.amended).extend(jobs.map(|key| (key.name().to_owned(), written.stamp)));
+            self.amended
+                .extend(jobs.map(|key| (key.name().to_owned(), written.stamp)));
         }
         Ok(())
     }
@@ -100,9 +106,14 @@ impl EventualDeletion {
             keys.any(|key| key.name() == job && key.as_str().contains("/callback/"))
         };
         let records = &facts.records;
-        let jobs = (records.done.iter()).map(|(id, one)| ("job", id.as_str(), one.created));
-        let contexts =
-            (records.ended.iter()).map(|(id, one)| ("context", id.as_str(), one.created));
+        let jobs = records
+            .done
+            .iter()
+            .map(|(id, one)| ("job", id.as_str(), one.created));
+        let contexts = records
+            .ended
+            .iter()
+            .map(|(id, one)| ("context", id.as_str(), one.created));
         let calls = records.settled.iter().map(|(id, one)| {
             let written = self.settled.get(id.as_str()).unwrap_or(&one.created);
             ("operation", id.as_str(), *written)
@@ -145,8 +156,10 @@ impl EventualDeletion {
                 .keys()
                 .any(|job| object.contains(job.as_str()))
         };
-        let mut unneeded =
-            (inventory.objects.iter()).filter(|one| inventory.users(one, facts).next().is_none());
+        let mut unneeded = inventory
+            .objects
+            .iter()
+            .filter(|one| inventory.users(one, facts).next().is_none());
         let object = unneeded.find(|one| !is_named(one) && !is_awaited(one))?;
         Some(format!("the unreferenced object {object}"))
     }

@@ -111,8 +111,10 @@ impl Inventory {
         object: &'a str,
         facts: &'a Facts,
     ) -> impl Iterator<Item = &'a Key> {
-        let users =
-            (self.records.iter()).filter(move |(key, stored)| needs(key, stored, object, facts));
+        let users = self
+            .records
+            .iter()
+            .filter(move |(key, stored)| needs(key, stored, object, facts));
         users.map(|(key, _)| key)
     }
 }

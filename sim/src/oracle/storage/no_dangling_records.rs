@@ -42,7 +42,9 @@ impl Oracle for NoDanglingRecords {
                 Kind::Done if is_deleted() => {
                     keys.any(|it| matches!(it, KeyObject::Job(id) if id.as_str() == key.name()))
                 }
-                Kind::Ended if is_deleted() => (records.last_names.values())
+                Kind::Ended if is_deleted() => records
+                    .last_names
+                    .values()
                     .any(|name| name.value.context.as_str() == key.name()),
                 _ => false,
             };

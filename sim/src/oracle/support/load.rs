@@ -115,7 +115,10 @@ impl LoadHistory {
             };
             timeout >= TIMEOUT_MIN && first(load) + onset <= began && now <= load.until.duration()
         };
-        let offered: u64 = (self.loads.iter().filter(runs))
+        let offered: u64 = self
+            .loads
+            .iter()
+            .filter(runs)
             .map(|load| u64::from(load.rate))
             .sum();
         let window = now.as_secs() - WINDOW_SECONDS..now.as_secs();
@@ -140,7 +143,11 @@ impl LoadHistory {
         // Servers admit a burst before their limits adapt (A1). With quotas each of its requests first
         // reads their records (Q4), so much of the store's work is for answers after this window.
         if self.has_quotas
-            && (self.loads.iter().filter(runs)).any(|load| began < first(load) + ONSET)
+            && self
+                .loads
+                .iter()
+                .filter(runs)
+                .any(|load| began < first(load) + ONSET)
         {
             promised /= 2;
         }

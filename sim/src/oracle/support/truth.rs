@@ -153,7 +153,9 @@ impl GroundTruth {
 
 /// All ordered pairs.
 pub(crate) fn pairs(servers: &[NodeId]) -> impl Iterator<Item = (NodeId, NodeId)> {
-    (servers.iter()).flat_map(move |a| servers.iter().map(move |b| (*a, *b)))
+    servers
+        .iter()
+        .flat_map(move |a| servers.iter().map(move |b| (*a, *b)))
 }
 
 /// Whether a fault of these classes that is no [`Failure`] affected `node` between two times: a slow

@@ -30,7 +30,9 @@ fn add_days(schedule: &mut Schedule, stream: &mut Stream) -> At {
         _ => 4 * 3_600_000,
     };
     let at = stream.time(At(heal.0 / 2), At(heal.0 - 1_000));
-    (schedule.faults).push(Fault::new(at, FaultKind::StampStep { millis }));
+    schedule
+        .faults
+        .push(Fault::new(at, FaultKind::StampStep { millis }));
     let kept = Setting::Time(At::from_secs(3_600));
     schedule.settings.insert(RETENTION.to_owned(), kept);
     at

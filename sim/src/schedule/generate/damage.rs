@@ -28,7 +28,10 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
         let record = Family::OF_CLUSTER[stream.index(Family::OF_CLUSTER.len())];
         FaultKind::RecordLost { record }
     };
-    let heal = (schedule.phases.heal).max(repair.after(Duration::from_secs(5)).rounded_up());
+    let heal = schedule
+        .phases
+        .heal
+        .max(repair.after(Duration::from_secs(5)).rounded_up());
     schedule.phases.heal = heal;
     for _ in 0..stream.below(3) {
         let from = stream.time(At(at.0.saturating_sub(At::from_secs(4).0)), at);

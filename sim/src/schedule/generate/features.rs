@@ -55,7 +55,9 @@ pub(super) fn draw(schedule: &mut Schedule, run: Selection<'_>, loses_soon: bool
     }
     if run.profile.leaves_open("contexts-max") && run.has(selection::PAGES, 4) {
         // The holder reads one context a page.
-        (schedule.settings).insert("contexts-max".to_owned(), Setting::Number(5));
+        schedule
+            .settings
+            .insert("contexts-max".to_owned(), Setting::Number(5));
     }
     if run.has_part(selection::TASK_CRASH_POINTS, 40) {
         task_crash_points::add(schedule, &mut stream("tasks"));
@@ -229,7 +231,9 @@ pub(super) fn ask(schedule: &mut Schedule, at: At, what: Request, stream: &mut S
     let of = server.map_or(Target::FirstSeed, |server| {
         Target::Named(server.name.clone())
     });
-    (schedule.workload).push(Ask::new(at.min(schedule.phases.heal), of, what));
+    schedule
+        .workload
+        .push(Ask::new(at.min(schedule.phases.heal), of, what));
 }
 
 fn upload_early(schedule: &mut Schedule, binary: &str, content: u32, stream: &mut Stream) {

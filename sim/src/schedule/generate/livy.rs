@@ -100,8 +100,10 @@ fn add_session(schedule: &mut Schedule, at: At, session: &str, stream: &mut Stre
     let attached = stream.pick(&contexts.collect::<Vec<_>>()).cloned();
     let (exists, context) = attached.filter(|_| stream.percent(50)).unwrap_or_default();
     // A session would never expire in a run whose clock steps back far enough.
-    let jumps =
-        (schedule.faults.iter()).any(|fault| matches!(fault.kind, FaultKind::StampStep { .. }));
+    let jumps = schedule
+        .faults
+        .iter()
+        .any(|fault| matches!(fault.kind, FaultKind::StampStep { .. }));
     let timeout = stream.time(millis(1_000), millis(4_000));
     let (heartbeat_timeout, idle_timeout) = match stream.below(4) {
         0 if !jumps => (timeout, At(0)),

@@ -54,12 +54,16 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
         set_options(schedule, |options| options.force = Some(true));
     }
     let target = Target::DriverOf(context());
-    (schedule.faults).push(Fault::new(paused, FaultKind::Pause { target }));
+    schedule
+        .faults
+        .push(Fault::new(paused, FaultKind::Pause { target }));
     // Without a placement, the driver runs on the holder's host.
     if stream.percent(if expires { 30 } else { 80 }) {
         let target = Target::SingletonHost;
         let until = after(lost, stream.time(At(0), At::from_secs(3))).min(heal);
-        (schedule.faults).push(Fault::new(paused, FaultKind::Crash { target }).until(until));
+        schedule
+            .faults
+            .push(Fault::new(paused, FaultKind::Crash { target }).until(until));
     }
 }
 

@@ -126,7 +126,9 @@ pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
     features::draw(&mut schedule, run, loses_soon);
     workload::end_soon(&mut schedule.workload, schedule.phases.heal);
     postpone_heal(&mut schedule, run);
-    (schedule.faults).retain(|fault| !is_unwanted(&fault.kind, profile));
+    schedule
+        .faults
+        .retain(|fault| !is_unwanted(&fault.kind, profile));
     schedule.phases.end = fairness::end(&schedule);
     schedule
 }

@@ -20,7 +20,9 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
         quota(Some("etl"), &USERS[..2]),
     ];
     let quotas = toml::Value::try_from(quotas).ok();
-    (schedule.rest).extend(quotas.map(|quotas| (QUOTAS.to_owned(), quotas)));
+    schedule
+        .rest
+        .extend(quotas.map(|quotas| (QUOTAS.to_owned(), quotas)));
     let asks = schedule.workload.iter().enumerate();
     let rivals: Vec<Ask> = asks
         .filter_map(|(number, ask)| rival(schedule, ask, number, stream))

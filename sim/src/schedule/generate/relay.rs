@@ -21,7 +21,11 @@ pub(super) fn add(schedule: &mut Schedule, is_mixed: bool, stream: &mut Stream) 
         }
     }
     let needs_room = schedule.rest.contains_key(DISTANCE);
-    let Some(loads) = (schedule.rest.get_mut(LOAD)).and_then(toml::Value::as_array_mut) else {
+    let Some(loads) = schedule
+        .rest
+        .get_mut(LOAD)
+        .and_then(toml::Value::as_array_mut)
+    else {
         for ask in &mut schedule.workload {
             if matches!(ask.what, Request::CreateContext { .. }) && stream.percent(25) {
                 ask.set_options(|options| options.abuse = Some(Abuse::Trespass));

@@ -45,7 +45,10 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
         let what = stream.weighted(actions).unwrap_or(Accident::KillAfter);
         let writes = aim.writes.filter(|_| act == Act::Commit);
         let until = At(aim.at.0 + stream.span(At::from_secs(1), At::from_secs(12)).0).min(heal);
-        let servers = (schedule.servers.iter()).map(|server| Target::Named(server.name.clone()));
+        let servers = schedule
+            .servers
+            .iter()
+            .map(|server| Target::Named(server.name.clone()));
         let targets = match &aim.target {
             Some(target) => vec![target.clone()],
             None => servers.filter(|_| stream.percent(70)).collect(),

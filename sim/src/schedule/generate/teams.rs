@@ -22,7 +22,9 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
         ("queued-per-context", 16),
     ] {
         if profile.leaves_open(limit) {
-            (schedule.settings).insert(limit.to_owned(), Setting::Number(value));
+            schedule
+                .settings
+                .insert(limit.to_owned(), Setting::Number(value));
         }
     }
     let context = NAME.to_owned();

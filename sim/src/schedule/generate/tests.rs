@@ -199,7 +199,9 @@ fn the_default_suite_has_every_feature_and_all_of_them_together() {
         let others = [
             (
                 "resets",
-                (schedule.workload.iter())
+                schedule
+                    .workload
+                    .iter()
                     .any(|ask| matches!(ask.what, Request::ResetContexts { .. })),
             ),
             (

@@ -69,7 +69,9 @@ impl Sink for Incarnations {
             }
             Seen::Input { node, clock, input } if self.current.contains_key(&node) => {
                 let server = &mut self.all[self.current[&node]];
-                (server.start).get_or_insert(clock.before(at.since(server.began)));
+                server
+                    .start
+                    .get_or_insert(clock.before(at.since(server.began)));
                 server.inputs.push((clock, input.clone()));
             }
             Seen::Output {

@@ -94,10 +94,10 @@ impl Secured {
         cluster.properties.extend(common);
         let site = Site::start_adapted(&cluster, |options| {
             options.use_hdfs(&hdfs);
-            options.extra += &(blocks
+            options.extra += &blocks
                 .concat()
-                .replace("@EXAMPLE.ORG", &kerberos.principal("")))
-            .replace("/etc/doyen", keytabs.to_str().unwrap());
+                .replace("@EXAMPLE.ORG", &kerberos.principal(""))
+                .replace("/etc/doyen", keytabs.to_str().unwrap());
             options.extra += "spark.context-settings.spark.yarn.stagingDir = \"hdfs:///user\"\n";
             let config = kerberos.config().display().to_string();
             options.environment.push(("KRB5_CONFIG".to_owned(), config));

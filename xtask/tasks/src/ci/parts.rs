@@ -244,7 +244,9 @@ impl fmt::Display for Part {
 fn is_repeated_through_servers(test: &Test) -> bool {
     test.is_whole_program()
         && !test.is_heavy()
-        && (THROUGH_SERVERS.iter()).any(|module| test.name.starts_with(module))
+        && THROUGH_SERVERS
+            .iter()
+            .any(|module| test.name.starts_with(module))
 }
 
 fn soak(steps: &mut Steps, tools: &Tools) -> Result<()> {

@@ -200,7 +200,8 @@ fn only_the_forms_that_drivers_make_are_committed() {
 fn a_driver_takes_only_a_free_context_and_only_for_itself() {
     let (mut site, own) = (Site::new(), context(OWN));
     let take = |owner: &Value, version| {
-        (transaction().check(layout().context(&own), Version(0)))
+        transaction()
+            .check(layout().context(&own), Version(0))
             .put(layout().owner(&own), encode(owner), Version(version))
             .put(layout().life(&own), encode(&life(OWN)), Version(0))
     };

@@ -76,12 +76,14 @@ fn any_gossip() -> impl Strategy<Value = Gossip> {
                             .collect(),
                     ),
                     reachability: ReachabilityTable::new(
-                        (numbers.iter())
+                        numbers
+                            .iter()
                             .map(|(who, version, subjects)| (at(who), row(*version, subjects)))
                             .collect(),
                     ),
                     tombstones: Tombstones::new(
-                        (removed.iter())
+                        removed
+                            .iter()
                             .map(|(who, generation, _)| (at(who), Generation(*generation)))
                             .collect(),
                     ),

@@ -78,8 +78,9 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Result<Markup, Error> {
 fn load(app: &App) -> String {
     let status = app.service.admission_status();
     let refusals = app.extras.meters.requests().overloads.clone();
-    let refusals =
-        (refusals.iter()).map(|(cause, count)| format!("; {count} refused for {}", cause.name()));
+    let refusals = refusals
+        .iter()
+        .map(|(cause, count)| format!("; {count} refused for {}", cause.name()));
     format!(
         "{} requests wait for the store, the oldest for {} ms; {} context operations are undecided{}",
         status.waiting,

@@ -60,7 +60,9 @@ fn restarts(context: &ContextRecord, owner: &Grantee) -> Vec<[Markup; 5]> {
         ]
     };
     let (past, last) = (context.past_attempts(), context.restarts());
-    let mut rows: Vec<_> = (past.iter().rev())
+    let mut rows: Vec<_> = past
+        .iter()
+        .rev()
         .map(|past| row(time(past.ended), past.attempt, &past.cause))
         .collect();
     // A restore, and a server up to release 0.3, leave only the last cause.

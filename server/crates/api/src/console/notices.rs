@@ -174,7 +174,10 @@ fn trouble(context: &ContextRecord) -> Option<(Trouble, String)> {
         _ => return None,
     };
     let cause = context.error.as_ref().map(|error| error.message.clone());
-    (context.ended.is_some_and(is_recent)).then(|| (trouble, cause.unwrap_or_default()))
+    context
+        .ended
+        .is_some_and(is_recent)
+        .then(|| (trouble, cause.unwrap_or_default()))
 }
 
 /// The first line of a cause, without the words that would differ for each context.

@@ -71,7 +71,10 @@ fn card(session: &Overview, caller: &Caller) -> Markup {
 
 fn row((statement, outcome): &(Statement, Option<Outcome>)) -> [Markup; 7] {
     // A statement whose job has failed has an output too.
-    let output = (statement.output.as_ref()).and_then(|json| serde_json::from_str(json.get()).ok());
+    let output = statement
+        .output
+        .as_ref()
+        .and_then(|json| serde_json::from_str(json.get()).ok());
     let output = output.and_then(|output: Value| Outcome::of(JobKind::Statement, &output));
     let (state, shown) = match output.as_ref().or(outcome.as_ref()) {
         Some(Outcome::Raised { class, message, .. }) => ("error", format!("{class}: {message}")),
@@ -81,8 +84,9 @@ fn row((statement, outcome): &(Statement, Option<Outcome>)) -> [Markup; 7] {
         None => (statement.state, String::new()),
     };
     let end = statement.completed.unwrap_or_else(widgets::now);
-    let duration =
-        (statement.started).map(|start| widgets::duration(end.0.saturating_sub(start.0)));
+    let duration = statement
+        .started
+        .map(|start| widgets::duration(end.0.saturating_sub(start.0)));
     let excerpt = |all: &str| {
         html! {
             @if !all.trim().is_empty() { code class="clamp cell" { (cut(all.trim(), CHARACTERS_SHOWN)) } }

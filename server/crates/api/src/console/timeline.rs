@@ -122,7 +122,9 @@ fn delivery(callback: &CallbackReport) -> Step {
         CallbackStatus::Sending => ("busy open", "Callback being sent"),
         _ => ("open", "Callback pending"),
     };
-    let next = (callback.due).filter(|_| callback.status == CallbackStatus::Retrying);
+    let next = callback
+        .due
+        .filter(|_| callback.status == CallbackStatus::Retrying);
     let detail = html! {
         "to " (code(&callback.url))
         @match callback.attempts {

@@ -149,7 +149,9 @@ fn message(text: &str) -> Response {
 fn created(path: &str, object: &impl Serialize) -> Response {
     let mut response = reply::json(StatusCode::CREATED, object);
     let location = HeaderValue::from_str(path).ok();
-    (response.headers_mut()).extend(location.map(|location| (LOCATION, location)));
+    response
+        .headers_mut()
+        .extend(location.map(|location| (LOCATION, location)));
     response
 }
 

@@ -69,7 +69,12 @@ async fn the_end_of_a_known_job_is_reported_once_although_its_notification_was_l
 
     let live = world.layout.job(&etl.id, &one.id);
     let delete = Transaction::new(TransactionId("end".into())).delete_any(live);
-    (world.store.model.lock().unwrap()).commit(&delete, Stamp(THEN));
+    world
+        .store
+        .model
+        .lock()
+        .unwrap()
+        .commit(&delete, Stamp(THEN));
     (one.state, one.ended) = (JobState::Finished, Some(Stamp(THEN)));
     world.put_job(&one);
     notify(&world, Change::Everything);

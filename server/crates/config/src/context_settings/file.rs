@@ -18,12 +18,13 @@ pub(crate) fn keep_hidden(document: &mut Document, hidden: Vec<Hidden>, report: 
         let Some((depth, name)) = context_setting(&path) else {
             continue;
         };
-        let block = (path[..depth].iter()).try_fold(&mut document.root, |outer, key| {
-            match &mut outer.tree {
-                Tree::Map(fields) => fields.get_mut(key),
-                Tree::Scalar(_) | Tree::List(_) => None,
-            }
-        });
+        let block =
+            path[..depth]
+                .iter()
+                .try_fold(&mut document.root, |outer, key| match &mut outer.tree {
+                    Tree::Map(fields) => fields.get_mut(key),
+                    Tree::Scalar(_) | Tree::List(_) => None,
+                });
         if let Some(Tree::Map(fields)) = block.map(|block| &mut block.tree)
             && spark_key(&name).is_some()
         {
@@ -111,7 +112,9 @@ fn check_templates(document: &Document, report: &mut Report) {
             let place = document.sources.place(value.origin);
             match found {
                 Ok(warning) => {
-                    (report.notes).extend(warning.map(|text| format!("{place}: {text}")));
+                    report
+                        .notes
+                        .extend(warning.map(|text| format!("{place}: {text}")));
                 }
                 Err(error) => report.errors.push(Problem {
                     place: Some(place),

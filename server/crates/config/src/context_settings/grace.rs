@@ -22,5 +22,7 @@ pub fn of(value: Option<&Value>) -> Result<Option<Duration>, SettingError> {
         .filter(|text| text.trim().ends_with(char::is_alphabetic));
     let period = text.and_then(duration).filter(|period| *period <= MAX);
     let expected = "a duration with its unit, from 0s to 1h";
-    (period.map(Some)).ok_or_else(|| SettingError::invalid(SETTING, value, expected))
+    period
+        .map(Some)
+        .ok_or_else(|| SettingError::invalid(SETTING, value, expected))
 }

@@ -156,7 +156,8 @@ mod tests {
             let pairs = pairs.map(|(name, value)| (name, Value::from(value)));
             pairs.collect::<Vec<_>>()
         });
-        let [asked, merged]: [Flat<'_>; 2] = (owned.each_ref())
+        let [asked, merged]: [Flat<'_>; 2] = owned
+            .each_ref()
             .map(|pairs| pairs.iter().map(|(name, value)| (*name, value)).collect());
         resolve(&asked, &merged).unwrap()
     }

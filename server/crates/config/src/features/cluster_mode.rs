@@ -192,7 +192,10 @@ fn read_worker_files(
         return;
     }
     let names_file = context.values.is_path(key)
-        && (context.values.maybe_text(key)).is_some_and(|path| !PathBuf::from(path).is_dir());
+        && context
+            .values
+            .maybe_text(key)
+            .is_some_and(|path| !PathBuf::from(path).is_dir());
     let path = value.as_str().map(PathBuf::from);
     match path.filter(|path| path.is_absolute()) {
         _ if !names_file || !is_for_drivers(key) => {

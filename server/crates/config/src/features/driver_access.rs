@@ -71,6 +71,9 @@ pub(crate) fn read(values: &Values) -> DriverAccess {
 impl DriverAccess {
     /// Whether the file that this key names may go to a driver.
     pub fn ships(self, key: &str) -> bool {
-        self == Self::Direct || (SHIPPED.iter()).any(|block| super::data::is_within(key, block))
+        self == Self::Direct
+            || SHIPPED
+                .iter()
+                .any(|block| super::data::is_within(key, block))
     }
 }

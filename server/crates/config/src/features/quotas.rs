@@ -114,14 +114,20 @@ pub(crate) fn read(context: &mut Context<'_>, access: &AccessSettings) -> QuotaS
         (USERS, settings.users.len()),
         (ROLES, settings.roles.len()),
     ];
-    if let Some((key, _)) = (set.iter()).find(|(_, count)| *count > 0 && !access.logins.is_on()) {
+    if let Some((key, _)) = set
+        .iter()
+        .find(|(_, count)| *count > 0 && !access.logins.is_on())
+    {
         let why = "quotas need authentication, since all callers are one user without it: turn on \
                    a login, such as doyen.token-file, or remove doyen.quotas";
         context.refuse(key, why);
     }
     let report = &mut *context.report;
     let is_quota = |key: &str| is_within(key, BLOCK) || is_within(key, "doyen.quota");
-    for unknown in (report.unknown).extract_if(.., |unknown| is_quota(&unknown.key)) {
+    for unknown in report
+        .unknown
+        .extract_if(.., |unknown| is_quota(&unknown.key))
+    {
         report.errors.push(Problem {
             place: Some(unknown.place),
             key: Some(unknown.key),
@@ -133,7 +139,8 @@ pub(crate) fn read(context: &mut Context<'_>, access: &AccessSettings) -> QuotaS
 
 fn limited(written: Written) -> Limits {
     let all = written.into_iter();
-    (all.filter_map(|(resource, limit)| Some((resource, limit?)))).collect()
+    all.filter_map(|(resource, limit)| Some((resource, limit?)))
+        .collect()
 }
 
 fn table(
@@ -164,7 +171,9 @@ fn limits(value: &Value) -> anyhow::Result<Written> {
         let resource = resource.ok_or_else(|| {
             anyhow!("found `{name}`, expected contexts, jobs or bytes; quote a name that has dots")
         })?;
-        let text = (value.as_str()).map_or_else(|| value.to_string(), str::to_owned);
+        let text = value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned);
         let wrong =
             |expected| anyhow!("{name}: found `{text}`, expected {expected}, or {UNLIMITED}");
         Ok((resource, limit(resource, text.trim()).map_err(wrong)?))
@@ -178,10 +187,12 @@ fn limit(resource: Resource, text: &str) -> Result<Option<u64>, &'static str> {
     let has_unit = text == "0" || text.ends_with(char::is_alphabetic);
     match resource {
         _ if text == UNLIMITED => Ok(None),
-        Resource::Bytes => (size(text).filter(|_| has_unit).map(Some))
+        Resource::Bytes => size(text)
+            .filter(|_| has_unit)
+            .map(Some)
             .ok_or("a size with a unit, e.g. 500 MB or 10 GiB"),
         Resource::Contexts | Resource::Jobs => {
-            (text.parse().ok().map(Some)).ok_or("a whole number from 0")
+            text.parse().ok().map(Some).ok_or("a whole number from 0")
         }
     }
 }

@@ -385,7 +385,8 @@ fn looks_back_from<'a, 'p>(
             .is_some_and(|inner| std::ptr::eq(inner, own))
     };
     let mut own = matching.clone().take_while(|own| !own.is_later);
-    (own.clone().find(|own| !own.earlier.is_empty()))
+    own.clone()
+        .find(|own| !own.earlier.is_empty())
         .or_else(|| own.find(|own| optional || is_direct(*own)))
         .or_else(|| matching.clone().find(|own| !own.earlier.is_empty()))
 }

@@ -112,7 +112,9 @@ impl Submitter<'_> {
             if let Some(why) = offer.failure() {
                 return ManagerResponse::CannotStart(why);
             }
-            let own = (listed.as_deref()).map(|all| Application::deciding(all, tag.driver()));
+            let own = listed
+                .as_deref()
+                .map(|all| Application::deciding(all, tag.driver()));
             match own.map(|own| own.filter(|own| !own.state.has_ended())) {
                 Err(why) => self
                     .launch

@@ -164,7 +164,11 @@ impl ClusterMode {
         purpose: Purpose,
     ) -> anyhow::Result<Target> {
         let server = &self.setup.settings;
-        let is_sent = !(self.setup.own.worker_files).contains_key(kerberos::STORE_KEYTAB);
+        let is_sent = !self
+            .setup
+            .own
+            .worker_files
+            .contains_key(kerberos::STORE_KEYTAB);
         let master = match server.is_set("spark.master") {
             true => server.spark_master.as_str(),
             false => "",

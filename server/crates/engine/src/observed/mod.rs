@@ -222,7 +222,8 @@ impl Shared {
             }))
         });
         let (this, (sender, mut received)) = (Arc::clone(self), mpsc::channel(REPORTS_MAX));
-        (self.jobs).send_modify(|jobs| drop(jobs.insert(job.clone(), sender.clone())));
+        self.jobs
+            .send_modify(|jobs| drop(jobs.insert(job.clone(), sender.clone())));
         tokio::spawn(async move {
             let mut work = Some(this.pace.begin_work());
             while let Some(mut report) = received.recv().await {

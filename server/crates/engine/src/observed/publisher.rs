@@ -168,7 +168,10 @@ impl Publisher {
     async fn write_progress(&self, jobs: &BTreeMap<JobId, Progress>) -> anyhow::Result<()> {
         let key = progress_key(&self.stores.layout, &self.context);
         let stored = self.stores.read::<ProgressRecord>(&key).await?;
-        if (stored.as_ref()).is_some_and(|stored| stored.value.attempt > self.attempt) {
+        if stored
+            .as_ref()
+            .is_some_and(|stored| stored.value.attempt > self.attempt)
+        {
             return Ok(());
         }
         let record = (!jobs.is_empty()).then(|| ProgressRecord {

@@ -212,7 +212,10 @@ async fn publish(
     };
     let key = endpoint_key(&stores.layout, context);
     let stored = stores.read::<EndpointRecord>(&key).await?;
-    if (stored.as_ref()).is_none_or(|stored| stored.value.attempt <= record.attempt) {
+    if stored
+        .as_ref()
+        .is_none_or(|stored| stored.value.attempt <= record.attempt)
+    {
         let version = stored.map(|stored| stored.version);
         stores.write(&key, version, Some(record)).await?;
     }
@@ -241,7 +244,10 @@ async fn relay(
 ) -> io::Result<()> {
     let started = match launcher {
         // If the JVM is gone, the server tries again and finds out why.
-        Ok(launcher) => (launcher.start_connect().await).ok_or(io::ErrorKind::NotConnected)?,
+        Ok(launcher) => launcher
+            .start_connect()
+            .await
+            .ok_or(io::ErrorKind::NotConnected)?,
         Err(why) => Err(why.to_string()),
     };
     let service = match started {

@@ -167,7 +167,9 @@ impl Pipe {
                 self.sink.queue.room().await;
             }
             // This clears the readiness: the read takes all, and any later write sets it again.
-            let _ = (self.receiver).try_io(|| Err::<(), _>(io::ErrorKind::WouldBlock.into()));
+            let _ = self
+                .receiver
+                .try_io(|| Err::<(), _>(io::ErrorKind::WouldBlock.into()));
             self.read(LINE_TIMEOUT)?;
         }
     }

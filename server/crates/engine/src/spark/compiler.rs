@@ -144,7 +144,10 @@ pub(super) fn scratch_in(folder: &Path) -> io::Result<TempDir> {
 pub(super) fn remove_old_scratch(folder: &Path) {
     let age = |entry: &fs::DirEntry| entry.metadata().ok()?.modified().ok()?.elapsed().ok();
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let is_scratch = (entry.file_name().to_string_lossy()).starts_with(SCRATCH_PREFIX);
+        let is_scratch = entry
+            .file_name()
+            .to_string_lossy()
+            .starts_with(SCRATCH_PREFIX);
         if is_scratch && age(&entry) > Some(SCRATCH_AGE_MAX) {
             let _ = fs::remove_dir_all(entry.path());
         }

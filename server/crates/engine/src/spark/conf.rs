@@ -111,7 +111,11 @@ impl SparkConf {
         let mut all = SiteDefaults::read(spark_home, environment)
             .unwrap_or_default()
             .properties;
-        all.extend((self.explicit.iter()).map(|(key, found)| (key.clone(), found.value.clone())));
+        all.extend(
+            self.explicit
+                .iter()
+                .map(|(key, found)| (key.clone(), found.value.clone())),
+        );
         kerberos::choose_login(&mut all, KeytabLogin::of_variables(environment));
         self.explicit.retain(|key, _| all.contains_key(key));
         for (key, value) in all.iter().filter(|(key, _)| is_login_setting(key)) {

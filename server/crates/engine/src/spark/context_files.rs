@@ -24,7 +24,9 @@ pub(super) async fn fetch(base: &EngineBase) -> Result<BTreeMap<String, String>,
             hash: Some(file.hash),
         };
         let fetched = base.setup.binaries.fetch(&entry).await?;
-        let copy = (base.copies).of(fetched, &entry, base.context.id.as_str(), &PACKAGE);
+        let copy = base
+            .copies
+            .of(fetched, &entry, base.context.id.as_str(), &PACKAGE);
         let (copy, link) = (copy.await?.keep(), base.folder.work().join(&file.file));
         let _ = std::fs::remove_file(&link);
         std::fs::hard_link(copy, &link)

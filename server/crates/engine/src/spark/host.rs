@@ -419,7 +419,8 @@ fn out_of_memory(exit: &Exit) -> Option<String> {
 
 /// The JVM's report of its own crash has `#` before each line, and the cause in the second paragraph.
 fn crash_at_start(exit: &Exit) -> Option<String> {
-    let (_, report) = (exit.last_output)
+    let (_, report) = exit
+        .last_output
         .split_once("A fatal error has been detected by the Java Runtime Environment:")?;
     let mut lines = report.lines().map(|line| line.trim_matches(['#', ' ']));
     let cause = lines.find(|line| !line.is_empty())?;

@@ -71,8 +71,11 @@ impl Placed {
             java: PathBuf::new(),
             java_version: None,
         };
-        let (mut connect, libraries): (Vec<_>, _) =
-            (self.libraries.iter().cloned()).partition(|jar| is_connect_jar(jar));
+        let (mut connect, libraries): (Vec<_>, _) = self
+            .libraries
+            .iter()
+            .cloned()
+            .partition(|jar| is_connect_jar(jar));
         let part = JvmPart {
             jar: PathBuf::new(),
             libraries,

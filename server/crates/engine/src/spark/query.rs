@@ -211,7 +211,8 @@ impl<'a> Run<'a> {
         let read = tokio::task::spawn_blocking(move || {
             let mut bytes = Vec::new();
             let file = File::open(path)?;
-            (file.take(u64::from(PIECE_BYTES_MAX) + 1)).read_to_end(&mut bytes)?;
+            file.take(u64::from(PIECE_BYTES_MAX) + 1)
+                .read_to_end(&mut bytes)?;
             match IndexEntry::of(&bytes, rows) {
                 entry if entry.bytes <= PIECE_BYTES_MAX => Ok((bytes, entry)),
                 _ => Err(io::Error::other("it is too large")),

@@ -79,7 +79,9 @@ impl Sessions {
         };
         let is_close = matches!(statement.action, Action::Close);
         // This also keeps a restart from running a statement again.
-        let is_ours = (statement.driver).map_or(self.is_first_driver, |id| id == self.driver);
+        let is_ours = statement
+            .driver
+            .map_or(self.is_first_driver, |id| id == self.driver);
         if !is_ours && !is_close {
             running().await;
             return lost(&JobError::new("", "its context was restarted"));
@@ -193,7 +195,8 @@ impl Table {
         }
         self.count += 1;
         let oldest = self.count.saturating_sub(ENDED_MAX as u64);
-        (self.sessions).retain(|_, session| session.number > oldest || !session.has_ended());
+        self.sessions
+            .retain(|_, session| session.number > oldest || !session.has_ended());
         let session = Arc::new(Session {
             number: self.count,
             python: tokio::sync::Mutex::default(),

@@ -54,7 +54,10 @@ pub(super) struct Submission<'a> {
 impl Submission<'_> {
     /// A private properties file with the secrets that `spark-submit` itself needs, if there are any.
     pub(super) fn secrets_file(&self) -> Result<Option<TempPath>, JobError> {
-        let secrets: Vec<_> = (self.conf.explicit.iter())
+        let secrets: Vec<_> = self
+            .conf
+            .explicit
+            .iter()
             .filter(|(key, explicit)| is_file_system_secret(key, &explicit.value))
             .map(|(key, explicit)| (key.clone(), explicit.value.clone()))
             .collect();
@@ -151,7 +154,9 @@ impl Submission<'_> {
     pub(super) async fn start_message(&self) -> Result<Start, JobError> {
         let (base, conf) = (self.base, self.conf);
         let settings = &base.settings;
-        let late: BTreeMap<_, _> = (conf.explicit.iter())
+        let late: BTreeMap<_, _> = conf
+            .explicit
+            .iter()
             .filter(|(key, explicit)| is_late(key, &explicit.value) || is_padded(&explicit.value))
             .map(|(key, explicit)| (key.clone(), explicit.value.clone()))
             .collect();

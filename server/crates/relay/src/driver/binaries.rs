@@ -164,9 +164,17 @@ impl BinaryDao for RelayedBinaries {
         let mut bytes = 0;
         while let Some(piece) = content.next().await.transpose()? {
             bytes += piece.len() as u64;
-            (moving.writer.data(&piece).await).map_err(|error| moving.failed(error))?;
+            moving
+                .writer
+                .data(&piece)
+                .await
+                .map_err(|error| moving.failed(error))?;
         }
-        (moving.writer.send(&Transfer::End).await).map_err(|error| moving.failed(error))?;
+        moving
+            .writer
+            .send(&Transfer::End)
+            .await
+            .map_err(|error| moving.failed(error))?;
         moving.end().await.map(|()| bytes)
     }
 
@@ -187,7 +195,10 @@ impl BinaryDao for RelayedBinaries {
     }
 
     fn reach(&self) -> Reach {
-        (lock(&self.health).unreachable.clone()).map_or(Reach::Reached, Reach::Lost)
+        lock(&self.health)
+            .unreachable
+            .clone()
+            .map_or(Reach::Reached, Reach::Lost)
     }
 }
 

@@ -194,7 +194,11 @@ impl RelayedStore {
                 _ => unreachable!("an output that this driver does not know"),
             }
         }
-        if (state.route.deadline()).is_some_and(|due| state.timer.is_none_or(|set| due < set)) {
+        if state
+            .route
+            .deadline()
+            .is_some_and(|due| state.timer.is_none_or(|set| due < set))
+        {
             self.0.sooner.notify_one();
         }
         result

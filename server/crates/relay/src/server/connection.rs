@@ -66,7 +66,9 @@ pub(super) async fn serve(
             let transfer = async {
                 let _turn = working(&mut writer, peer.transfers.acquire()).await?;
                 let bytes_max = working(&mut writer, peer.right_to(access, &name)).await??;
-                (objects.transfer(access, &name, bytes_max, &mut reader, &mut writer)).await
+                objects
+                    .transfer(access, &name, bytes_max, &mut reader, &mut writer)
+                    .await
             };
             let last = transfer
                 .await
@@ -122,7 +124,8 @@ impl Peer {
     async fn right_to(&self, access: ObjectAccess, name: &str) -> Result<u64, ObjectError> {
         let (respond, response) = oneshot::channel();
         let respond = Box::new(|response| drop(respond.send(response)));
-        (self.ask(Request::Object(access, name.to_owned()), respond)).await?;
+        self.ask(Request::Object(access, name.to_owned()), respond)
+            .await?;
         match response.await.map_err(io::Error::other)? {
             Response::Allowed { bytes_max } => Ok(bytes_max),
             Response::Denied(why) => Err(ObjectError::Denied(why)),
@@ -137,7 +140,10 @@ impl Peer {
             request,
             respond,
         };
-        (self.asks.send(ask).await).map_err(|_| io::Error::other("this server is stopping"))
+        self.asks
+            .send(ask)
+            .await
+            .map_err(|_| io::Error::other("this server is stopping"))
     }
 }
 

@@ -132,7 +132,9 @@ impl Host {
     fn ask(&mut self, ask: Ask) {
         // Its connection may have ended meanwhile.
         if self.peers.contains_key(&ask.attempt) {
-            let ticket = (self.relay).request(self.clock.now(), &ask.attempt, ask.request);
+            let ticket = self
+                .relay
+                .request(self.clock.now(), &ask.attempt, ask.request);
             self.waiting.insert(ticket, (ask.attempt, ask.respond));
         }
     }

@@ -99,8 +99,9 @@ impl Objects {
         match access {
             ObjectAccess::Get => {
                 let _turn = turn(writer, &self.downloads).await?;
-                let mut content =
-                    (working(writer, self.binaries.get(name)).await?).map_err(failed)?;
+                let mut content = working(writer, self.binaries.get(name))
+                    .await?
+                    .map_err(failed)?;
                 writer.send(&Transfer::Ready).await?;
                 while let Some(piece) = working(writer, content.next()).await? {
                     writer.data(&piece.map_err(failed)?).await?;
@@ -122,9 +123,9 @@ impl Objects {
                     .put(name, checked(name, content.err_into().boxed()));
                 working(writer, put).await?.map(drop).map_err(failed)
             }
-            ObjectAccess::Delete => {
-                (working(writer, self.binaries.delete(name)).await?).map_err(failed)
-            }
+            ObjectAccess::Delete => working(writer, self.binaries.delete(name))
+                .await?
+                .map_err(failed),
             _ => Err(unexpected().into()),
         }
     }

@@ -82,7 +82,9 @@ pub(super) async fn last_by_name(
         && let Some(query) = next.take()
     {
         let snapshot = service.read(query.clone()).await?;
-        let page: Vec<_> = (query.pages.keys())
+        let page: Vec<_> = query
+            .pages
+            .keys()
             .flat_map(|folder| snapshot.in_folder(folder))
             .collect();
         searched += page.len();

@@ -179,7 +179,9 @@ pub async fn explain_missing(
         missing.message.push_str(": it is still starting");
     }
     let end = last.and_then(|(last, _)| Some((instant(last.ended?), describe_end(&last)?)));
-    (missing.message).extend(end.map(|(at, cause)| format!(": it ended at {at}. {cause}")));
+    missing
+        .message
+        .extend(end.map(|(at, cause)| format!(": it ended at {at}. {cause}")));
     Error::NotFound(missing)
 }
 
@@ -208,8 +210,9 @@ pub(super) async fn resolve(
             continue;
         };
         let owner = access.grants.owner(&access.creator);
-        let own =
-            (caller.visible_name(&name, &access.creator, &owner)).and(caller.right_to(&owner));
+        let own = caller
+            .visible_name(&name, &access.creator, &owner)
+            .and(caller.right_to(&owner));
         let has_grants = access.is_live && access.grants != Grants::default();
         let granted = has_grants.then(|| access.grants.right_of(&access.creator, caller));
         let is_granted = own.is_none() || access.grants.new_owner().is_some();
@@ -280,7 +283,9 @@ async fn access_to(service: &Service, name: &str, usage: Usage) -> Result<Option
     let query = Query::keys(keys.iter().cloned().chain(cached_grants));
     let mut found = service.read(query).await?;
     let is_live = found.records.contains_key(&live);
-    let named = (keys.iter()).find_map(|key| record::<NameRecord>(&found, key, "a context's name"));
+    let named = keys
+        .iter()
+        .find_map(|key| record::<NameRecord>(&found, key, "a context's name"));
     let Some(id) = named.map(|name| name.value.context) else {
         return Ok(None);
     };
@@ -291,8 +296,9 @@ async fn access_to(service: &Service, name: &str, usage: Usage) -> Result<Option
         let keys = [layout.context(&id), layout.ended(&id)];
         let query = Query::keys(keys.iter().cloned().chain([grants.clone()]));
         found = service.read(query).await?;
-        let context =
-            (keys.iter()).find_map(|key| record::<ContextRecord>(&found, key, "a context"));
+        let context = keys
+            .iter()
+            .find_map(|key| record::<ContextRecord>(&found, key, "a context"));
         match context.filter(|context| !context.value.is_spare()) {
             Some(context) => cache.insert(name, &id, &context.value.user),
             None => return Ok(None),

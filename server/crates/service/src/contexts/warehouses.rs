@@ -36,7 +36,9 @@ async fn claim_all(service: &Service, warehouses: &Warehouses) -> Result<(), Err
         }
     }
     let mut configured = service.extras.configured_contexts.keys();
-    (configured.try_for_each(|name| warehouses.claim(name, ANONYMOUS))).map_err(failed)
+    configured
+        .try_for_each(|name| warehouses.claim(name, ANONYMOUS))
+        .map_err(failed)
 }
 
 /// By name, the user whose context has or last had one of these folders.

@@ -231,7 +231,10 @@ impl Tracker {
     }
 
     fn see_job(&mut self, job: JobRecord) {
-        let ended = (job.state.is_final()).then(|| job.ended.unwrap_or(job.started));
+        let ended = job
+            .state
+            .is_final()
+            .then(|| job.ended.unwrap_or(job.started));
         if job.is_listed() && self.is_news(self.layout.done(&job.id), job.status(), ended) {
             let mut job = without_payloads(job);
             job.class_path = Vec::from_iter(executable(&job).cloned());
@@ -244,7 +247,10 @@ impl Tracker {
         if context.is_spare() {
             return;
         }
-        let ended = (context.state.is_final()).then(|| context.ended.unwrap_or(context.started));
+        let ended = context
+            .state
+            .is_final()
+            .then(|| context.ended.unwrap_or(context.started));
         if self.is_news(self.layout.ended(&context.id), context.state.name(), ended) {
             (context.error, context.settings) = (context.error.map(brief), String::new());
             self.send(Event::Context(Box::new(context)));

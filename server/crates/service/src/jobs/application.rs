@@ -148,7 +148,8 @@ pub async fn prepare(
     if application.context.is_some() {
         let locks = service.extras.locks.get();
         let policy = settings::locks::Policy::of(&locks, caller);
-        (conf.iter()).try_for_each(|(name, value)| policy.check(name, value))?;
+        conf.iter()
+            .try_for_each(|(name, value)| policy.check(name, value))?;
     }
     let (place, proxy_user) = match &application.context {
         Some(name) => (shared_place(service, caller, name, &conf, key).await?, None),
@@ -301,7 +302,9 @@ pub async fn application_of(
     let layout = service.layout()?;
     let keys = [layout.context(id), layout.ended(id)];
     let found = service.read(Query::keys(keys.clone())).await?;
-    let context = (keys.iter()).find_map(|key| record::<ContextRecord>(&found, key, "a context"));
+    let context = keys
+        .iter()
+        .find_map(|key| record::<ContextRecord>(&found, key, "a context"));
     Ok(
         context.map_or_else(SparkApplication::default, |context| SparkApplication {
             application_id: context.value.application_id,
@@ -412,7 +415,10 @@ impl<'a> Files<'a> {
 
     /// The object of a resolved file; `None` for a URI.
     pub(crate) fn hash_of(&self, resource: &Resource) -> Option<&str> {
-        let entry = (self.class_path.iter()).find(|entry| entry.name == resource.from)?;
+        let entry = self
+            .class_path
+            .iter()
+            .find(|entry| entry.name == resource.from)?;
         entry.hash.as_deref()
     }
 
@@ -452,7 +458,9 @@ impl<'a> Files<'a> {
             let is_hash = |hash: &str| {
                 hash.len() == 64 && hash.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
             };
-            let (hash, name) = (rest.split_once('/').filter(|(hash, _)| is_hash(hash)))
+            let (hash, name) = rest
+                .split_once('/')
+                .filter(|(hash, _)| is_hash(hash))
                 .ok_or_else(|| Error::Invalid(format!("{text} is not what an upload returns")))?;
             let own = private_uploads::check_owner(self.service, self.caller, name, hash).await;
             idempotency::unless_known(self.service, self.key, own).await?;

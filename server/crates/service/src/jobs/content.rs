@@ -179,7 +179,8 @@ pub(super) async fn with_payloads(
     listed: &[JobRecord],
 ) -> Result<Vec<JobRecord>, Error> {
     let layout = service.layout()?;
-    let places: Vec<_> = (listed.iter())
+    let places: Vec<_> = listed
+        .iter()
         .filter(|job| has_description(shown_kind(job)))
         .map(|job| [layout.done(&job.id), layout.job(&job.context, &job.id)])
         .collect();
@@ -187,8 +188,9 @@ pub(super) async fn with_payloads(
         return Ok(Vec::new());
     }
     let found = service.read(Query::keys(places.concat())).await?;
-    let jobs = places
-        .iter()
-        .filter_map(|keys| (keys.iter()).find_map(|key| record::<JobRecord>(&found, key, "a job")));
+    let jobs = places.iter().filter_map(|keys| {
+        keys.iter()
+            .find_map(|key| record::<JobRecord>(&found, key, "a job"))
+    });
     Ok(jobs.map(|job| job.value).collect())
 }

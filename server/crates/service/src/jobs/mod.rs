@@ -155,7 +155,11 @@ pub async fn config(service: &Service, caller: &Caller, id: &str) -> Result<JobC
         shown_to(&reader, &job, text)
     };
     // The text and the strings of its tree, each with secrets and without.
-    (service.limits.parse(caller, text, 4, mask).await).map(JobConfig::Masked)
+    service
+        .limits
+        .parse(caller, text, 4, mask)
+        .await
+        .map(JobConfig::Masked)
 }
 
 fn shown_to(caller: &Caller, job: &JobRecord, config: String) -> Result<String, Error> {

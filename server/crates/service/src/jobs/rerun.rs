@@ -134,8 +134,10 @@ pub fn check(caller: &Caller, job: &JobRecord) -> Result<(), Error> {
 /// Whether its end may have dropped the configuration or the class path (rule W6).
 fn was_shortened(job: &JobRecord) -> bool {
     let needs_class_path = !matches!(job.kind(), JobKind::Query | JobKind::Application(_));
-    let was_too_large =
-        (job.error.as_ref()).is_some_and(|error| error.error_class == "doyen.RecordTooLarge");
+    let was_too_large = job
+        .error
+        .as_ref()
+        .is_some_and(|error| error.error_class == "doyen.RecordTooLarge");
     (needs_class_path && job.class_path.is_empty())
         || (was_too_large && job.config == Payload::Inline("{}".to_owned()))
 }
@@ -175,8 +177,11 @@ async fn plan(
 
 /// Whether a job has files by URI, whose content may have changed since it ran.
 pub fn has_uris(kind: JobKind<'_>, class_path: &[ClassPathEntry], config: &str) -> bool {
-    let is_stored =
-        |name: &str| (class_path.iter()).any(|entry| entry.name == name && entry.hash.is_some());
+    let is_stored = |name: &str| {
+        class_path
+            .iter()
+            .any(|entry| entry.name == name && entry.hash.is_some())
+    };
     let spec = kind
         .is_application()
         .then(|| Spec::parse(config.as_bytes()));

@@ -265,7 +265,9 @@ impl Pieces {
 
     /// The first rows of a range; for an empty range, none with the schema.
     async fn load(&self, range: &Range<u64>, patience: Duration) -> Result<Loaded, Error> {
-        let after = (self.index).partition_point(|(first, _)| *first <= range.start);
+        let after = self
+            .index
+            .partition_point(|(first, _)| *first <= range.start);
         let (first, entry) = self.index[after - 1];
         let number = u32::try_from(after - 1).unwrap_or(u32::MAX);
         let (job, name) = (&self.job, self.objects.piece(&self.job, number));

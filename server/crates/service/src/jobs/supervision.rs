@@ -39,7 +39,9 @@ pub(super) fn check_size(config: &str) -> Result<(), Error> {
 /// Whether a job is supervised, but its context is not known to restart.
 pub async fn ends_with_its_jvm(service: &Service, job: &JobRecord) -> bool {
     job.supervision().is_some()
-        && (context_of(service, job).await).is_none_or(|context| context.restart_policy().is_none())
+        && context_of(service, job)
+            .await
+            .is_none_or(|context| context.restart_policy().is_none())
 }
 
 /// Deletes the own context of a killed application while that has no driver to carry out the kill.

@@ -66,12 +66,15 @@ impl Limits {
 
     /// A place among the open requests.
     pub fn admit(&self, caller: &Caller) -> Result<Share, Error> {
-        (self.requests.try_take(caller.name(), 1)).ok_or(Overload::Requests.retry_after(1))
+        self.requests
+            .try_take(caller.name(), 1)
+            .ok_or(Overload::Requests.retry_after(1))
     }
 
     /// The same for a request that stops or deletes something, which may be what ends the others.
     pub fn admit_stop(&self, caller: &Caller) -> Result<Share, Error> {
-        (self.admit(caller)).or_else(|full| self.stops.try_take(caller.name(), 1).ok_or(full))
+        self.admit(caller)
+            .or_else(|full| self.stops.try_take(caller.name(), 1).ok_or(full))
     }
 
     /// The same for a poll, whose client takes a refusal for the failure of what it polls.

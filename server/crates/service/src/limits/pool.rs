@@ -178,7 +178,9 @@ impl State {
         for waiter in self.waiters.values() {
             *queued.entry(&waiter.user).or_default() += 1;
         }
-        let mut order: Vec<_> = (self.waiters.iter())
+        let mut order: Vec<_> = self
+            .waiters
+            .iter()
             .map(|(ticket, waiter)| (self.held(&waiter.user), queued[&waiter.user], *ticket))
             .collect();
         order.sort_unstable();

@@ -34,10 +34,17 @@ pub async fn create(
         )));
     }
     // `spark-submit` ignores it too, and some clients always send one.
-    let is_script = (batch.file.trim().rsplit_once('.')).is_some_and(|(_, ending)| ending == "py");
+    let is_script = batch
+        .file
+        .trim()
+        .rsplit_once('.')
+        .is_some_and(|(_, ending)| ending == "py");
     let unused_class = batch.class.take_if(|_| is_script);
     let prepare = || async {
-        let checked = (batch.launch.clone()).check(service, client, Some(batch.file.clone()));
+        let checked = batch
+            .launch
+            .clone()
+            .check(service, client, Some(batch.file.clone()));
         let (checked, _open) = checked.await?;
         let application = Application {
             class: batch.class.clone(),

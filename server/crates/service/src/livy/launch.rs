@@ -76,7 +76,9 @@ impl Launch {
             )));
         }
         let asked = asked.or(of_conf);
-        (asked.as_deref()).map_or(Ok(()), |user| client.check_proxy_user(user))?;
+        asked
+            .as_deref()
+            .map_or(Ok(()), |user| client.check_proxy_user(user))?;
         self.proxy_user = client.caller.proxy_user().map(str::to_owned).or(asked);
         let settings = service.extras.livy.as_ref();
         let folders = settings.map(|livy| livy.local_folders.clone());
@@ -90,7 +92,10 @@ impl Launch {
         let is_doyens = |key: &str| {
             READ_IN_PLACE.contains(&key) || ["doyen.", "python."].iter().any(|p| key.starts_with(p))
         };
-        let unused = (self.conf.keys()).filter(|key| spark_key(key).is_none() && !is_doyens(key));
+        let unused = self
+            .conf
+            .keys()
+            .filter(|key| spark_key(key).is_none() && !is_doyens(key));
         let unused: Vec<String> = unused.take(NAMED_MAX).map(|key| cut(key, 100)).collect();
         let note = || {
             format!(
@@ -105,7 +110,10 @@ impl Launch {
     fn take_setting(&mut self, key: &str) -> Vec<String> {
         let is_it =
             |name: &String, _: &mut String| spark_key(name).is_some_and(|found| found.key == key);
-        (self.conf.extract_if(.., is_it).map(|(_, value)| value)).collect()
+        self.conf
+            .extract_if(.., is_it)
+            .map(|(_, value)| value)
+            .collect()
     }
 
     fn check_files(
@@ -181,7 +189,9 @@ fn check_setting(
             let is_own = |entry: &str| own.contains(entry) && check_name(entry).is_ok();
             let takes_names = matches!(key, "cp" | "dependent-jar-uris");
             let entries = class_path::split(value);
-            (entries.iter()).try_for_each(|entry| local.check(entry, takes_names || is_own(entry)))
+            entries
+                .iter()
+                .try_for_each(|entry| local.check(entry, takes_names || is_own(entry)))
         }
         _ => Ok(()),
     };

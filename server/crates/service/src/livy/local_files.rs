@@ -39,7 +39,8 @@ fn locate(text: &str) -> Result<Location, Error> {
     let path = |rest: &str| {
         let url = Url::parse(&format!("file:{rest}")).ok();
         let url = url.filter(|url| rest.starts_with('/') && url.query().is_none());
-        (url.and_then(|url| url.to_file_path().ok())).ok_or_else(invalid)
+        url.and_then(|url| url.to_file_path().ok())
+            .ok_or_else(invalid)
     };
     let rest = text.split_once(':').map_or("", |(_, rest)| rest);
     Ok(match class_path::scheme(text).as_deref() {
@@ -120,7 +121,9 @@ impl LocalFiles {
     /// A file or folder that need not exist on this host.
     pub(super) fn check_every_host(&self, path: &Path) -> Result<(), Error> {
         let resolved = resolve_links(path).unwrap_or_default();
-        (self.contains(&resolved).then_some(())).ok_or_else(|| outside(path))
+        self.contains(&resolved)
+            .then_some(())
+            .ok_or_else(|| outside(path))
     }
 
     /// The error does not tell whether a file outside the folders exists.

@@ -114,7 +114,9 @@ impl<'a> Client<'a> {
     where
         R: Future<Output = Result<T, Error>>,
     {
-        let mut retry = (RetryPolicy::every(RETRY_PAUSE).within(self.time_left())).start();
+        let mut retry = RetryPolicy::every(RETRY_PAUSE)
+            .within(self.time_left())
+            .start();
         loop {
             match work().await {
                 Err(error) if error.is_transient() && retry.wait().await => {}
@@ -130,7 +132,9 @@ impl<'a> Client<'a> {
             let own = |shared: ContextGrants| {
                 (shared.right_of(self.caller) == Some(Right::Own)).then_some(shared.context)
             };
-            (service.read_pages(vec![folder], "a context's grants", own)).await
+            service
+                .read_pages(vec![folder], "a context's grants", own)
+                .await
         };
         let owned_contexts = match self.caller.has(doyen_auth::Permission::AllUsers) {
             true => Vec::new(),
@@ -173,12 +177,20 @@ impl<'a> Client<'a> {
 
 /// Whether responses are Livy's own where Doyen's differ.
 fn is_exact(service: &Service) -> bool {
-    (service.extras.livy.as_ref()).is_some_and(|settings| settings.is_exact)
+    service
+        .extras
+        .livy
+        .as_ref()
+        .is_some_and(|settings| settings.is_exact)
 }
 
 /// Livy deletes a session when it expires, and its clients create a new one after a 404.
 fn is_hidden(service: &Service, object: &ObjectRecord) -> bool {
-    is_exact(service) && (object.end.as_ref()).is_some_and(|end| end.outcome == Outcome::Expired)
+    is_exact(service)
+        && object
+            .end
+            .as_ref()
+            .is_some_and(|end| end.outcome == Outcome::Expired)
 }
 
 fn writer(service: &Service) -> Result<Writer, Error> {
@@ -220,7 +232,9 @@ pub(crate) async fn create(
     }
     let account = client.patiently(|| quotas::account(service, client.caller));
     let account = account.await?;
-    let mut retry = (RetryPolicy::every(RETRY_PAUSE).within(client.time_left() / 3)).start();
+    let mut retry = RetryPolicy::every(RETRY_PAUSE)
+        .within(client.time_left() / 3)
+        .start();
     let report = loop {
         let turn = service.livy.turns.take(Contended::Counter(kind)).await;
         if client.time_left().is_zero() {
@@ -272,7 +286,7 @@ pub(crate) async fn find(
                 let private = private.map(|name| layout.livy_name(kind, &name));
                 let keys = Vec::from_iter(private.into_iter().chain([layout.livy_name(kind, id)]));
                 let found = service.read(Query::keys(keys.clone())).await?;
-                (keys.iter())
+                keys.iter()
                     .find_map(|key| record::<NumberRecord>(&found, key, "a name"))
                     .map(|name| name.value.number)
             }
@@ -372,7 +386,9 @@ async fn ids(
         let own = |object: ObjectRecord| {
             (client.may_access(&object) && is_wanted(&object)).then_some(object.id)
         };
-        (service.read_pages(vec![folder], "a batch or session", own)).await
+        service
+            .read_pages(vec![folder], "a batch or session", own)
+            .await
     };
     Ok(client
         .patiently(read)

@@ -41,7 +41,9 @@ pub async fn list(
     let Page { total, items } = super::list(service, client, kind, from, size).await?;
     let memory = &service.limits.memory.empty_share(client.caller.name());
     let described = stream::iter(items).map(|report| async move {
-        let object = (client.patiently(|| describe_listed(service, client, &report))).await?;
+        let object = client
+            .patiently(|| describe_listed(service, client, &report))
+            .await?;
         log::charge_tail(memory, &object.log).map(|()| object)
     });
     let items = described.buffered(READS_MAX).try_collect().await?;
@@ -81,7 +83,9 @@ pub async fn get(
 ) -> Result<Object, Error> {
     client.caller.require(Permission::JobsRead)?;
     let report = manage(service, client, kind, id, Action::Get(0..0)).await?;
-    (client.patiently(|| describe(service, client, &report))).await
+    client
+        .patiently(|| describe(service, client, &report))
+        .await
 }
 
 /// With the object's number.
@@ -191,7 +195,12 @@ async fn describe_listed(
         record: report.object.clone(),
         state: state_name(report, true),
         application: Default::default(),
-        log: Vec::from_iter((client.caller.has(Permission::JobsLog)).then(|| log::note(&damage))),
+        log: Vec::from_iter(
+            client
+                .caller
+                .has(Permission::JobsLog)
+                .then(|| log::note(&damage)),
+        ),
     })
 }
 

@@ -18,7 +18,12 @@ const CHANGES_MAX: usize = 1_024;
 
 /// Starts it, unless it runs.
 pub(crate) fn start(service: &Arc<Service>) {
-    let spawn = || (service.extras.tasks).spawn("Livy's objects", reconcile(Arc::clone(service)));
+    let spawn = || {
+        service
+            .extras
+            .tasks
+            .spawn("Livy's objects", reconcile(Arc::clone(service)))
+    };
     service.livy.reconciler.call_once(spawn);
 }
 

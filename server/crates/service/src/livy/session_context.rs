@@ -131,7 +131,10 @@ async fn own(
     let (application, _open) = launch.check(service, client, None).await?;
     let mut conf = application.settings()?;
     for (key, value) in FIXED {
-        if (conf.insert(key.to_owned(), value.to_owned())).is_some_and(|asked| asked != value) {
+        if conf
+            .insert(key.to_owned(), value.to_owned())
+            .is_some_and(|asked| asked != value)
+        {
             return Err(Error::Invalid(format!(
                 "in the context of a session, {key} is always {value}: leave it out of `conf`"
             )));

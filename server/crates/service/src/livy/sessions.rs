@@ -192,7 +192,11 @@ fn timeouts(service: &Service, session: &NewSession) -> Result<Timeouts, Error> 
         };
         text.as_deref().map(parse).transpose()
     };
-    let default = (service.extras.livy.as_ref()).and_then(|livy| millis(livy.idle_timeout));
+    let default = service
+        .extras
+        .livy
+        .as_ref()
+        .and_then(|livy| millis(livy.idle_timeout));
     Ok(Timeouts {
         heartbeat_ms: Some(u64::from(session.heartbeat_seconds) * 1000).filter(|ms| *ms > 0),
         idle_ms: read("idleTimeout", &session.idle_timeout)?.or(default.filter(|ms| *ms > 0)),

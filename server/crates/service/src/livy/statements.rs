@@ -141,7 +141,7 @@ pub async fn get(
             "Statement {number} not found: a session keeps its last 100"
         ))
     })?;
-    (client.patiently(|| open(service, &report, found))).await
+    client.patiently(|| open(service, &report, found)).await
 }
 
 /// At most `size` of the statements that are kept, without the first `from` in that order.
@@ -195,9 +195,9 @@ impl StatementList {
         let Some(found) = self.report.statements.pop() else {
             return Ok(None);
         };
-        (client
+        client
             .patiently(|| open(service, &self.report, &found))
-            .await)
+            .await
             .map(Some)
     }
 }
@@ -282,7 +282,10 @@ pub async fn overview(
         let (mut configs, mut outcomes) = (Vec::new(), Vec::new());
         for found in &mut report.statements {
             configs.push(&mut found.planned.config);
-            let outcome = (found.job.as_ref()).map(|job| jobs::content::outcome(service, job));
+            let outcome = found
+                .job
+                .as_ref()
+                .map(|job| jobs::content::outcome(service, job));
             outcomes.push(OptionFuture::from(outcome));
         }
         let ((), outcomes) = tokio::join!(payload::recall(service, configs), join_all(outcomes));

@@ -140,7 +140,11 @@ pub(super) async fn view(service: &Service, owner: &Owner) -> Result<Arc<LogView
 
 fn end_of_job(job: &JobRecord, stored: Stamp) -> Option<End> {
     let lost = || job.refused(&JobRefusal::ContextGone).message;
-    let was_lost = || (job.error.as_ref()).is_some_and(|error| error.message == lost());
+    let was_lost = || {
+        job.error
+            .as_ref()
+            .is_some_and(|error| error.message == lost())
+    };
     let was_early = matches!(&job.result, Some(Payload::Inline(text)) if text == RESULT_BEFORE_LOG);
     job.state.is_final().then(|| End {
         at: stored.max(job.ended.unwrap_or_default()),
@@ -157,9 +161,13 @@ async fn end_of_context(service: &Service, id: &ContextId) -> Result<Option<End>
     }
     let found = service.read(Query::keys([ended.clone()])).await?;
     let context = record::<ContextRecord>(&found, &ended, "a context");
-    Ok(Some(context.map_or_else(End::default, |context| End {
-        at: (context.modified).max(context.value.ended.unwrap_or_default()),
-        was_abrupt: context.value.state != ContextState::Finished,
+    Ok(Some(context.map_or_else(End::default, |context| {
+        End {
+            at: context
+                .modified
+                .max(context.value.ended.unwrap_or_default()),
+            was_abrupt: context.value.state != ContextState::Finished,
+        }
     })))
 }
 

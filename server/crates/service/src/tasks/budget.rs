@@ -119,6 +119,9 @@ impl Accounting {
             .next()
             .inspect(|it| self.headroom.observe_write(it));
         let first = first.transpose()?;
-        Ok((first.into_iter().chain(outcomes.map_while(Result::ok))).collect())
+        Ok(first
+            .into_iter()
+            .chain(outcomes.map_while(Result::ok))
+            .collect())
     }
 }

@@ -253,7 +253,7 @@ impl LogWriter {
         {
             self.obsolete.push(self.segments.remove(0));
         }
-        let dropped = (self.segment_lines.len()).saturating_sub(self.segments.len());
+        let dropped = self.segment_lines.len().saturating_sub(self.segments.len());
         self.segment_lines.drain(..dropped);
         Ok(())
     }

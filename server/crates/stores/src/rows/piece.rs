@@ -29,7 +29,10 @@ pub fn decode(piece: Vec<u8>, rows: u64) -> anyhow::Result<RecordBatch> {
     let (first, schema_end) = message(&piece, 0)?;
     let schema = first.header_as_schema().context("it has no schema")?;
     let schema = arrow_ipc::convert::try_fb_to_schema(schema).map_err(anyhow::Error::msg)?;
-    (schema.fields().iter()).try_for_each(|field| check_type(field.data_type()))?;
+    schema
+        .fields()
+        .iter()
+        .try_for_each(|field| check_type(field.data_type()))?;
     let (second, body_start) = message(&piece, schema_end)?;
     let batch = second.header_as_record_batch().context("it has no batch")?;
     let body = piece.slice(body_start);
@@ -41,7 +44,11 @@ pub fn decode(piece: Vec<u8>, rows: u64) -> anyhow::Result<RecordBatch> {
     };
     read(None).map_err(|error| {
         let is_not_utf8 = |error: &ArrowError| error.to_string().contains("UTF8");
-        let mut columns = (schema.fields().iter().enumerate()).take_while(|_| is_not_utf8(&error));
+        let mut columns = schema
+            .fields()
+            .iter()
+            .enumerate()
+            .take_while(|_| is_not_utf8(&error));
         match columns.find(|(at, _)| read(Some(&[*at])).is_err_and(|why| is_not_utf8(&why))) {
             Some((_, column)) => anyhow!(
                 "the column {} has a string that is not UTF-8: cast it to binary in the query",
@@ -89,9 +96,9 @@ fn check_type(data_type: &DataType) -> anyhow::Result<()> {
         | DataType::Timestamp(TimeUnit::Microsecond, _)
         | DataType::Duration(TimeUnit::Microsecond) => Ok(()),
         DataType::List(item) | DataType::Map(item, _) => check_type(item.data_type()),
-        DataType::Struct(fields) => {
-            (fields.iter()).try_for_each(|field| check_type(field.data_type()))
-        }
+        DataType::Struct(fields) => fields
+            .iter()
+            .try_for_each(|field| check_type(field.data_type())),
         other => Err(anyhow!("it has values of the unknown type {other}")),
     }
 }

@@ -133,7 +133,9 @@ impl JustifiedDowning {
         };
         match input {
             Input::Beat(beat) => self.connectivity.beat(at, node, clock, beat, facts),
-            Input::Link(event) => (self.connectivity).link(life.identity.incarnation, event, facts),
+            Input::Link(event) => self
+                .connectivity
+                .link(life.identity.incarnation, event, facts),
             Input::Read {
                 outcome: ReadOutcome::Snapshot(_),
                 ..
@@ -151,7 +153,9 @@ impl JustifiedDowning {
     }
 
     fn has_read_announcement(&self, by: Incarnation, generation: Generation) -> bool {
-        (self.hurried.get(&by)).is_some_and(|(of, _)| *of == generation)
+        self.hurried
+            .get(&by)
+            .is_some_and(|(of, _)| *of == generation)
     }
 
     /// A server that reads a changed `split` record skips `stable-after` (R4).

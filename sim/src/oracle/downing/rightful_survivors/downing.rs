@@ -58,8 +58,10 @@ impl Downing {
         }
         let (writer, committed) = (facts.name_at(self.writer), self.committed);
         // No link was repaired, so sides only shrank: the first that fits has the strongest claim.
-        let mut sides =
-            (window.moments().into_iter()).map(|moment| window.side(self.writer, moment));
+        let mut sides = window
+            .moments()
+            .into_iter()
+            .map(|moment| window.side(self.writer, moment));
         let kept = sides.find(|side| !side.iter().any(is_victim));
         ensure!(
             NAME,

@@ -57,7 +57,9 @@ impl RecentEffects {
     /// Notes a message of a singleton holder that this server has received.
     pub(super) fn requested(&mut self, of: &Identity, request: &Placement) {
         let wanted = match request {
-            Placement::Launch(context) => (context.intent.as_ref())
+            Placement::Launch(context) => context
+                .intent
+                .as_ref()
                 .map(|intent| EffectKey::Launch(context.id.clone(), intent.number)),
             Placement::Verify {
                 context,

@@ -62,7 +62,9 @@ const EXIT_CODES: &str = "Exit codes:
   3  an error in the command or the build";
 
 pub(super) async fn run(options: Options) -> Result<Verdict> {
-    let jobs = (options.jobs).map_or_else(std::thread::available_parallelism, Ok)?;
+    let jobs = options
+        .jobs
+        .map_or_else(std::thread::available_parallelism, Ok)?;
     if options.cluster.cluster {
         cluster::run(&options, jobs).await
     } else {
@@ -77,7 +79,10 @@ fn select(mut all: Vec<Mutation>, places: &[String]) -> Result<Vec<Mutation>> {
         Path::new(&mutation.file).starts_with(place)
             || place == format!("{}:{}", mutation.file, mutation.line)
     };
-    if let Some(place) = (places.iter()).find(|place| !all.iter().any(|it| is_at(it, place))) {
+    if let Some(place) = places
+        .iter()
+        .find(|place| !all.iter().any(|it| is_at(it, place)))
+    {
         bail!(
             "--only {place}: nothing there is mutated; name a folder, a .rs file or FILE:LINE as in \
              core/src/jobs/quota. LINE is where a condition or statement begins. Tests, recordings, \

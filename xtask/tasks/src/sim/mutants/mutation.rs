@@ -78,7 +78,9 @@ impl Mutation {
         let texts = [&self.file, &self.function, &self.code].map(String::as_str);
         let texts = texts.into_iter().chain([self.change.into()]);
         let words = texts.flat_map(str::bytes).map(u64::from);
-        (words.chain([self.twins as u64])).fold(mix(seed), |hash, word| mix(hash ^ word))
+        words
+            .chain([self.twins as u64])
+            .fold(mix(seed), |hash, word| mix(hash ^ word))
     }
 
     /// The text before and after the code that puts it behind the switch `doyen_core::mutation`.
@@ -98,7 +100,10 @@ pub(super) fn apply(text: &str, mut mutations: Vec<(usize, &Mutation)>) -> Strin
     mutations.sort_by_key(|(_, it)| (it.bytes.start, Reverse(it.bytes.end)));
     let wrapped = mutations.iter();
     let wrapped = wrapped.map(|(number, it)| (&it.bytes, it.wrapping(*number)));
-    let closing = (wrapped.clone().rev()).map(|(bytes, (_, after))| (bytes.end, after.to_owned()));
+    let closing = wrapped
+        .clone()
+        .rev()
+        .map(|(bytes, (_, after))| (bytes.end, after.to_owned()));
     let opening = wrapped.map(|(bytes, (before, _))| (bytes.start, before));
     let mut insertions: Vec<_> = closing.chain(opening).collect();
     insertions.sort_by_key(|(at, _)| *at);

@@ -72,8 +72,9 @@ pub(super) async fn run(options: &Options, jobs: NonZeroUsize) -> Result<Verdict
     }
 
     mutants.sort_by_cached_key(|it| (it.mutation.file.clone(), it.mutation.line, it.to_string()));
-    let (finds, survivors): (Vec<_>, Vec<_>) =
-        (mutants.iter()).partition(|it| matches!(it.fate, Fate::Found { .. }));
+    let (finds, survivors): (Vec<_>, Vec<_>) = mutants
+        .iter()
+        .partition(|it| matches!(it.fate, Fate::Found { .. }));
     for survivor in &survivors {
         say::line(survivor.to_string());
     }

@@ -243,7 +243,9 @@ fn may_cause(mutation: &Mutation, message: &str) -> bool {
     mutation.change == Change::Deleted
         && text.starts_with(" error")
         && file == mutation.file
-        && (line.parse()).is_ok_and(|line| mutation.function_lines.contains(&line))
+        && line
+            .parse()
+            .is_ok_and(|line| mutation.function_lines.contains(&line))
 }
 
 #[cfg(test)]

@@ -44,7 +44,9 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
             let mut report = JobReport::of(job);
             report.description = headlines.get(&job.id).map(|headline| JobDescription {
                 title: headline.title.as_str().into(),
-                raised: (headline.outcome.as_ref())
+                raised: headline
+                    .outcome
+                    .as_ref()
                     .map(|outcome| matches!(outcome, description::Outcome::Raised { .. })),
                 ..JobDescription::default()
             });

@@ -327,7 +327,10 @@ fn grants(context: &mut Context<'_>) -> Grants {
         defined.map(str::to_owned).collect::<BTreeSet<_>>()
     };
     let users = context.values.json("doyen.access.users");
-    let roles_of_users = (users.as_object().into_iter().flatten())
+    let roles_of_users = users
+        .as_object()
+        .into_iter()
+        .flatten()
         .map(|(user, list)| (user.clone(), roles_in(list)))
         .collect();
     Grants {

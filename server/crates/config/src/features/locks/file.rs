@@ -95,7 +95,8 @@ impl Reader<'_> {
                         value: text.to_owned(),
                         quantity,
                     };
-                    (rules.insert(key, rule))
+                    rules
+                        .insert(key, rule)
                         .map_or(Ok(()), |other| Err(Mistake::Twice(other.name)))
                 });
                 if let Err(mistake) = added {

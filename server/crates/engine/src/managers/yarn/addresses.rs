@@ -57,7 +57,8 @@ fn addresses(values: &BTreeMap<String, String>) -> anyhow::Result<Vec<String>> {
     };
     let is_ha = get("ha.enabled").is_some_and(|value| value.eq_ignore_ascii_case("true"));
     match get("ha.rm-ids").filter(|_| is_ha) {
-        Some(ids) => (ids.split(','))
+        Some(ids) => ids
+            .split(',')
             .map(|id| address(&format!(".{}", id.trim())))
             .collect(),
         None => Ok(vec![address("")?]),

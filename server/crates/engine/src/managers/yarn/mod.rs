@@ -273,7 +273,9 @@ impl Manager for Yarn {
     async fn applications(&self) -> anyhow::Result<Vec<Application>> {
         let asked = Instant::now();
         let (reports, answer) = self.reports(COMMON_TAG).await?;
-        let applications = (reports.into_iter()).map(|it| self.application(it, &answer, asked));
+        let applications = reports
+            .into_iter()
+            .map(|it| self.application(it, &answer, asked));
         Ok(join_all(applications).await.into_iter().flatten().collect())
     }
 

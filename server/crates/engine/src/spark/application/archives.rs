@@ -41,7 +41,9 @@ pub(super) async fn on_this_host(
             continue;
         };
         let is_in_it = |path: &&String| {
-            (path.trim_start_matches("./").split_once('/')).is_some_and(|(top, _)| top == alias)
+            path.trim_start_matches("./")
+                .split_once('/')
+                .is_some_and(|(top, _)| top == alias)
         };
         if ["/", "file:", "local:"]
             .iter()

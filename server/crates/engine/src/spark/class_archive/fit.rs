@@ -135,7 +135,8 @@ fn conflicting_option(options: &str) -> Option<&'static str> {
     let mut words = options.split_whitespace();
     let is_path = |word: &str| matches!(word, "-cp" | "-classpath" | "--class-path");
     let mut known = CONFLICTING_OPTIONS.into_iter();
-    (known.find(|option| options.contains(option)))
+    known
+        .find(|option| options.contains(option))
         .or_else(|| words.clone().any(is_path).then_some("-cp"))
         .or_else(|| words.any(|it| it.starts_with('@')).then_some("an @file"))
 }
@@ -159,8 +160,9 @@ fn conflict_of_scripts(conf: &Path, origin: &Origin, has_heap_size: bool) -> Opt
             let name = name.trim_end_matches('=');
             return Some(format!("sets {name} to another value than the server has"));
         }
-        let mut sizes =
-            (line.split_whitespace()).filter_map(|word| word.strip_prefix("SPARK_DRIVER_MEMORY="));
+        let mut sizes = line
+            .split_whitespace()
+            .filter_map(|word| word.strip_prefix("SPARK_DRIVER_MEMORY="));
         if !has_heap_size && sizes.any(|size| is_large_heap(size.trim_matches(['"', '\'']))) {
             return Some("sets SPARK_DRIVER_MEMORY to 32g or more".to_owned());
         }

@@ -190,7 +190,10 @@ impl Manifest {
         let all = self.origin.spark_home.join("jars/*");
         let listed = std::env::join_paths(&self.listed).ok()?;
         Some(ClassPath {
-            jars: (self.class_path.jars).replace(all.to_str()?, listed.to_str()?),
+            jars: self
+                .class_path
+                .jars
+                .replace(all.to_str()?, listed.to_str()?),
             is_sparks_own: false,
         })
     }

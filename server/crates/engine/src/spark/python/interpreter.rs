@@ -84,7 +84,9 @@ impl Python {
 
     /// The interpreter of tasks, in Spark's own order.
     pub(in crate::spark) fn of_workers(&self, ready: &Ready) -> String {
-        (ready.conf.get("spark.pyspark.python"))
+        ready
+            .conf
+            .get("spark.pyspark.python")
             .or(self.is_explicit.then_some(&self.driver))
             .or(ready.python_variables.get("PYSPARK_PYTHON"))
             .unwrap_or(&self.workers)

@@ -59,7 +59,9 @@ impl Template {
         let mut settings = Layer::of_stored(resolved);
         settings.state.warnings.clear();
         settings.state.clear_spare_notes();
-        (settings.values).retain(|path, _| !is_applied_at_hand_out(path));
+        settings
+            .values
+            .retain(|path, _| !is_applied_at_hand_out(path));
         let fixed = Fixed::of(&settings, pool.kind);
         if let Some(obstacle) = fixed.obstacle(&settings, pool.kind) {
             return Err(Error::Invalid(format!(
@@ -141,7 +143,10 @@ impl Fixed {
     }
 
     fn fit(&self, service: &Service) -> String {
-        let meanings = (self.0.iter()).map(|(name, setting)| json!([name, setting.meaning]));
+        let meanings = self
+            .0
+            .iter()
+            .map(|(name, setting)| json!([name, setting.meaning]));
         let all = json!([service.extras.spares.site, meanings.collect::<Vec<_>>()]);
         hex(&Sha256::digest(all.to_string()))
     }

@@ -49,7 +49,9 @@ impl<'a> Policy<'a> {
 
     /// Whether this caller's code never runs on a server's host.
     pub(super) fn requires_cluster_mode(&self) -> bool {
-        (self.0.get(DEPLOY_MODE)).is_some_and(|rules| !allows(rules, "client"))
+        self.0
+            .get(DEPLOY_MODE)
+            .is_some_and(|rules| !allows(rules, "client"))
     }
 
     pub(super) fn has_rule(&self, key: &str) -> bool {
@@ -151,7 +153,10 @@ pub(super) fn is_spelling(path: &str, key: &str) -> bool {
 
 /// The settings that have a value, with the text that Spark gets.
 pub(super) fn values(layer: &Layer) -> impl Iterator<Item = (&str, String)> {
-    (layer.values.iter()).filter_map(|(path, (_, value))| Some((path.as_str(), text_of(value)?)))
+    layer
+        .values
+        .iter()
+        .filter_map(|(path, (_, value))| Some((path.as_str(), text_of(value)?)))
 }
 
 fn text_of(value: &Value) -> Option<String> {

@@ -273,10 +273,14 @@ impl Layer {
 
     /// Adds what only the layer below has.
     pub fn over(mut self, below: Self) -> Self {
-        let ranks: BTreeMap<String, usize> = (self.values.keys())
+        let ranks: BTreeMap<String, usize> = self
+            .values
+            .keys()
             .filter_map(|path| spark_key(path).map(|found| (found.key, found.rank)))
             .collect();
-        let kept: Vec<_> = (below.values.into_iter())
+        let kept: Vec<_> = below
+            .values
+            .into_iter()
             .filter(|(path, _)| match spark_key(path) {
                 _ if self.values.contains_key(path) => false,
                 // Spark would get the spelling of the higher rank.
@@ -395,7 +399,9 @@ fn merged(asked: &Layer, defaults: &Value) -> Layer {
     defaulted.extend(below.get(FACTORY).map(|_| FACTORY.to_owned()));
     defaulted.retain(|name| asked.get(name).is_none());
     let mut settings = asked.clone().over(below);
-    (settings.values).retain(|path, _| !server_state::is_reserved(path));
+    settings
+        .values
+        .retain(|path, _| !server_state::is_reserved(path));
     settings.state.defaulted = defaulted;
     settings.state.warnings.clone_from(&asked.warnings);
     if let Some(user) = &asked.proxy_user {

@@ -39,14 +39,21 @@ pub(crate) fn check(service: &Service, caller: &Caller, text: &str) -> Result<Re
     let class_path = stored.state.class_path.iter().filter_map(jar).collect();
     let defaults = Layer::of_stored(service.settings.context_defaults.clone());
     let mut asked = stored.clone();
-    (asked.values).retain(|path, (_, value)| defaults.get(path) != Some(&*value));
+    asked
+        .values
+        .retain(|path, (_, value)| defaults.get(path) != Some(&*value));
     // What the rules of that time supplied follows today's.
     let supplied = &stored.state.supplied;
     let is_supplied = |path: &str| supplied.iter().any(|key| is_spelling(path, key));
-    (asked.values).retain(|path, _| !is_supplied(path));
+    asked.values.retain(|path, _| !is_supplied(path));
     let mut locked = stored.clone();
-    (locked.values).retain(|path, _| !is_supplied(path));
-    (locked.values).extend((defaults.values.into_iter()).filter(|(path, _)| is_supplied(path)));
+    locked.values.retain(|path, _| !is_supplied(path));
+    locked.values.extend(
+        defaults
+            .values
+            .into_iter()
+            .filter(|(path, _)| is_supplied(path)),
+    );
     let locks = service.extras.locks.get();
     let rules = Policy::of(&locks, caller);
     rules.enforce(&asked, &mut locked)?;
@@ -71,7 +78,8 @@ pub(crate) fn check(service: &Service, caller: &Caller, text: &str) -> Result<Re
 /// Whether the server's own file puts this binary on the class path of contexts.
 pub(crate) fn is_configured(service: &Service, binary: &str) -> bool {
     let defaults = Layer::of_stored(service.settings.context_defaults.clone());
-    (KEYS.iter()).any(|key| texts(defaults.get(key)).iter().any(|name| name == binary))
+    KEYS.iter()
+        .any(|key| texts(defaults.get(key)).iter().any(|name| name == binary))
 }
 
 /// `None` for a URI.

@@ -96,11 +96,11 @@ fn is_harmless(allowed: &[String], key: &str, text: &str) -> bool {
         let is_root = |entry: &String| root.strip_suffix('/') == Some(entry.trim_end_matches('/'));
         root == DEFAULT_FILE_SYSTEM || (root.contains("://") && allowed.iter().any(is_root))
     };
-    let is_listed = (HARMLESS
+    let is_listed = HARMLESS
         .iter()
         .copied()
-        .chain(allowed.iter().map(String::as_str)))
-    .any(covers)
+        .chain(allowed.iter().map(String::as_str))
+        .any(covers)
         || (FILE_LISTS.contains(&key) && text.split_terminator(',').all(is_remote));
     // Spark would put in the server's variables and properties.
     is_listed && !text.contains("${")

@@ -56,7 +56,10 @@ impl JobClass {
         let title = |entry: &EntryName| format!("{} {}", entry.name, self.main_class);
         search.matches(&self.main_class)
             || search.matches(JobKind::decode(&self.main_class).title())
-            || (self.class_path.first()).is_some_and(|entry| search.matches(&title(entry)))
+            || self
+                .class_path
+                .first()
+                .is_some_and(|entry| search.matches(&title(entry)))
             || search.matches(&self.context_name)
             || self
                 .class_path
@@ -92,7 +95,10 @@ impl JobFilter {
         let latest = until.map(|until| position_at(until.0.saturating_add(CLOCK_SKEW_MS_MAX)));
         let end = query.cursor.into_iter().chain(latest).min();
         let start = position_at(started.start.0.saturating_sub(START_DELAY_MS_MAX));
-        let of_id = (query.id.as_ref()).map_or(Uuid::nil()..Uuid::max(), IdPrefix::positions);
+        let of_id = query
+            .id
+            .as_ref()
+            .map_or(Uuid::nil()..Uuid::max(), IdPrefix::positions);
         Self {
             selection: Selection {
                 caller: caller.clone(),
@@ -130,17 +136,22 @@ impl JobFilter {
     }
 
     pub(super) fn admits(&self, job: &JobRecord) -> bool {
-        (self.id.as_ref()).map_or(job.is_listed(), |prefix| prefix.matches(job.id.as_str()))
+        self.id
+            .as_ref()
+            .map_or(job.is_listed(), |prefix| prefix.matches(job.id.as_str()))
             && !job.is_expired()
             && self.admits_kind(job.kind())
             && self.started.contains(&job.started)
             && (self.name.is_empty() || JobClass::of(job).matches(&self.name))
-            && (self.selection).admits(job.status(), &job.context, &job.context_name, &job.user)
+            && self
+                .selection
+                .admits(job.status(), &job.context, &job.context_name, &job.user)
     }
 
     pub(super) fn admits_class(&self, class: &JobClass) -> bool {
         let status = &class.state.state;
-        (self.selection).admits(status, &class.context, &class.context_name, &class.user)
+        self.selection
+            .admits(status, &class.context, &class.context_name, &class.user)
             && class.matches(&self.name)
             && self.admits_kind(JobKind::decode(&class.main_class))
     }

@@ -77,7 +77,9 @@ pub(super) async fn add_final(
         }
         steps += 1;
         let is_wanted = |class: &JobClass| walk.page.filter.admits_class(class);
-        let step = (walk.index).map(|index| index.step(floor..position, KEYS_PER_READ, is_wanted));
+        let step = walk
+            .index
+            .map(|index| index.step(floor..position, KEYS_PER_READ, is_wanted));
         position = match step.unwrap_or(Step::Scan { down_to: floor }) {
             Step::Scan { down_to } => walk.scan(down_to..position).await?,
             Step::Read { positions, reached } => {

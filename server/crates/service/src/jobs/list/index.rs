@@ -218,7 +218,10 @@ impl HistoryIndex {
     /// pending if there was news of it after the list had `begun`.
     pub(super) fn settle(&self, position: Uuid, class: Option<&JobClass>, begun: Instant) {
         let mut state = self.state();
-        let is_covered = (state.covered.as_ref()).is_some_and(|range| range.contains(&position));
+        let is_covered = state
+            .covered
+            .as_ref()
+            .is_some_and(|range| range.contains(&position));
         if is_covered
             && state.pending.get(&position).is_some_and(|at| *at < begun)
             && state.pending.remove(&position).is_some()

@@ -58,7 +58,9 @@ pub async fn list(
             break;
         }
         let jobs = with_payloads(service, chunk).await?;
-        let reads = (jobs.iter()).map(|job| matches(service, caller, job, &query.name));
+        let reads = jobs
+            .iter()
+            .map(|job| matches(service, caller, job, &query.name));
         let found = join_all(reads).await;
         for (job, is_match) in jobs.into_iter().zip(found) {
             objects += usize::from(matches!(job.config, Payload::Object(_)));
@@ -70,7 +72,8 @@ pub async fn list(
         reached = chunk.last().map(|job| job.id.as_str());
     }
     // The next page covers what lies beyond a full one.
-    (gaps.stopped_at).take_if(|cursor| page.last_position() >= Some(cursor.as_str()));
+    gaps.stopped_at
+        .take_if(|cursor| page.last_position() >= Some(cursor.as_str()));
     Ok((page.into_list(), gaps))
 }
 

@@ -88,7 +88,11 @@ impl Recorder {
 
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
-        let writers = (self.0.writers.lock()).unwrap_or_else(PoisonError::into_inner);
+        let writers = self
+            .0
+            .writers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let deadline = Instant::now() + CLOSE_TIMEOUT;
         for (writer, queue) in writers.iter() {
             queue.close();

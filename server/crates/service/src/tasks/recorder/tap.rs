@@ -222,7 +222,10 @@ mod tests {
         recorded.handle(Time::ZERO, Input::Timeout);
         drop(recorded);
         let (steps, ending) = queue.take();
-        let steps: Vec<_> = (steps.into_iter().map(|s| (s.input, s.is_interrupted))).collect();
+        let steps: Vec<_> = steps
+            .into_iter()
+            .map(|s| (s.input, s.is_interrupted))
+            .collect();
         assert_eq!(steps, [(None, false), (Some(Input::Timeout), true)]);
         assert_eq!(ending, Some(Ending::Closed));
     }

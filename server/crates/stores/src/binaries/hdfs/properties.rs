@@ -152,7 +152,8 @@ pub fn impersonating_users(
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<BTreeSet<String>, HdfsConfigError> {
     let user_of = |name: &str| {
-        let rule = (name.strip_prefix("hadoop.proxyuser."))
+        let rule = name
+            .strip_prefix("hadoop.proxyuser.")
             .or(name.strip_prefix("yarn.resourcemanager.proxyuser."))?;
         Some(rule.rsplit_once('.')?.0.to_owned())
     };

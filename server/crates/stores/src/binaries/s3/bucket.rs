@@ -150,8 +150,12 @@ impl Bucket {
         part: Vec<u8>,
     ) -> Result<PartId, BinaryError> {
         let bytes = part.len();
-        let put = (self.client_for(bytes)).put_part(key, upload, index, part.into());
-        (self.send(bytes, put).await?).map_err(|error| self.failure(&error))
+        let put = self
+            .client_for(bytes)
+            .put_part(key, upload, index, part.into());
+        self.send(bytes, put)
+            .await?
+            .map_err(|error| self.failure(&error))
     }
 
     const fn client_for(&self, body_bytes: usize) -> &AmazonS3 {

@@ -85,7 +85,9 @@ impl ClusterTlsSettings {
 
 impl Sides {
     fn acceptors(&self) -> io::Result<&Acceptors> {
-        (self.server.as_ref()).ok_or_else(|| io::Error::other("this process has no certificate"))
+        self.server
+            .as_ref()
+            .ok_or_else(|| io::Error::other("this process has no certificate"))
     }
 }
 
