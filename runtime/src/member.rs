@@ -5,14 +5,18 @@ use crate::launcher::Launcher;
 use crate::platform::JoinHandle;
 use crate::store::MetaDataDao;
 use async_trait::async_trait;
-use doyen_core::cluster::{Fence, Founding, Handle, Node, Service};
+use doyen_core::cluster::{Fence, Founding, Handle, Node, Pending, Service};
 use doyen_core::config::ValidConfig;
 use doyen_core::identity::{Address, ClusterId, Identity, Role};
-use doyen_core::input::EffectReport;
+use doyen_core::input::{EffectReport, Input};
+use doyen_core::load::Priority;
 use doyen_core::output::{Effect, StopReason};
 use doyen_core::records::cluster::Secret;
 use doyen_core::records::singleton::Epoch;
-use doyen_core::store::transaction::{Transaction, TransactionId};
+use doyen_core::store::transaction::{
+    Change, CommitOutcome, ReadOutcome, Transaction, TransactionId,
+};
+use doyen_core::time::Time;
 use doyen_core::view::ClusterView;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,6 +42,23 @@ impl Member {
         config: ValidConfig,
         store: Arc<dyn MetaDataDao>,
     ) -> Result<Self, StartError> {
+        Self::start_service(cluster_name, address, config, store, || ()).await
+    }
+
+    /// Like [`Self::start`], with a [`Service`] inside the member. A member may need several
+    /// incarnations to join, and `make_service` is called for each.
+    ///
+    /// The service runs in the member's task, and must not block. If it panics, the member stops.
+    ///
+    /// # Errors
+    /// See [`StartError`]; nothing runs then.
+    pub async fn start_service<S: Service<Tag: Send> + Send + 'static>(
+        cluster_name: &str,
+        address: Address,
+        config: ValidConfig,
+        store: Arc<dyn MetaDataDao>,
+        mut make_service: impl FnMut() -> S + Send + 'static,
+    ) -> Result<Self, StartError> {
         let (id, secret) = (random_hex(1)?, random_hex(4)?);
         let (publisher, fence) = watch::channel(None);
         let store_call = config.times().store_call;
@@ -46,13 +67,11 @@ impl Member {
                 cluster: ClusterId::new(format!("{id}{}", identity.incarnation)),
                 secret: Secret(secret.clone()),
             };
-            Node::new(
-                config.clone(),
-                identity,
-                founding,
-                Publisher(publisher.clone()),
-                now,
-            )
+            let service = Publisher {
+                service: make_service(),
+                fence: publisher.clone(),
+            };
+            Node::new(config.clone(), identity, founding, service, now)
         };
         let (host, task) = host::start(HostParts {
             make: Box::new(make),
@@ -148,18 +167,82 @@ impl Tenure {
     }
 }
 
-/// Publishes the node's fence.
-struct Publisher(watch::Sender<Option<Fence>>);
+/// A service that also publishes its node's fence.
+struct Publisher<S> {
+    service: S,
+    fence: watch::Sender<Option<Fence>>,
+}
 
-impl Service for Publisher {
-    type Tag = ();
+#[warn(clippy::missing_trait_methods, reason = "the service gets every call")]
+impl<S: Service> Service for Publisher<S> {
+    type Tag = S::Tag;
 
-    fn acquired(&mut self, node: &mut Handle<'_, ()>) {
-        self.0.send_replace(node.fence());
+    fn store_priority(tag: &S::Tag) -> Priority {
+        S::store_priority(tag)
+    }
+
+    fn acquired(&mut self, node: &mut Handle<'_, S::Tag>) {
+        self.fence.send_replace(node.fence());
+        self.service.acquired(node);
     }
 
     fn released(&mut self) {
-        self.0.send_replace(None);
+        self.fence.send_replace(None);
+        self.service.released();
+    }
+
+    fn committed(
+        &mut self,
+        node: &mut Handle<'_, S::Tag>,
+        pending: &Pending<S::Tag>,
+        outcome: &CommitOutcome,
+    ) {
+        self.service.committed(node, pending, outcome);
+    }
+
+    fn was_read(
+        &mut self,
+        node: &mut Handle<'_, S::Tag>,
+        pending: &Pending<S::Tag>,
+        outcome: &ReadOutcome,
+    ) {
+        self.service.was_read(node, pending, outcome);
+    }
+
+    fn changed(&mut self, node: &mut Handle<'_, S::Tag>, change: &Change) {
+        self.service.changed(node, change);
+    }
+
+    fn input(&mut self, node: &mut Handle<'_, S::Tag>, input: Input) -> bool {
+        self.service.input(node, input)
+    }
+
+    fn disconnected(&mut self, peer: &Identity) {
+        self.service.disconnected(peer);
+    }
+
+    fn resumed(&mut self, now: Time) {
+        self.service.resumed(now);
+    }
+
+    fn step(&mut self, node: &mut Handle<'_, S::Tag>) {
+        self.service.step(node);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        self.service.deadline()
+    }
+
+    fn needs_step(&self) -> bool {
+        self.service.needs_step()
+    }
+
+    fn is_idle(&self) -> bool {
+        self.service.is_idle()
+    }
+
+    fn stopping(&mut self, node: &mut Handle<'_, S::Tag>) {
+        self.service.stopping(node);
     }
 }
 

@@ -4,10 +4,13 @@ mod cleanup;
 mod strategy;
 mod units;
 
-use crate::identity::Address;
+use crate::identity::{Address, Identity};
 #[doc(hidden)]
 pub use cleanup::CleanupTimes;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
+use strategy::Preference;
 pub use strategy::{Strategy, StrategyError};
 pub use units::{duration, size};
 
@@ -205,19 +208,40 @@ pub struct ConfigError {
 
 /// A configuration whose inequalities hold, and the split-brain strategy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ValidConfig(Config, Strategy, CleanupTimes);
+pub struct ValidConfig(Config, Strategy, CleanupTimes, Option<Preference>);
 
 impl ValidConfig {
+    fn new(config: Config) -> Self {
+        Self(config, Strategy::default(), CleanupTimes::default(), None)
+    }
+
     /// The same with this split-brain strategy in place of the default, keep-oldest.
     #[must_use]
     pub fn with_strategy(self, strategy: Strategy) -> Self {
-        Self(self.0, strategy, self.2)
+        Self(self.0, strategy, self.2, None)
+    }
+
+    /// The same with your own rule for the preferred side of a partition, in place of the strategy.
+    ///
+    /// The rule gets all members, oldest first, and those of one side, which is never empty. A member
+    /// also asks it about other sides, so the result must depend on nothing but these arguments. As
+    /// with every [`Strategy`], exactly one side survives, whatever the rule says.
+    #[must_use]
+    pub fn with_preference(
+        self,
+        rule: impl Fn(&[Identity], &BTreeSet<Identity>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self(self.0, self.1, self.2, Some(Preference(Arc::new(rule))))
+    }
+
+    pub(crate) const fn preference(&self) -> Option<&Preference> {
+        self.3.as_ref()
     }
 
     #[doc(hidden)]
     #[must_use]
     pub fn with_cleanup(self, cleanup: CleanupTimes) -> Self {
-        Self(self.0, self.1, cleanup)
+        Self(self.0, self.1, cleanup, self.3)
     }
 
     #[doc(hidden)]
@@ -226,7 +250,7 @@ impl ValidConfig {
         self.2
     }
 
-    /// The split-brain strategy.
+    /// The split-brain strategy. It has no effect after [`Self::with_preference`].
     #[must_use]
     pub const fn strategy(&self) -> Strategy {
         self.1
@@ -341,7 +365,7 @@ impl Config {
                 });
             }
         }
-        Ok(ValidConfig(self, Strategy::default(), Default::default()))
+        Ok(ValidConfig::new(self))
     }
 }
 

@@ -1,8 +1,12 @@
 //! The strategies of the split-brain resolver, by Akka's names.
 
+use crate::identity::Identity;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::num::NonZeroUsize;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 
 /// Which side of a network partition the split-brain resolver prefers (rule R4).
 ///
@@ -90,5 +94,29 @@ impl fmt::Display for Strategy {
         f.write_str(self.name())?;
         self.quorum_size()
             .map_or(Ok(()), |size| write!(f, " (quorum-size {size})"))
+    }
+}
+
+type Rule = dyn Fn(&[Identity], &BTreeSet<Identity>) -> bool + Send + Sync;
+
+/// A user's rule for the preferred side. It equals only its clones.
+#[derive(Clone)]
+pub(crate) struct Preference(pub(crate) Arc<Rule>);
+
+impl PartialEq for Preference {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Preference {}
+
+// A rule is a pure function, and `ValidConfig` was released with these traits.
+impl UnwindSafe for Preference {}
+impl RefUnwindSafe for Preference {}
+
+impl fmt::Debug for Preference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Preference")
     }
 }
