@@ -7,6 +7,7 @@ use crate::oracle::support::names::Names;
 use crate::oracle::support::{kinds, liveness, report};
 use crate::oracle::{self, Oracles, Violation};
 use crate::schedule::model::Schedule;
+use crate::service::checks::{ServiceChecks, ServiceEvent};
 use crate::trace::seen::{NodeId, Phase, Seen, Sink, TaskSeen};
 use crate::trace::trail::Gossips;
 use doyen_core::config::Config;
@@ -45,6 +46,7 @@ pub struct Judge<'a> {
     never: Vec<CoveragePoint>,
     forbidden: Option<(CoveragePoint, Time)>,
     recorder: Option<&'a mut dyn Sink>,
+    service: Option<&'a dyn ServiceChecks>,
 }
 
 impl std::fmt::Debug for Judge<'_> {
@@ -69,6 +71,7 @@ impl<'a> Judge<'a> {
             never: schedule.never.clone(),
             forbidden: None,
             recorder: None,
+            service: None,
         }
     }
 
@@ -84,6 +87,37 @@ impl<'a> Judge<'a> {
     pub fn recorded_by(mut self, recorder: &'a mut dyn Sink) -> Self {
         self.recorder = Some(recorder);
         self
+    }
+
+    /// For a run of a user's service: adds its oracles and its rule for the preferred side.
+    pub(crate) fn with_service(mut self, service: &'a dyn ServiceChecks) -> Self {
+        self.facts.strategies.own = service.rule();
+        self.service = Some(service);
+        self
+    }
+
+    /// Shows an observation to the oracles.
+    fn check(&mut self, kind: u32, at: Time, seen: &Seen<'_>) -> Result<(), Violation> {
+        if let Some(service) = self.service {
+            let event = ServiceEvent::of(seen);
+            if let Some(ServiceEvent::Store(written)) = event {
+                service.written(written, &self.facts);
+            }
+            service.verdict(at)?;
+            if let Some(event) = event {
+                let oracles = self.oracles.active_mut();
+                return oracles
+                    .filter(|oracle| oracle.listens() & kind != 0 && event.concerns(oracle.name()))
+                    .try_for_each(|oracle| oracle.seen(at, seen, &self.facts));
+            }
+        }
+        self.oracles.seen(kind, at, seen, &self.facts)
+    }
+
+    /// The first oracle of a user's service that still waits, and for what.
+    fn service_waits(&self) -> Option<(&'static str, String)> {
+        let waits = self.service?.waits_for();
+        waits.filter(|_| !liveness::is_never_founded(&self.facts))
     }
 
     /// The first violation so far.
@@ -130,6 +164,7 @@ impl<'a> Judge<'a> {
                 .oracles
                 .active_mut()
                 .find_map(|oracle| oracle.end(at, ran, &self.facts).err());
+            let found = found.or_else(|| self.service?.verdict(at).err());
             self.violation = found.map(|violation| self.named(violation));
         }
         let verdict = match self.violation.take() {
@@ -152,16 +187,19 @@ impl<'a> Judge<'a> {
     /// The verdict of a run without a safety violation: it converged, is undecided or is stuck.
     fn at_rest(&self, at: Time) -> Verdict {
         let waits = self.oracles.active().find(|oracle| !oracle.is_settled());
-        let Some(waits) = waits else {
+        let waits = waits.map(|oracle| {
+            let name = oracle.name();
+            (name, oracle.waits_for().unwrap_or_else(|| name.to_owned()))
+        });
+        let Some((oracle, what)) = waits.or_else(|| self.service_waits()) else {
             return Verdict::Pass;
         };
-        let what = waits.waits_for().unwrap_or_else(|| waits.name().to_owned());
         match liveness::judge(at, &self.facts) {
             liveness::Stuck::Rightly(why) => {
                 Verdict::Undecided(self.names.apply(&format!("{what}: {why}"), &self.facts))
             }
             liveness::Stuck::Wrongly => {
-                Verdict::Violation(self.named(report::violation(waits.name(), at, "stuck", what)))
+                Verdict::Violation(self.named(report::violation(oracle, at, "stuck", what)))
             }
         }
     }
@@ -181,7 +219,7 @@ impl Sink for Judge<'_> {
         self.tracker.seen(kind, seen, &self.facts);
         self.note_forbidden(at);
         if self.violation.is_none()
-            && let Err(violation) = self.oracles.seen(kind, at, seen, &self.facts)
+            && let Err(violation) = self.check(kind, at, seen)
         {
             self.violation = Some(self.named(violation));
         }
@@ -222,7 +260,9 @@ impl Sink for Judge<'_> {
     fn is_settled(&self) -> bool {
         let healed = matches!(self.facts.phase.0, Phase::Converge | Phase::Final);
         self.violation.is_some()
-            || (healed && self.oracles.active().all(|oracle| oracle.is_settled()))
+            || (healed
+                && self.oracles.active().all(|oracle| oracle.is_settled())
+                && self.service_waits().is_none())
     }
 
     fn connectivity(&mut self, at: Time, reaches: &dyn Fn(NodeId, Option<NodeId>) -> bool) {

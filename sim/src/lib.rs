@@ -8,6 +8,8 @@
 //! The same schedule gives the same run: events have a total order, and every random number comes
 //! from a stream of its own purpose.
 //!
+//! To simulate your own code in place of the job server, start at [`service`].
+//!
 //! # Example
 //!
 //! Kill the singleton holder of three servers, and check the run with every oracle:
@@ -59,6 +61,7 @@ mod panics;
 mod recording;
 pub mod run;
 pub mod schedule;
+pub mod service;
 #[doc(hidden)]
 pub mod shrink;
 #[doc(hidden)]

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
+use std::panic::{AssertUnwindSafe, Location, catch_unwind, set_hook, take_hook};
 use std::sync::Once;
 
 thread_local! {
@@ -50,11 +50,18 @@ fn install() {
     let before = take_hook();
     set_hook(Box::new(move |panic| {
         if EXPECTED.get() {
-            PLACE.set(panic.location().map(ToString::to_string));
+            PLACE.set(panic.location().map(place));
         } else {
             before(panic);
         }
     }));
+}
+
+/// In a crate that depends on this one, our paths begin with the checkout's, which is left out.
+fn place(location: &Location<'_>) -> String {
+    let checkout = file!().trim_end_matches("sim/src/panics.rs");
+    let place = location.to_string();
+    place.strip_prefix(checkout).unwrap_or(&place).to_owned()
 }
 
 fn words(panic: &(dyn Any + Send)) -> &str {

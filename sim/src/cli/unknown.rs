@@ -1,6 +1,7 @@
 //! Finds the keys of a schedule that this version does not know. They are preserved but have no
 //! effect, so a misspelt one deserves a warning.
 
+use crate::env::process::SERVICE;
 use crate::env::random::PURPOSES;
 use crate::schedule::distance::DISTANCE;
 use crate::schedule::load::{CAPACITY, LOAD};
@@ -16,7 +17,12 @@ pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
         found.extend(rest.keys().map(|key| format!("{place}{key}")));
     };
     let mut rest = schedule.rest.clone();
-    rest.retain(|key, _| ![BASELINE, MEASURES, QUOTAS, CAPACITY, DISTANCE, LOAD].contains(&key));
+    rest.retain(|key, _| {
+        ![
+            BASELINE, MEASURES, QUOTAS, CAPACITY, DISTANCE, LOAD, SERVICE,
+        ]
+        .contains(&key)
+    });
     look(String::new(), &rest);
     look("phases.".to_owned(), &schedule.phases.rest);
     for (index, server) in schedule.servers.iter().enumerate() {

@@ -6,6 +6,7 @@ use super::events::{Event, Life};
 use super::executor::Executor;
 use super::node::ProcessState;
 use super::paths::Side;
+use super::process::{MakeMember, Process, ServerSpec};
 use super::store::Watch;
 use crate::trace::seen::{Ended, NodeId, Phase, Seen, Sink};
 use doyen_core::cluster::{Founding, Watermark};
@@ -15,11 +16,11 @@ use doyen_core::input::Command;
 use doyen_core::jobs::driver::{DriverLaunch, DriverProcess};
 use doyen_core::jobs::server::ServerProcess;
 use doyen_core::output::{Answer, StopReason};
-use doyen_core::process::Process;
+use doyen_core::process::Process as Doyen;
 use doyen_core::records::cluster::Secret;
-use doyen_core::records::silent_drivers::SilentDrivers;
 use doyen_core::time::Time;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a service manager (systemd, monit) waits before a restart, in microseconds.
@@ -35,7 +36,8 @@ const STOPPING: &str = "this process is stopping";
 /// Everything that a process is created from.
 #[derive(Clone, Debug)]
 pub(crate) enum ProcessSpec {
-    Server(ValidConfig, Identity, Founding, Watermark),
+    /// A job server, unless it has a user's service.
+    Server(ServerSpec, Option<Arc<dyn MakeMember>>),
     Driver(ValidConfig, DriverLaunch),
 }
 
@@ -46,17 +48,24 @@ impl ProcessSpec {
         identity: Identity,
         random: u64,
         watermark: Watermark,
+        service: Option<Arc<dyn MakeMember>>,
     ) -> Self {
         let founding = Founding {
             cluster: ClusterId::new(format!("{:08x}", random & 0xffff_ffff)),
             secret: Secret(SECRET.to_owned()),
         };
-        Self::Server(config, identity, founding, watermark)
+        let spec = ServerSpec {
+            config,
+            identity,
+            founding,
+            watermark,
+        };
+        Self::Server(spec, service)
     }
 
     pub(crate) const fn identity(&self) -> &Identity {
         match self {
-            Self::Server(_, identity, ..) => identity,
+            Self::Server(spec, _) => &spec.identity,
             Self::Driver(_, launch) => &launch.identity,
         }
     }
@@ -64,29 +73,17 @@ impl ProcessSpec {
     /// Creates the process; `now` is the time on its own clock.
     pub(crate) fn build(self, now: Time) -> Process {
         match self {
-            Self::Server(config, identity, founding, watermark) => {
-                let mut server = ServerProcess::new(config, identity, founding, now);
-                server.remember(watermark);
-                Process::Server(Box::new(server))
+            Self::Server(spec, Some(service)) => Process::Member(service.make(spec, now)),
+            Self::Server(spec, None) => {
+                let mut server = ServerProcess::new(spec.config, spec.identity, spec.founding, now);
+                server.remember(spec.watermark);
+                Process::Doyen(Doyen::Server(Box::new(server)))
             }
             Self::Driver(config, launch) => {
-                Process::Driver(Box::new(DriverProcess::new(config, launch, now)))
+                let driver = DriverProcess::new(config, launch, now);
+                Process::Doyen(Doyen::Driver(Box::new(driver)))
             }
         }
-    }
-}
-
-pub(crate) fn watermark_of(process: &Process) -> Option<Watermark> {
-    match process {
-        Process::Server(server) => Some(server.watermark().clone()),
-        Process::Driver(_) => None,
-    }
-}
-
-pub(crate) fn silent_drivers_of(process: &Process) -> Option<SilentDrivers> {
-    match process {
-        Process::Server(server) => server.silent_drivers().cloned(),
-        Process::Driver(_) => None,
     }
 }
 
@@ -128,6 +125,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             identity,
             random,
             node.watermark.clone(),
+            self.service.clone(),
         );
         self.start_process(id, spec);
     }

@@ -9,6 +9,7 @@
 //! | `executor` | what the environment needs from a backend |
 //! | `events`, `phases` | the event queue, and the phases of a run |
 //! | `node`, `lifecycle` | nodes, and how their processes start, pause, resume and end |
+//! | `process` | the state machine of a process: Doyen's, or one with a user's service |
 //! | `outputs` | carrying out what a process decided, and the crash points in between |
 //! | `faults`, `targets`, `topology` | what each fault kind does, and to which nodes |
 //! | [`paths`] | partitions, and slow or lossy links |
@@ -41,6 +42,7 @@ mod objects;
 pub(crate) mod outputs;
 pub mod paths;
 pub(crate) mod phases;
+pub(crate) mod process;
 mod queries;
 pub mod random;
 mod relay;
@@ -69,9 +71,11 @@ use manager::Manager;
 use node::{Node, Nodes};
 use objects::Objects;
 use paths::Paths;
+use process::{MakeMember, SERVICE};
 use random::{Purpose, Random, Streams};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use store::capacity::StoreQueue;
 use store::damage::Damage;
 use store::distance::StoreDistance;
@@ -99,6 +103,8 @@ pub(crate) struct Env<X: Executor, S> {
     pub(crate) random_fault: Random,
     /// Whether a service manager restarts a server that exits with 75 or panics.
     pub(crate) is_supervised: bool,
+    /// What servers run in place of the job server.
+    pub(crate) service: Option<Arc<dyn MakeMember>>,
     schedule: Rc<TypedSchedule>,
     streams: Streams,
     random_ids: Random,
@@ -138,9 +144,22 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// The environment of a schedule, at time zero.
     ///
     /// # Errors
-    /// A setting is unknown or invalid, or two servers have the same name.
-    pub(crate) fn new(schedule: &Schedule, executor: X, sink: S) -> Result<Self, HarnessFault> {
+    /// A setting is unknown or invalid, two servers have the same name, or the service is missing.
+    pub(crate) fn new(
+        schedule: &Schedule,
+        service: Option<Arc<dyn MakeMember>>,
+        executor: X,
+        sink: S,
+    ) -> Result<Self, HarnessFault> {
+        if let (Some(name), None) = (schedule.rest.get(SERVICE), &service) {
+            return Err(HarnessFault(format!(
+                "this schedule is for the service {name}, and doyen-sim contains only the job server: \
+                 pass the file to `Simulation::replay` in a test of that service, or remove the key \
+                 `{SERVICE}` to run its faults on the job server"
+            )));
+        }
         let mut env = Self::empty(schedule, executor, sink);
+        env.service = service;
         for server in &schedule.servers {
             let config = config_of(schedule, Some(server));
             let config = config.map_err(|error| match error.name() {
@@ -177,6 +196,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             clients: Clients::default(),
             random_fault: streams.stream(Purpose::Fault, 0, 0),
             is_supervised: true,
+            service: None,
             schedule: typed.clone(),
             random_ids: streams.stream(Purpose::Identity, u64::MAX, 0),
             store_queue: schedule.capacity().map(StoreQueue::new),

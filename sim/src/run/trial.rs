@@ -10,6 +10,7 @@ use crate::oracle::support::tally::counting;
 use crate::panics::caught;
 use crate::schedule::model::{Expect, Schedule};
 use crate::schedule::settings::config_of;
+use crate::service::checks::ServiceChecks;
 use crate::trace::seen::Sink;
 use doyen_core::config::Config;
 use doyen_core::time::Time;
@@ -39,7 +40,7 @@ pub fn trial(engine: &dyn Backend, schedule: &Schedule) -> Result<Trial, Harness
     if schedule.is_measured() {
         return measured(engine, schedule, None).map(|run| run.trial);
     }
-    judged(engine, schedule, None)
+    judged(engine, schedule, None, None)
 }
 
 /// The same, on a thread of its own if the backend needs one.
@@ -59,15 +60,17 @@ pub fn recorded(
     schedule: &Schedule,
     recorder: &mut dyn Sink,
 ) -> Result<Trial, HarnessFault> {
-    judged(engine, schedule, Some(recorder))
+    judged(engine, schedule, None, Some(recorder))
 }
 
-fn judged(
+/// The same, also by the oracles of a user's service if the backend runs one.
+pub(crate) fn judged(
     engine: &dyn Backend,
     schedule: &Schedule,
+    service: Option<&dyn ServiceChecks>,
     recorder: Option<&mut dyn Sink>,
 ) -> Result<Trial, HarnessFault> {
-    let (trial, checks) = counting(|| run(engine, schedule, recorder));
+    let (trial, checks) = counting(|| run(engine, schedule, service, recorder));
     let mut trial = trial?;
     trial.sometimes.checks = checks;
     Ok(trial)
@@ -76,12 +79,16 @@ fn judged(
 fn run(
     engine: &dyn Backend,
     schedule: &Schedule,
+    service: Option<&dyn ServiceChecks>,
     recorder: Option<&mut dyn Sink>,
 ) -> Result<Trial, HarnessFault> {
     let config = common_config(schedule)?;
     let mut judge = Judge::new(schedule, &config);
     if engine.has_real_hosts() {
         judge = judge.of_real_hosts();
+    }
+    if let Some(service) = service {
+        judge = judge.with_service(service);
     }
     if let Some(recorder) = recorder {
         judge = judge.recorded_by(recorder);

@@ -11,4 +11,5 @@ mod equal;
 mod faults;
 mod jobs;
 mod judged;
+mod service;
 mod watcher;

@@ -13,6 +13,7 @@ mod found;
 mod golden;
 mod lab;
 mod ready;
+mod service;
 mod stories;
 mod supervision;
 mod sweep;

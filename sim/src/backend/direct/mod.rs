@@ -12,12 +12,14 @@ pub mod story;
 
 use super::{Backend, HarnessFault, Ran};
 use crate::env::phases::PHASES;
+use crate::env::process::MakeMember;
 use crate::schedule::model::Schedule;
 use crate::trace::seen::Sink;
 use doyen_core::identity::ClusterId;
 use doyen_core::store::model::StoreModel;
 use doyen_core::time::Time;
 use process::{EventLoop, Simulation};
+use std::sync::Arc;
 
 /// The direct backend.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,14 +31,24 @@ impl Backend for Direct {
     }
 
     fn run(&self, schedule: &Schedule, sink: &mut dyn Sink) -> Result<Ran, HarnessFault> {
-        let mut world = World::new(schedule, sink)?;
-        world.run();
-        Ok(Ran {
-            events: world.events(),
-            simulated: world.now().since(Time::ZERO),
-            store: world.into_parts().0,
-        })
+        run(schedule, None, sink)
     }
+}
+
+/// Runs a schedule on job servers, or on members with a user's service.
+pub(crate) fn run(
+    schedule: &Schedule,
+    service: Option<Arc<dyn MakeMember>>,
+    sink: &mut dyn Sink,
+) -> Result<Ran, HarnessFault> {
+    let executor = EventLoop::new(schedule);
+    let mut world = World(Simulation::new(schedule, service, executor, sink)?);
+    world.run();
+    Ok(Ran {
+        events: world.events(),
+        simulated: world.now().since(Time::ZERO),
+        store: world.into_parts().0,
+    })
 }
 
 /// One run of a schedule in the direct backend, and the sink that observes it.
@@ -48,7 +60,7 @@ impl<S: Sink> World<S> {
     /// # Errors
     /// A setting is unknown or invalid, or two servers have the same name.
     pub fn new(schedule: &Schedule, sink: S) -> Result<Self, HarnessFault> {
-        Simulation::new(schedule, EventLoop::new(schedule), sink).map(Self)
+        Simulation::new(schedule, None, EventLoop::new(schedule), sink).map(Self)
     }
 
     /// Runs the schedule to its end.

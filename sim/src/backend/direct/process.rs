@@ -9,7 +9,8 @@ use crate::env::Env;
 use crate::env::clock::ClockChange;
 use crate::env::events::{Event as EnvEvent, Life};
 use crate::env::executor::{Executor, PathChange};
-use crate::env::lifecycle::{ProcessSpec, silent_drivers_of, watermark_of};
+use crate::env::lifecycle::ProcessSpec;
+use crate::env::process::Process;
 use crate::panics::caught;
 use crate::schedule::model::{Fault, FaultKind, Schedule};
 use crate::trace::seen::{Ended, NodeId, Seen, Sink};
@@ -17,7 +18,7 @@ use doyen_core::cluster::Watermark;
 use doyen_core::identity::{Address, Identity};
 use doyen_core::input::{Input, RequestId};
 use doyen_core::output::{Output, StopReason};
-use doyen_core::process::{ClusterView, Process};
+use doyen_core::process::ClusterView;
 use doyen_core::records::silent_drivers::SilentDrivers;
 use doyen_core::time::Time;
 use doyen_core::wire::Message;
@@ -200,11 +201,11 @@ impl Executor for EventLoop {
     }
 
     fn watermark<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<Watermark> {
-        watermark_of(env.nodes[id].runtime.core.as_ref()?)
+        env.nodes[id].runtime.core.as_ref()?.watermark()
     }
 
     fn silent_drivers<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<SilentDrivers> {
-        silent_drivers_of(env.nodes[id].runtime.core.as_ref()?)
+        env.nodes[id].runtime.core.as_ref()?.silent_drivers()
     }
 
     fn published_view<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<ClusterView> {

@@ -3,13 +3,14 @@
 
 use crate::env::lifecycle::{ProcessSpec, SECRET};
 use crate::env::outputs::CrashPoints;
+use crate::env::process::Process;
 use crate::panics::caught;
 use crate::schedule::crash_point::Accident;
 use crate::trace::seen::NodeId;
 use async_trait::async_trait;
 use doyen_core::input::{Command, EffectReport, Input, RequestId};
 use doyen_core::output::{Answer, Effect, Output, StopReason};
-use doyen_core::process::{ClusterView, Process};
+use doyen_core::process::ClusterView;
 use doyen_core::store::transaction::{Change, CommitOutcome, Query, ReadOutcome, Transaction};
 use doyen_core::time::Time;
 use doyen_core::wire::Message;

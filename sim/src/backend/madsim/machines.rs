@@ -7,8 +7,9 @@ use crate::env::Env;
 use crate::env::clock::ClockChange;
 use crate::env::events::{Event, Life};
 use crate::env::executor::{Executor, PathChange};
-use crate::env::lifecycle::{ProcessSpec, silent_drivers_of, watermark_of};
+use crate::env::lifecycle::ProcessSpec;
 use crate::env::paths::{Path, Quality, Side};
+use crate::env::process::Process;
 use crate::env::store::TIMED_OUT;
 use crate::trace::seen::{Ended, NodeId, Seen, Sink};
 use doyen_core::cluster::Watermark;
@@ -83,15 +84,18 @@ impl Executor for Machines {
         port.mailbox.net.drift(machine, 0);
         port.mailbox.net.freeze(machine, false);
         let (maker, mut first) = (port.clone(), Some(spec));
+        let service = env.service.clone();
         let make = move |identity: Identity, now: Time| {
             let random = identity.incarnation.0;
             let mut shared = maker.shared();
             let watermark = shared
                 .core
                 .as_ref()
-                .and_then(watermark_of)
+                .and_then(Process::watermark)
                 .unwrap_or_default();
-            let next = || ProcessSpec::server(config.clone(), identity, random, watermark);
+            let next = || {
+                ProcessSpec::server(config.clone(), identity, random, watermark, service.clone())
+            };
             let spec = first.take().unwrap_or_else(next);
             shared.core = Some(spec.clone().build(now));
             shared.clock_start = maker
@@ -223,12 +227,12 @@ impl Executor for Machines {
 
     fn watermark<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<Watermark> {
         let shared = env.nodes[id].runtime.process.as_ref()?.port.shared();
-        watermark_of(shared.core.as_ref()?)
+        shared.core.as_ref()?.watermark()
     }
 
     fn silent_drivers<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<SilentDrivers> {
         let shared = env.nodes[id].runtime.process.as_ref()?.port.shared();
-        silent_drivers_of(shared.core.as_ref()?)
+        shared.core.as_ref()?.silent_drivers()
     }
 
     fn published_view<S: Sink>(env: &Env<Self, S>, id: NodeId) -> Option<ClusterView> {

@@ -9,6 +9,7 @@ use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::env::outputs::CrashPoint;
 use crate::env::phases::PHASES;
+use crate::env::process::MakeMember;
 use crate::env::random::{Purpose, Streams};
 use crate::schedule::model::Schedule;
 use crate::trace::seen::{Ended, NodeId, Seen, Sink};
@@ -23,10 +24,11 @@ use std::time::Duration;
 
 pub(super) fn run(
     schedule: &Schedule,
+    service: Option<Arc<dyn MakeMember>>,
     sink: &mut dyn Sink,
     records: bool,
 ) -> Result<(Ran, Recording), HarnessFault> {
-    simulate(schedule, sink, records, async |mut env| {
+    simulate(schedule, service, sink, records, async |mut env| {
         for phase in PHASES {
             if let Some(until) = env.enter(phase) {
                 env.run_until(until).await;
@@ -50,6 +52,7 @@ pub(super) fn run(
 /// Runs `main` as the main task of a new madsim runtime, with the environment of a schedule.
 pub(super) fn simulate<S: Sink, T>(
     schedule: &Schedule,
+    service: Option<Arc<dyn MakeMember>>,
     sink: S,
     records: bool,
     main: impl AsyncFnOnce(Simulation<S>) -> T,
@@ -67,7 +70,7 @@ pub(super) fn simulate<S: Sink, T>(
             requests: BTreeMap::new(),
             recording: records.then(Recording::default),
         };
-        Ok(main(Simulation::new(schedule, machines, sink)?).await)
+        Ok(main(Simulation::new(schedule, service, machines, sink)?).await)
     })
 }
 

@@ -22,8 +22,10 @@ mod tests;
 pub use recording::{Conformance, Mismatch, Recording};
 
 use super::{Backend, HarnessFault, Ran};
+use crate::env::process::MakeMember;
 use crate::schedule::model::Schedule;
 use crate::trace::seen::Sink;
+use std::sync::Arc;
 
 /// The madsim backend.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,8 +45,17 @@ impl Backend for Madsim {
     }
 
     fn run(&self, schedule: &Schedule, sink: &mut dyn Sink) -> Result<Ran, HarnessFault> {
-        main_task::run(schedule, sink, false).map(|(ran, _)| ran)
+        run(schedule, None, sink)
     }
+}
+
+/// Runs a schedule on job servers, or on members with a user's service.
+pub(crate) fn run(
+    schedule: &Schedule,
+    service: Option<Arc<dyn MakeMember>>,
+    sink: &mut dyn Sink,
+) -> Result<Ran, HarnessFault> {
+    main_task::run(schedule, service, sink, false).map(|(ran, _)| ran)
 }
 
 impl Madsim {
@@ -57,6 +68,6 @@ impl Madsim {
         schedule: &Schedule,
         sink: &mut dyn Sink,
     ) -> Result<(Ran, Recording), HarnessFault> {
-        main_task::run(schedule, sink, true)
+        main_task::run(schedule, None, sink, true)
     }
 }

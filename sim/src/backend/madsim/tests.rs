@@ -38,7 +38,7 @@ impl Sink for NoSink {
 fn with_port<T>(lines: &str, test: impl AsyncFnOnce(Simulation<NoSink>, Port) -> T) -> T {
     let text = format!("format = 1\nrules = 1\nseed = 1\nservers = [{{ name = \"s1\" }}]\n{lines}");
     let schedule = format::read("test", &text).unwrap();
-    let result = simulate(&schedule, NoSink, true, async |mut env| {
+    let result = simulate(&schedule, None, NoSink, true, async |mut env| {
         env.begin_life(NODE, Identity::clone(&env.nodes[NODE].identity));
         let port = env.connect(NODE);
         test(env, port).await
@@ -150,6 +150,7 @@ fn idle_until(killed: u64, paused: Option<u64>) -> Result<u64, Mismatch> {
             Identity::clone(&node.identity),
             1,
             Default::default(),
+            None,
         );
         port.shared().core = Some(spec.clone().build(Time::ZERO));
         port.post(Note::Created(Box::new(spec), Time::ZERO));
@@ -211,7 +212,7 @@ workload = [{ at = "1s", of = "s1", ask = "create-context", context = "c1" }]
 phases = { heal = "20s", end = "400s" }
 "#;
     let mut lags = Lags(Vec::new());
-    super::main_task::run(&format::read("test", text).unwrap(), &mut lags, false).unwrap();
+    super::main_task::run(&format::read("test", text).unwrap(), None, &mut lags, false).unwrap();
     let longest = lags.0.into_iter().max().unwrap();
     assert!(longest < Duration::from_millis(2), "{longest:?}");
 }

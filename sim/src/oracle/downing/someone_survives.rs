@@ -62,7 +62,7 @@ impl Oracle for SomeoneSurvives {
                     {
                         let members = old.roster.listed.len();
                         self.lone_may_win |= new.roster.listed.len() < members
-                            && !facts.strategies.spare_the_rest(members);
+                            && !facts.strategies.spare_the_rest(&old.roster);
                         let lives = |one| facts.life(one).is_some_and(|life| life.lives());
                         let someone = new.roster.listed.iter().any(|one| lives(one.incarnation));
                         let others = old

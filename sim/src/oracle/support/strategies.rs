@@ -7,12 +7,36 @@ use doyen_core::config::Strategy;
 use doyen_core::identity::Identity;
 use doyen_core::records::cluster::Roster;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
+
+/// A user's rule for the preferred side: see `ValidConfig::with_preference`.
+pub(crate) type Rule = Arc<dyn Fn(&[Identity], &BTreeSet<Identity>) -> bool + Send + Sync>;
+
+/// Such a rule, and the servers that follow it.
+#[derive(Clone)]
+pub(crate) struct OwnRule {
+    pub(crate) servers: BTreeSet<String>,
+    pub(crate) prefers: Rule,
+}
+
+// A rule is a pure function, and `Facts` was released with these traits.
+impl UnwindSafe for OwnRule {}
+impl RefUnwindSafe for OwnRule {}
+
+impl fmt::Debug for OwnRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("OwnRule").field(&self.servers).finish()
+    }
+}
 
 /// The strategies of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Strategies {
     by_server: BTreeMap<String, Strategy>,
     down_if_alone: bool,
+    pub(crate) own: Option<OwnRule>,
 }
 
 impl Strategies {
@@ -25,6 +49,7 @@ impl Strategies {
         Self {
             by_server: by_server.collect(),
             down_if_alone,
+            own: None,
         }
     }
 
@@ -32,6 +57,10 @@ impl Strategies {
     pub(crate) fn prefers(&self, server: &str, roster: &Roster, side: &BTreeSet<Identity>) -> bool {
         let members = roster.listed.iter();
         let (here, elsewhere): (Vec<_>, Vec<_>) = members.partition(|member| side.contains(member));
+        if let Some(own) = self.own.as_ref().filter(|own| own.servers.contains(server)) {
+            let side: BTreeSet<_> = here.into_iter().cloned().collect();
+            return !side.is_empty() && (own.prefers)(&roster.listed, &side);
+        }
         let strategy = self.by_server.get(server).copied().unwrap_or_default();
         if let Some(quorum_size) = strategy.quorum_size() {
             return here.len() >= quorum_size.get();
@@ -51,9 +80,22 @@ impl Strategies {
         }
     }
 
-    /// Whether all servers agree which side stays if one of so many members is isolated, and never
+    /// Whether all servers agree which side stays if one member is isolated, and never
     /// prefer that member to two others.
-    pub(crate) fn spare_the_rest(&self, members: usize) -> bool {
+    pub(crate) fn spare_the_rest(&self, roster: &Roster) -> bool {
+        if self.own.as_ref().is_some_and(|own| !own.servers.is_empty()) {
+            let all: BTreeSet<_> = roster.listed.iter().cloned().collect();
+            let yields = |server: &str, member: &Identity| {
+                let alone = BTreeSet::from([member.clone()]);
+                !self.prefers(server, roster, &alone)
+                    && self.prefers(server, roster, &(&all - &alone))
+            };
+            return self
+                .by_server
+                .keys()
+                .all(|server| all.iter().all(|member| yields(server, member)));
+        }
+        let members = roster.listed.len();
         let first = self.by_server.values().next();
         // Of two members, keep-oldest and keep-majority may each prefer another one.
         let agree = members > 2 || self.by_server.values().all(|other| Some(other) == first);

@@ -1,0 +1,192 @@
+//! Simulates your own [`Service`] in place of the job server.
+//!
+//! A [`Simulation`] runs it on every member of a cluster, under generated faults. The cluster's
+//! oracles and your own [`Oracle`]s check each run. A failing schedule is shrunk, saved and drawn.
+//! The book's page "Simulating your own service" finds and fixes a bug this way.
+//!
+//! ```
+//! use doyen_core::cluster::{Handle, Service};
+//! use doyen_core::store::{encode, key::Key};
+//! use doyen_sim::service::{Commit, Oracle, Simulation};
+//!
+//! /// Each holder of the singleton records its epoch.
+//! struct Epochs;
+//!
+//! impl Service for Epochs {
+//!     type Tag = ();
+//!
+//!     fn acquired(&mut self, node: &mut Handle<'_, ()>) {
+//!         let key = Key::new(format!("epochs/{}", node.epoch()));
+//!         if let Some(write) = node.fenced() {
+//!             node.commit(write.create(key, encode(&true)), ());
+//!         }
+//!     }
+//! }
+//!
+//! struct OnlyHolderWrites;
+//!
+//! impl Oracle<Epochs> for OnlyHolderWrites {
+//!     fn committed(&mut self, commit: &Commit<'_>) -> Result<(), String> {
+//!         if commit.holder != Some(commit.by) {
+//!             return Err("a former holder wrote".to_owned());
+//!         }
+//!         Ok(())
+//!     }
+//! }
+//!
+//! Simulation::new("epochs", || Epochs)
+//!     .oracle("only_holder_writes", || OnlyHolderWrites)
+//!     .run(0..2)?;
+//! # Ok::<(), doyen_sim::service::Failure>(())
+//! ```
+
+pub(crate) mod checks;
+mod compare;
+mod failure;
+mod member;
+mod runs;
+mod schedules;
+
+pub use checks::{Commit, Oracle};
+pub use failure::Failure;
+
+use crate::oracle::support::strategies::Rule;
+use crate::run::failure_file;
+use crate::run::report::plain;
+use crate::schedule::generate::profile::Profile;
+use checks::MakeOracle;
+use doyen_core::cluster::Service;
+use doyen_core::identity::Identity;
+use runs::{Repeat, in_order};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The default profile of a [`Simulation`]: one to five members, with faults of the network, of
+/// processes, of clocks and of the store.
+#[must_use]
+pub fn profile() -> Profile {
+    Profile::cluster_alone()
+}
+
+/// A service, with the oracles that check it.
+///
+/// Every schedule runs on the direct backend. In a build with `--cfg madsim` it also runs on the
+/// real runtime.
+#[must_use]
+#[non_exhaustive]
+pub struct Simulation<S> {
+    name: String,
+    make_service: Arc<dyn Fn() -> S + Send + Sync>,
+    oracles: Vec<(&'static str, MakeOracle<S>)>,
+    rule: Option<Rule>,
+    profile: Option<Profile>,
+    folder: PathBuf,
+    shrink_runs: u32,
+}
+
+impl<S: Service<Tag: Send> + Send + 'static> Simulation<S> {
+    /// `make_service` is called for each incarnation of each member. Saved schedules carry `name`.
+    ///
+    /// The service must be deterministic: no clock but `Handle::now`, no random numbers, no order of
+    /// a `HashMap`, and no state that it shares with other instances.
+    pub fn new(name: &str, make_service: impl Fn() -> S + Send + Sync + 'static) -> Self {
+        Self {
+            name: name.to_owned(),
+            make_service: Arc::new(make_service),
+            oracles: Vec::new(),
+            rule: None,
+            profile: None,
+            folder: Path::new("target/doyen-sim").join(plain(name)),
+            shrink_runs: 500,
+        }
+    }
+
+    /// Adds an oracle, which `make` creates for each run. Give each property its own oracle: shrinking
+    /// takes all errors of one method for the same bug.
+    pub fn oracle<O: Oracle<S>>(
+        mut self,
+        name: &'static str,
+        make: impl Fn() -> O + Send + Sync + 'static,
+    ) -> Self {
+        self.oracles
+            .push((name, Box::new(move || Box::new(make()))));
+        self
+    }
+
+    /// Sets your own rule for the preferred side of a partition, as
+    /// [`ValidConfig::with_preference`](doyen_core::config::ValidConfig::with_preference) does.
+    /// Members follow it unless their schedule has the setting `strategy`.
+    pub fn preference(
+        mut self,
+        rule: impl Fn(&[Identity], &BTreeSet<Identity>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.rule = Some(Arc::new(rule));
+        self
+    }
+
+    /// Sets the sizes, settings and faults of generated schedules. Start from [`profile()`].
+    pub fn profile(mut self, profile: Profile) -> Self {
+        self.profile = Some(profile);
+        self
+    }
+
+    /// Sets the folder for failing schedules and their pages. Default: `target/doyen-sim/NAME`.
+    pub fn folder(mut self, folder: impl Into<PathBuf>) -> Self {
+        self.folder = folder.into();
+        self
+    }
+
+    /// Sets the maximum number of runs for shrinking a failure. Default: 500.
+    pub const fn shrink_runs(mut self, runs: u32) -> Self {
+        self.shrink_runs = runs;
+        self
+    }
+
+    /// Generates and runs the schedule of each seed, on all cores.
+    ///
+    /// # Errors
+    /// The failure of the lowest seed that does not pass; or the profile or the range is invalid.
+    pub fn run(&self, seeds: Range<u64>) -> Result<(), Failure> {
+        let profile = self.valid_profile()?;
+        let run = |seed| {
+            let schedule = self.generate(seed, &profile)?;
+            self.pass_everywhere(&schedule, Repeat::sample(seed - seeds.start))
+        };
+        in_order(seeds.clone(), run).map_err(|problem| self.investigate(problem))?;
+        Ok(())
+    }
+
+    /// Runs a schedule file: a saved failure, or one of your own.
+    ///
+    /// # Errors
+    /// The run does not pass, and was drawn; or the file is invalid, or needs another service or backend.
+    pub fn replay(&self, file: impl AsRef<Path>) -> Result<(), Failure> {
+        let path = file.as_ref();
+        let invalid = |why: &dyn fmt::Display| Failure::new(format!("{}: {why}", path.display()));
+        let file = failure_file::read(path).map_err(Failure::new)?;
+        let header = file.header.unwrap_or_else(|error| {
+            eprintln!("{}", invalid(&error));
+            None
+        });
+        let schedule = self.adopt(file.schedule).map_err(|error| invalid(&error))?;
+        let saved_on = header.as_ref().map(|header| &*header.origin.backend);
+        if saved_on == Some("madsim") && !cfg!(madsim) {
+            return Err(invalid(
+                &"it failed on madsim, which this build lacks: set RUSTFLAGS='--cfg madsim'",
+            ));
+        }
+        self.pass_everywhere(&schedule, Repeat::Always)
+            .map_err(|problem| self.describe_replay(problem, path, header))
+    }
+}
+
+impl<S> fmt::Debug for Simulation<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Simulation")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,204 @@
+//! Each mistake of a user fails with its cause and its remedy.
+
+use super::replay;
+use doyen_core::cluster::{Handle, Service};
+use doyen_core::identity::Identity;
+use doyen_core::store::transaction::Query;
+use doyen_core::store::{encode, key::Key};
+use doyen_core::time::Time;
+use doyen_sim::schedule::generate::profile::Profile;
+use doyen_sim::service::{Commit, Failure, Oracle, Simulation};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+const ALONE: &str = "servers = [{ name = \"s1\" }]\nphases = { heal = \"2s\", end = \"120s\" }\n";
+
+/// A service, and an oracle, with one mistake.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Mistake {
+    None,
+    PanicsAtStart,
+    PanicsAsHolder,
+    SharesState,
+    Writes(&'static str),
+    Spins,
+    Floods,
+    OraclePanicsAtCommit,
+    OraclePanicsAtStep,
+    OraclePanicsAtEnd,
+    OracleObjects,
+    OracleWaits,
+}
+
+impl Service for Mistake {
+    type Tag = ();
+
+    fn acquired(&mut self, node: &mut Handle<'_, ()>) {
+        static SHARED: AtomicU64 = AtomicU64::new(0);
+        assert_ne!(*self, Self::PanicsAsHolder);
+        let key = match self {
+            Self::SharesState => format!("own/{}", SHARED.fetch_add(1, Ordering::Relaxed)),
+            Self::Writes(key) => (*key).to_owned(),
+            _ => "own/key".to_owned(),
+        };
+        let write = node.transaction().create(Key::new(key), encode(&1));
+        node.commit(write, ());
+    }
+
+    fn step(&mut self, node: &mut Handle<'_, ()>) {
+        assert_ne!(*self, Self::PanicsAtStart);
+        if *self == Self::Floods {
+            (0..100).for_each(|_| node.read(Query::keys([Key::new("own/key")]), ()));
+        }
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        (*self == Self::Spins).then_some(Time::ZERO)
+    }
+}
+
+impl Oracle<Self> for Mistake {
+    fn committed(&mut self, _: &Commit<'_>) -> Result<(), String> {
+        assert_ne!(*self, Self::OraclePanicsAtCommit);
+        Ok(())
+    }
+
+    fn stepped(&mut self, _: &Identity, service: &Self) -> Result<(), String> {
+        assert_ne!(*self, Self::OraclePanicsAtStep);
+        match service {
+            Self::OracleObjects => Err("a bad state".to_owned()),
+            _ => Ok(()),
+        }
+    }
+
+    fn waits_for(&self) -> Option<String> {
+        assert_ne!(*self, Self::OraclePanicsAtEnd);
+        (*self == Self::OracleWaits).then(|| "a result".to_owned())
+    }
+}
+
+fn with(mistake: Mistake) -> Simulation<Mistake> {
+    Simulation::new("own", move || mistake).oracle("check", move || mistake)
+}
+
+#[track_caller]
+fn fails<T: std::fmt::Debug>(result: Result<T, Failure>, oracle: Option<&str>, words: &[&str]) {
+    let failure = result.unwrap_err();
+    assert_eq!(failure.oracle(), oracle, "{failure}");
+    for word in words {
+        assert!(
+            failure.to_string().contains(word),
+            "no `{word}` in {failure}"
+        );
+    }
+}
+
+#[test]
+fn panics_name_their_place() {
+    let none = || with(Mistake::None);
+    replay(none(), ALONE).unwrap();
+    for (simulation, who) in [
+        (
+            Simulation::new("own", || -> Mistake { panic!() }),
+            "the starting service",
+        ),
+        (with(Mistake::PanicsAtStart), "the starting service"),
+        (with(Mistake::PanicsAsHolder), "s1"),
+        (with(Mistake::OraclePanicsAtCommit), "the oracle check"),
+        (with(Mistake::OraclePanicsAtStep), "the oracle check"),
+        (with(Mistake::OraclePanicsAtEnd), "the oracle check"),
+        (
+            none().oracle("new", || -> Mistake { panic!() }),
+            "the oracle new",
+        ),
+        (
+            none().preference(|_, _| panic!()),
+            "the rule for the preferred side",
+        ),
+    ] {
+        let words = [&format!("{who} panicked"), "mistakes.rs:", "drawn: "];
+        fails(replay(simulation, ALONE), Some("no_panic"), &words);
+    }
+}
+
+#[test]
+fn misbehaving_services() {
+    for (mistake, oracle, words) in [
+        (
+            Mistake::Writes("c/own"),
+            "reserved_keys",
+            "use another prefix",
+        ),
+        (
+            Mistake::Writes("cluster"),
+            "reserved_keys",
+            "wrote `cluster`",
+        ),
+        (Mistake::Spins, "no_panic", "must be in the future"),
+        (Mistake::Floods, "no_panic", "wait for an operation"),
+        (
+            Mistake::OracleObjects,
+            "check",
+            "a bad state, in a step of s1",
+        ),
+        (Mistake::OracleWaits, "check", "still waits for a result"),
+    ] {
+        fails(replay(with(mistake), ALONE), Some(oracle), &[words]);
+    }
+}
+
+#[test]
+fn nondeterminism() {
+    let words = ["not deterministic", "shared state", "one run: ", "own/"];
+    fails(replay(with(Mistake::SharesState), ALONE), None, &words);
+    fails(with(Mistake::SharesState).run(0..1), None, &words);
+}
+
+#[test]
+fn schedules_of_other_services() {
+    let fault = |fields| format!("faults = [{{ at = '1s', target = 's1', {fields} }}]");
+    let request = "{ at = '1s', of = 's1', ask = 'create-context', context = 'c' }";
+    for (line, words) in [
+        (
+            format!("workload = [{request}]"),
+            "`workload` needs the job server",
+        ),
+        (
+            fault("kind = 'launches', how = 'late'"),
+            "`faults[0]` needs the job server",
+        ),
+        (
+            fault("kind = 'at-act', act = 'effect', nth = 1, what = 'kill-after'"),
+            "`faults[0]` needs",
+        ),
+        (
+            fault("kind = 'crash', untill = '2s'"),
+            "`faults[0].untill` is misspelt",
+        ),
+        (
+            "service = 'other'".to_owned(),
+            "for the service \"other\", not \"own\"",
+        ),
+    ] {
+        let result = replay(with(Mistake::None), &format!("{ALONE}{line}"));
+        fails(result, None, &["test.toml: ", words]);
+    }
+    let jobs = with(Mistake::None).profile(Profile::default()).run(0..5);
+    fails(jobs, None, &["needs the job server", "service::profile()"]);
+}
+
+#[test]
+fn invalid_arguments() {
+    let simulation = with(Mistake::None);
+    fails(simulation.run(Default::default()), None, &["at least one"]);
+    fails(simulation.replay("absent.toml"), None, &["absent.toml"]);
+    fails(
+        simulation.compare(0..1, &["classic"]),
+        None,
+        &["runs no service"],
+    );
+    fails(
+        simulation.compare(0..1, &["keep-odlest"]),
+        None,
+        &["keep-oldest"],
+    );
+}
