@@ -61,18 +61,21 @@ impl Address {
     /// The host's first bytes and its length, up to 16, in one number: all of a host of at most 15
     /// bytes. For digests, which need not look at the text of most hosts.
     #[must_use]
+    #[inline]
     pub const fn head(&self) -> u128 {
         u128::from_be_bytes(self.head)
     }
 
     /// Whether the host is longer than [`Self::head`] holds.
     #[must_use]
+    #[inline]
     pub const fn host_is_long(&self) -> bool {
         self.long.is_some()
     }
 
     /// The port; 0 for a driver, which listens nowhere.
     #[must_use]
+    #[inline]
     pub const fn port(&self) -> u16 {
         self.port
     }

@@ -79,14 +79,14 @@ impl Join {
 
     /// The addresses to dial until we are a member: the seed nodes and those in the roster (F1).
     pub(crate) fn contacts(state: &State) -> BTreeSet<Address> {
-        let listed = state.roster().into_iter().flat_map(|roster| &roster.listed);
-        let addresses = listed
-            .map(|one| &one.address)
-            .chain(&state.config.get().seeds);
-        addresses
-            .filter(|address| **address != state.me.address)
-            .cloned()
-            .collect()
+        Self::each_contact(state).cloned().collect()
+    }
+
+    /// The same, with repetitions.
+    fn each_contact(state: &State) -> impl Iterator<Item = &Address> {
+        let listed = state.members().iter().map(|member| &member.address);
+        let addresses = listed.chain(&state.config.get().seeds);
+        addresses.filter(|address| **address != state.me.address)
     }
 
     /// Answers a `Contact`, which asks whether the sender can join through us.
@@ -170,7 +170,7 @@ impl Join {
     pub(crate) fn linked(&self, state: &mut State, peer: &Identity) {
         if state.joined_in.is_none()
             && !state.leaving
-            && Self::contacts(state).contains(&peer.address)
+            && Self::each_contact(state).any(|address| *address == peer.address)
         {
             contact(state, peer);
         }

@@ -22,6 +22,10 @@ impl Links {
         &self.connected
     }
 
+    pub(super) const fn dialled(&self) -> &BTreeSet<Address> {
+        &self.dialled
+    }
+
     pub(super) fn up(&mut self, peer: &Identity) {
         self.connected.insert(peer.clone());
         self.broken.remove(peer);

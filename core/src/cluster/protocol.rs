@@ -264,6 +264,15 @@ impl Protocol {
 
     /// Dials members, joiners and, until we are a member, the seed nodes.
     pub(super) fn dial(&mut self) {
+        // Most changes of the topology add or remove no address.
+        let gossip = self.membership.gossip();
+        let others = gossip.members.keys().filter(|peer| **peer != self.state.me);
+        if self.state.joined_in.is_some()
+            && self.state.roster() == Some(&gossip.roster)
+            && others.map(|peer| &peer.address).eq(self.links.dialled())
+        {
+            return;
+        }
         let known = self.membership.members().keys().chain(self.state.members());
         let mut addresses: BTreeSet<_> = known.map(|peer| peer.address.clone()).collect();
         if self.state.joined_in.is_none() {

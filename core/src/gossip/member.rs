@@ -1,5 +1,6 @@
 //! Members and their statuses.
 
+use super::Relation;
 use crate::identity::Identity;
 use serde::{Deserialize, Serialize};
 
@@ -44,9 +45,33 @@ pub struct Member {
     pub version: String,
 }
 
+impl Member {
+    /// Keeps the status of higher priority. The version text is unknown (empty) when a member is
+    /// first known from the roster.
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.status = self.status.max(other.status);
+        if !other.version.is_empty() && other.version > self.version {
+            self.version.clone_from(&other.version);
+        }
+    }
+
+    #[inline]
+    pub(super) fn relation(&self, other: &Self) -> Relation {
+        if self == other {
+            Relation::Same
+        } else if self.identity == other.identity {
+            Relation::by_order(&self.status, &other.status)
+                .and(|| Relation::by_order(&self.version, &other.version))
+        } else {
+            Relation::Concurrent
+        }
+    }
+}
+
 impl PartialEq for Member {
     /// Members are compared for every gossip message. Comparing two empty strings can take longer
     /// than all the rest, because `memcmp` may do masked loads from their dangling pointers.
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
         let no_version = self.version.is_empty() && other.version.is_empty();
         self.identity == other.identity

@@ -9,11 +9,14 @@
 //! merging depend on its order.
 
 mod member;
+mod positions;
 mod reachability;
+mod tables;
 mod tombstones;
 mod version;
 
 pub use member::{Member, Status};
+pub(crate) use positions::Positions;
 pub use reachability::{ReachabilityTable, Row};
 pub use tombstones::{TOMBSTONES_MAX, Tombstones};
 pub use version::{Relation, VectorClock};
@@ -55,7 +58,7 @@ pub struct Violation {
 }
 
 impl Gossip {
-    /// The least upper bound of two states, which must have the same roster.
+    /// The least upper bound of two valid states, which must have the same roster.
     ///
     /// It keeps each member's status of higher priority and each observer's newer row. A member
     /// that has seen a state equal to the merged one has seen the merged one.
@@ -74,16 +77,17 @@ impl Gossip {
         let mut merged = self.clone();
         merged.seen.clear();
         merged.tombstones.merge(&other.tombstones);
-        for member in other.members.values() {
-            merged.take_member(member);
-        }
+        tables::merge(&mut merged.members, &other.members, Member::merge);
         merged.version.merge(&other.version);
         merged.reachability.merge(&other.reachability);
         let removed = &merged.tombstones;
         let stays = |one: &Identity| !removed.contains(one);
-        merged.members.retain(|one, _| stays(one));
-        merged.version.retain(stays);
-        merged.reachability.retain(stays);
+        // Clocks and observations name only members.
+        if !merged.members.keys().all(stays) {
+            merged.members.retain(|one, _| stays(one));
+            merged.version.retain(stays);
+            merged.reachability.retain(stays);
+        }
         let equal = [self, other].map(|side| side.content_equals(&merged));
         for (side, equal) in [self, other].into_iter().zip(equal) {
             planted!(SeenMergedBlindly => let equal = true);
@@ -93,6 +97,26 @@ impl Gossip {
         }
         merged.seen.retain(|one| merged.members.contains_key(one));
         (merged, Relation::of(equal[0], equal[1]))
+    }
+
+    /// Compares two states entry by entry, without their seen sets and without copying anything.
+    ///
+    /// For valid states, every result but `Concurrent` is also that of [`Self::union`], which may
+    /// find that one side's extra entries are those of removed members.
+    pub(crate) fn compare(&self, other: &Self) -> Relation {
+        if self.roster != other.roster {
+            return Relation::Concurrent;
+        }
+        let removed = self.tombstones.entries();
+        let rows = self.reachability.rows();
+        tables::relate(
+            self.version.entries(),
+            other.version.entries(),
+            Relation::by_order,
+        )
+        .and(|| tables::relate(removed, other.tombstones.entries(), Relation::by_order))
+        .and(|| tables::relate(&self.members, &other.members, Member::relation))
+        .and(|| tables::relate(rows, other.reachability.rows(), Row::relation))
     }
 
     /// Whether two states differ at most in their seen sets.
@@ -161,33 +185,36 @@ impl Gossip {
                 &MEMBERS_MAX,
             ));
         }
-        let mut places = listed.iter().enumerate();
-        if places.any(|(place, one)| listed.iter().take(place).any(|other| other == one)) {
-            return Err(violation("a roster lists an incarnation twice", &"roster"));
+        let members = Positions::new(self.members.keys());
+        let mut in_roster = [false; MEMBERS_MAX];
+        for identity in listed {
+            let Some(position) = members.of(identity) else {
+                return Err(violation("a listed server is no member", identity));
+            };
+            if std::mem::replace(&mut in_roster[position], true) {
+                return Err(violation("a roster lists an incarnation twice", &"roster"));
+            }
         }
-        for (identity, member) in &self.members {
+        for ((identity, member), is_listed) in self.members.iter().zip(in_roster) {
             if *identity != member.identity {
                 return Err(violation("a member lies under another's name", identity));
             }
-            if self.roster.lists(identity) != member.status.is_listed() {
+            if is_listed != member.status.is_listed() {
                 return Err(violation("status and roster disagree", identity));
             }
             if self.tombstones.contains(identity) {
                 return Err(violation("both a member and removed", identity));
             }
         }
-        let seen = self.stranger(self.seen.iter());
-        let seen = seen.map(|one| ("seen by no member", one));
-        let counted = || self.stranger(self.version.entries().keys());
-        let counted = || counted().map(|one| ("a change counted for no member", one));
-        let mut named = self.reachability.named();
-        let mut named = || named.find(|one| !self.members.contains_key(*one));
-        let named = || named().map(|one| ("an observation of or by no member", one));
-        let is_stranger = |one: &&Identity| !self.members.contains_key(*one);
-        let listed = || listed.iter().find(is_stranger);
-        let listed = || listed().map(|one| ("a listed server is no member", one));
-        match seen.or_else(counted).or_else(named).or_else(listed) {
-            Some((what, one)) => Err(violation(what, one)),
+        let is_stranger = |identity: &&Identity| members.of(identity).is_none();
+        if let Some(stranger) = self.seen.iter().find(is_stranger) {
+            return Err(violation("seen by no member", stranger));
+        }
+        if let Some(stranger) = self.version.entries().keys().find(is_stranger) {
+            return Err(violation("a change counted for no member", stranger));
+        }
+        match self.reachability.named().find(is_stranger) {
+            Some(stranger) => Err(violation("an observation of or by no member", stranger)),
             None => Ok(()),
         }
     }
@@ -196,24 +223,17 @@ impl Gossip {
     /// state whose content equals a valid one.
     #[must_use]
     pub fn is_seen_by_members(&self) -> bool {
-        self.stranger(self.seen.iter()).is_none()
-    }
-
-    /// The first non-member in `all`, which must be sorted.
-    fn stranger<'a>(&self, mut all: impl Iterator<Item = &'a Identity>) -> Option<&'a Identity> {
+        // Both are sorted.
         let mut members = self.members.keys();
-        all.find(|one| members.find(|member| *member >= *one) != Some(*one))
+        self.seen
+            .iter()
+            .all(|seen| members.any(|member| member == seen))
     }
 
-    /// Adds a member, or raises it to the status of higher priority. The version
-    /// text is unknown (empty) when a member is first known from the roster.
+    /// Adds a member, or merges it with the known one.
     fn take_member(&mut self, member: &Member) {
         let known = self.members.entry(member.identity.clone());
-        let known = known.or_insert_with(|| member.clone());
-        known.status = known.status.max(member.status);
-        if member.version > known.version {
-            known.version.clone_from(&member.version);
-        }
+        known.or_insert_with(|| member.clone()).merge(member);
     }
 
     fn drop_traces_of(&mut self, identity: &Identity) {

@@ -5,6 +5,7 @@
 //! that merging is commutative and associative even when the two states have pruned different
 //! removed members. *Terminated* is not needed: a dead incarnation is removed from the roster.
 
+use super::{Relation, tables};
 use crate::identity::Identity;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +16,26 @@ pub struct Row {
     pub version: u64,
     /// The members that the observer cannot reach.
     pub unreachable: BTreeSet<Identity>,
+}
+
+impl Row {
+    fn merge(&mut self, other: &Self) {
+        if other.version > self.version {
+            *self = other.clone();
+        } else if other.version == self.version && other.unreachable != self.unreachable {
+            self.unreachable.extend(other.unreachable.iter().cloned());
+        }
+    }
+
+    pub(super) fn relation(&self, other: &Self) -> Relation {
+        if self.version != other.version || self.unreachable == other.unreachable {
+            return Relation::by_order(&self.version, &other.version);
+        }
+        Relation::of(
+            self.unreachable.is_superset(&other.unreachable),
+            self.unreachable.is_subset(&other.unreachable),
+        )
+    }
 }
 
 /// For each observer, the members that it cannot reach.
@@ -47,14 +68,7 @@ impl ReachabilityTable {
 
     /// Merges another table, keeping each observer's row of the higher version.
     pub fn merge(&mut self, other: &Self) {
-        for (observer, theirs) in &other.rows {
-            let mine = self.rows.entry(observer.clone()).or_default();
-            if theirs.version > mine.version {
-                *mine = theirs.clone();
-            } else if theirs.version == mine.version {
-                mine.unreachable.extend(theirs.unreachable.iter().cloned());
-            }
-        }
+        tables::merge(&mut self.rows, &other.rows, Row::merge);
     }
 
     /// Deletes a removed member, both as an observer and as a subject.

@@ -266,6 +266,18 @@ proptest! {
         prop_assert_eq!(a.merge(&b).merge(&b), a.merge(&b));
     }
 
+    #[test]
+    fn comparing_agrees_with_merging(a in any_state(), b in any_state()) {
+        let merged = a.merge(&b);
+        for (mine, theirs) in [(&a, &a), (&a, &b), (&a, &merged), (&merged, &b)] {
+            let relation = mine.compare(theirs);
+            prop_assert_eq!(relation == Relation::Same, mine.content_equals(theirs));
+            if relation != Relation::Concurrent || mine.tombstones == theirs.tombstones {
+                prop_assert_eq!(relation, mine.union(theirs).1);
+            }
+        }
+    }
+
     /// Every merged state is valid and includes both inputs.
     #[test]
     fn a_merged_state_is_sound_and_nobody_removed_is_in_it(a in any_state(), b in any_state()) {

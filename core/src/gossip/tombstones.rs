@@ -1,5 +1,6 @@
 //! Removed incarnations, which a lagging peer's gossip must not bring back.
 
+use super::tables;
 use crate::identity::Identity;
 use crate::records::cluster::Generation;
 use std::collections::BTreeMap;
@@ -40,9 +41,9 @@ impl Tombstones {
 
     /// Merges the tombstones of another state.
     pub fn merge(&mut self, other: &Self) {
-        for (identity, generation) in &other.removed {
-            self.raise(identity.clone(), *generation);
-        }
+        tables::merge(&mut self.removed, &other.removed, |mine, theirs| {
+            *mine = (*mine).max(*theirs);
+        });
         self.forget_oldest();
     }
 

@@ -1,5 +1,6 @@
 //! The vector clock of a state of membership.
 
+use super::tables;
 use crate::identity::Identity;
 use std::collections::BTreeMap;
 
@@ -27,6 +28,24 @@ impl Relation {
             (false, false) => Self::Concurrent,
         }
     }
+
+    /// The relation of two values of which a merge keeps the larger.
+    pub(super) fn by_order<T: Ord>(mine: &T, theirs: &T) -> Self {
+        Self::of(mine >= theirs, theirs >= mine)
+    }
+
+    /// The relation of two wholes, from those of two of their parts.
+    #[inline]
+    pub(super) fn and(self, other: impl FnOnce() -> Self) -> Self {
+        if self == Self::Concurrent {
+            return self;
+        }
+        match (self, other()) {
+            (Self::Same, relation) | (relation, Self::Same) => relation,
+            (first, second) if first == second => first,
+            _ => Self::Concurrent,
+        }
+    }
 }
 
 /// Counts the changes of each member. Only a member's own changes raise its entry; merging does not
@@ -51,10 +70,9 @@ impl VectorClock {
 
     /// Takes the maximum of each entry.
     pub fn merge(&mut self, other: &Self) {
-        for (member, theirs) in &other.entries {
-            let mine = self.entries.entry(member.clone()).or_default();
+        tables::merge(&mut self.entries, &other.entries, |mine, theirs| {
             *mine = (*mine).max(*theirs);
-        }
+        });
     }
 
     /// Drops the entry of a removed member.

@@ -268,7 +268,8 @@ fn can_reach(me: &Identity, by: &Identity, one: &Identity, peers: Peers<'_>) -> 
         let heard = peers.detector.heard(by);
         heard.is_some_and(|(_, beat)| beat.hears.contains(one))
     } else {
-        !peers.membership.observers_of(one).contains(by)
+        let table = &peers.membership.gossip().reachability;
+        !table.says_unreachable(by, one)
     }
 }
 

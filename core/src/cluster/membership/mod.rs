@@ -79,7 +79,8 @@ impl Membership {
             return Received::default();
         }
         // An idle cluster gossips an equal state every second.
-        let equal = gossip.content_equals(&self.gossip);
+        let relation = self.gossip.compare(gossip);
+        let equal = relation == Relation::Same;
         let sound = || (equal && gossip.is_seen_by_members()) || gossip.check().is_ok();
         if *to != self.me || !sound() {
             return Received::default();
@@ -113,18 +114,31 @@ impl Membership {
         if equal {
             return self.take_same(gossip);
         }
-        self.take_equal(gossip)
+        self.take_equal(gossip, relation)
     }
 
     /// Adopts a roster if its generation is higher than ours; returns whether it was.
     ///
     /// Its members become `Up` unless they have a later status. Former members, this server
     /// included, are removed permanently. See [`Gossip::take_roster`] for joining members.
+    ///
+    /// Other joiners are removed as far as the state would exceed [`MEMBERS_MAX`]. A joiner does not
+    /// adopt a roster that leaves no room for itself.
     pub fn adopt(&mut self, roster: &Roster) -> bool {
         if roster.generation <= self.gossip.roster.generation {
             return false;
         }
+        let joins = self.status(&self.me) == Some(Status::Joining) && !roster.lists(&self.me);
+        if joins && roster.listed.len() >= MEMBERS_MAX {
+            return false;
+        }
         self.state().take_roster(roster, &BTreeSet::new());
+        let surplus = self.gossip.members.len().saturating_sub(MEMBERS_MAX);
+        let known = self.gossip.members.keys();
+        let joiners = known.filter(|member| !roster.lists(member) && **member != self.me);
+        for joiner in joiners.take(surplus).cloned().collect::<Vec<_>>() {
+            self.state().remove(&joiner, roster.generation);
+        }
         self.mark_change();
         true
     }
@@ -186,16 +200,16 @@ impl Membership {
     /// Records whether this server can reach `subject`; returns whether that changed the state.
     /// Observations of this server itself, and of or by non-members, are ignored.
     pub fn observe(&mut self, subject: &Identity, reachable: bool) -> bool {
+        let table = &self.gossip.reachability;
+        if table.says_unreachable(&self.me, subject) != reachable {
+            return false;
+        }
         let members = &self.gossip.members;
         if *subject == self.me
             || [subject, &self.me]
                 .iter()
                 .any(|one| !members.contains_key(*one))
         {
-            return false;
-        }
-        let table = &self.gossip.reachability;
-        if table.says_unreachable(&self.me, subject) != reachable {
             return false;
         }
         let me = self.me.clone();
@@ -231,6 +245,13 @@ impl Membership {
         let mut unreachable = self.gossip.reachability.unreachable();
         unreachable.remove(&self.me);
         unreachable
+    }
+
+    /// Whether [`Self::unreachable`] would return any member.
+    pub(super) fn has_unreachable(&self) -> bool {
+        let rows = self.gossip.reachability.rows().values();
+        rows.flat_map(|row| &row.unreachable)
+            .any(|subject| *subject != self.me)
     }
 
     /// Whether at least one member reports `subject` unreachable; always false for this server.
@@ -339,13 +360,20 @@ impl Membership {
         }
     }
 
-    /// Merges a different state with the same roster.
-    fn take_equal(&mut self, theirs: &Gossip) -> Received {
-        let (merged, relation) = self.gossip.union(theirs);
-        if merged.members.len() > MEMBERS_MAX {
-            return Received::default();
+    /// Merges a different state with the same roster. Mostly one of the two includes the other.
+    fn take_equal(&mut self, theirs: &Arc<Gossip>, compared: Relation) -> Received {
+        planted!(SeenMergedBlindly => let compared = Relation::Concurrent);
+        let mut relation = compared;
+        if compared == Relation::Before {
+            self.gossip = theirs.clone();
+        } else if compared == Relation::Concurrent {
+            let merged;
+            (merged, relation) = self.gossip.union(theirs);
+            if merged.members.len() > MEMBERS_MAX {
+                return Received::default();
+            }
+            self.gossip = Arc::new(merged);
         }
-        self.gossip = Arc::new(merged);
         self.mark_seen();
         let (changed, reply) = match relation {
             Relation::Same => (false, !theirs.seen.contains(&self.me)),

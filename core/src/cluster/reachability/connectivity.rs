@@ -16,7 +16,7 @@
 use super::detector::Detector;
 use super::neighbours::Neighbours;
 use crate::cluster::membership::Membership;
-use crate::gossip::ReachabilityTable;
+use crate::gossip::{Positions, ReachabilityTable};
 use crate::identity::Identity;
 use crate::planted::planted;
 use crate::time::Time;
@@ -52,31 +52,21 @@ pub(crate) struct Connectivity {
 
 impl Connectivity {
     /// Computes the connectivity to the members `listed`.
-    pub(crate) fn of(observed: Observations<'_>, listed: &[Identity]) -> Self {
-        let direct = |one: &Identity| {
-            let is_direct = one == observed.me || observed.neighbours.contains(observed.me, one);
-            is_direct.then(|| observed.is_connected(one))
+    pub(crate) fn update(&mut self, observed: Observations<'_>, listed: &[Identity]) {
+        let positions = Positions::new(listed.iter());
+        let mut members = observed.members(listed, &positions);
+        observed.find_paths(&mut members, &positions);
+        let connected = |member: &Observed<'_>| {
+            planted!(FarIsConnected if member.is_far => return true);
+            member.is_direct || (member.is_far && member.has_path)
         };
-        let all_by_beats = listed.iter().all(|one| direct(one).is_some());
-        let indirect = if all_by_beats {
-            BTreeSet::new()
-        } else {
-            observed.reached(listed)
+        let reachable = |member: &Observed<'_>| {
+            member.identity == observed.me
+                || member.hears.is_some()
+                || (member.is_far && member.has_path)
         };
-        let connected = |one: &&Identity| {
-            planted!(FarIsConnected => return direct(one).unwrap_or(true));
-            direct(one).unwrap_or_else(|| indirect.contains(*one))
-        };
-        let (now, detection) = (observed.now, observed.detection);
-        let reachable = |one: &&Identity| {
-            *one == observed.me
-                || observed.detector.hears_one(now, detection, one)
-                || (!observed.neighbours.contains(observed.me, one) && indirect.contains(*one))
-        };
-        Self {
-            reachable: listed.iter().filter(reachable).cloned().collect(),
-            connected: listed.iter().filter(connected).cloned().collect(),
-        }
+        select(&mut self.connected, &members, &positions, connected);
+        select(&mut self.reachable, &members, &positions, reachable);
     }
 
     /// Whether this member is reachable (R2).
@@ -90,43 +80,99 @@ impl Connectivity {
     }
 }
 
-impl Observations<'_> {
-    /// The members to which a path leads over pairs that exchange heartbeats and reach each other.
-    fn reached(&self, listed: &[Identity]) -> BTreeSet<Identity> {
-        let direct = listed.iter().filter(|member| self.is_connected(member));
-        let mut ends: Vec<_> = direct.cloned().collect();
-        let mut reached: BTreeSet<_> = ends.iter().cloned().collect();
-        while let Some(end) = ends.pop() {
-            for next in self.neighbours.of(&end) {
-                if !reached.contains(next) && self.hear_each_other(&end, next) {
-                    reached.insert(next.clone());
-                    ends.push(next.clone());
+/// Makes `set` the members that are `wanted`. Mostly it is that already.
+fn select(
+    set: &mut BTreeSet<Identity>,
+    members: &[Observed<'_>],
+    positions: &Positions<'_>,
+    wanted: impl Fn(&Observed<'_>) -> bool,
+) {
+    let selected = || members.iter().filter(|member| wanted(member));
+    let stays = |known: &Identity| positions.of(known).is_some_and(|at| wanted(&members[at]));
+    if set.len() != selected().count() || !set.iter().all(stays) {
+        *set = selected().map(|member| member.identity.clone()).collect();
+    }
+}
+
+/// What is known of one member, looked up once.
+struct Observed<'a> {
+    identity: &'a Identity,
+    /// It is neither this server nor its neighbour.
+    is_far: bool,
+    /// Our own exchange of heartbeats with it works both ways.
+    is_direct: bool,
+    /// A path leads to it over pairs that exchange heartbeats and reach each other.
+    has_path: bool,
+    /// The peers that its last heartbeat reports reachable, unless it has fallen silent.
+    hears: Option<&'a BTreeSet<Identity>>,
+    /// The members that it reports unreachable in gossip.
+    reports: Option<&'a BTreeSet<Identity>>,
+}
+
+impl Observed<'_> {
+    /// Whether it gets no heartbeats from its neighbour. Gossip says so of a new neighbour only after
+    /// the detection time, and until then a path would lead across a partition.
+    fn misses(&self, neighbour: &Self) -> bool {
+        let names_it = |set: &BTreeSet<Identity>| set.contains(neighbour.identity);
+        self.reports.is_some_and(names_it) || !self.hears.is_none_or(names_it)
+    }
+}
+
+impl<'a> Observations<'a> {
+    fn members(self, listed: &'a [Identity], positions: &Positions<'_>) -> Vec<Observed<'a>> {
+        let observe = |identity: &'a Identity| {
+            let is_direct = self
+                .detector
+                .connected(self.now, self.detection, self.me, identity);
+            Observed {
+                identity,
+                is_far: identity != self.me,
+                is_direct,
+                has_path: is_direct,
+                hears: None,
+                reports: None,
+            }
+        };
+        let mut members: Vec<_> = listed.iter().map(observe).collect();
+        for at in self
+            .neighbours
+            .of(self.me)
+            .filter_map(|near| positions.of(near))
+        {
+            members[at].is_far = false;
+        }
+        for beat in self.detector.current(self.now, self.detection) {
+            if let Some(at) = positions.of(&beat.from) {
+                members[at].hears = Some(&*beat.hears);
+            }
+        }
+        for (observer, row) in self.table.rows() {
+            if let Some(at) = positions.of(observer) {
+                members[at].reports = Some(&row.unreachable);
+            }
+        }
+        members
+    }
+
+    /// Extends the paths until every far member has one, or none can be extended.
+    fn find_paths(self, members: &mut [Observed<'_>], positions: &Positions<'_>) {
+        let is_sought = |member: &Observed<'_>| member.is_far && !member.has_path;
+        let begins_path = |at: &usize| members[*at].is_direct && members[*at].identity != self.me;
+        let mut ends: Vec<_> = (0..members.len()).filter(begins_path).collect();
+        while let Some(end) = ends.pop()
+            && members.iter().any(is_sought)
+        {
+            let neighbours = self.neighbours.of(members[end].identity);
+            for next in neighbours.filter_map(|next| positions.of(next)) {
+                if !members[next].has_path
+                    && !members[end].misses(&members[next])
+                    && !members[next].misses(&members[end])
+                {
+                    members[next].has_path = true;
+                    ends.push(next);
                 }
             }
         }
-        reached
-    }
-
-    /// Whether our own exchange of heartbeats with `other` works both ways.
-    fn is_connected(&self, other: &Identity) -> bool {
-        let (now, detection) = (self.now, self.detection);
-        self.detector.connected(now, detection, self.me, other)
-    }
-
-    fn hear_each_other(&self, one: &Identity, other: &Identity) -> bool {
-        if one == self.me {
-            return self.is_connected(other);
-        }
-        !self.misses(one, other) && !self.misses(other, one)
-    }
-
-    /// Whether `observer` gets no heartbeats from its neighbour. Gossip says so of a new neighbour only
-    /// after the detection time, and until then a path would lead across a partition.
-    fn misses(&self, observer: &Identity, neighbour: &Identity) -> bool {
-        let is_current = self.detector.hears_one(self.now, self.detection, observer);
-        let last = self.detector.heard(observer).filter(|_| is_current);
-        self.table.says_unreachable(observer, neighbour)
-            || last.is_some_and(|(_, beat)| !beat.hears.contains(neighbour))
     }
 }
 
@@ -181,7 +227,9 @@ mod tests {
             now: Time::ZERO,
             detection: Duration::from_secs(5),
         };
-        Connectivity::of(observed, &listed)
+        let mut connectivity = Connectivity::default();
+        connectivity.update(observed, &listed);
+        connectivity
     }
 
     fn ports(set: &BTreeSet<Identity>) -> Vec<u16> {

@@ -166,11 +166,16 @@ impl Detector {
     /// The reachable incarnations: they sent a heartbeat, and their silence is below `detection`.
     #[must_use]
     pub fn hears(&self, now: Time, detection: Duration) -> BTreeSet<Identity> {
-        let records = self.records.iter();
-        records
-            .filter(|(_, record)| record.is_heard(now, detection))
-            .map(|(identity, _)| identity.clone())
-            .collect()
+        let beats = self.current(now, detection);
+        beats.map(|beat| beat.from.clone()).collect()
+    }
+
+    /// The last heartbeat of each reachable incarnation, in the order of their identities.
+    pub(super) fn current(&self, now: Time, detection: Duration) -> impl Iterator<Item = &Beat> {
+        self.records
+            .values()
+            .filter(move |record| record.is_heard(now, detection))
+            .filter_map(|record| record.last.as_ref().map(|(_, beat)| beat))
     }
 
     /// Whether [`Self::hears`] would return this incarnation.

@@ -61,7 +61,7 @@ impl Topology {
             let is_broken = state.is_member()
                 && self.neighbours.is_sparse()
                 && (self.connectivity.connected().len() < state.members().len()
-                    || !membership.unreachable().is_empty());
+                    || membership.has_unreachable());
             update.awaits_neighbour |= is_broken && !self.is_ring_broken;
             self.is_ring_broken = is_broken;
         }
@@ -110,10 +110,10 @@ impl Topology {
             now,
             detection,
         };
-        self.connectivity = Connectivity::of(observed, state.members());
-        let hears = detector.hears(now, detection);
-        if hears != *self.hears {
-            self.hears = Arc::new(hears);
+        self.connectivity.update(observed, state.members());
+        let heard = detector.current(now, detection).map(|beat| &beat.from);
+        if !heard.eq(self.hears.iter()) {
+            self.hears = Arc::new(detector.hears(now, detection));
         }
         self.detector = detector.picture();
         self.cluster = state.records.replaced;
@@ -172,9 +172,9 @@ impl Topology {
         let mut changed = false;
         for member in self.neighbours.of(&state.me) {
             let reachable = self.hears.contains(member);
-            let silence = detector.silence(state.now, member);
+            let silence = || detector.silence(state.now, member);
             // No heartbeat has arrived yet, and the detection time has not passed: no verdict.
-            if !reachable && silence.is_none_or(|silence| silence < state.times().detection) {
+            if !reachable && silence().is_none_or(|silence| silence < state.times().detection) {
                 continue;
             }
             if membership.observe(member, reachable) {

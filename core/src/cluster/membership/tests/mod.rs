@@ -429,6 +429,20 @@ fn there_are_no_more_members_than_the_bound_and_one_joiner_of_an_address() {
 }
 
 #[test]
+fn a_full_roster_fits() {
+    let full = roster(2, &(1..=64).map(id).collect::<Vec<_>>());
+    let mut member = Membership::new(id(1), "1".to_owned());
+    member.adopt(&roster(1, &[id(1)]));
+    member.add_joining(&id(65), "1");
+    assert!(member.adopt(&full));
+    assert_eq!(member.gossip().check(), Ok(()));
+    let mut restarted = Membership::new(life(2, 2), "1".to_owned());
+    assert!(!restarted.adopt(&full));
+    assert!(restarted.adopt(&full.joined_by(&[life(2, 2)])));
+    assert_eq!(restarted.status(&life(2, 2)), Some(Status::Up));
+}
+
+#[test]
 fn before_anybody_is_listed_those_that_join_must_have_seen() {
     let mut server = Membership::new(id(1), "1".to_owned());
     assert!(server.is_converged());
