@@ -9,6 +9,7 @@ use doyen_core::output::Output;
 use doyen_core::time::Time;
 use doyen_core::wire::Message;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 /// There is a checkpoint every so many observations.
@@ -134,15 +135,15 @@ const fn gossip_of<'a>(seen: &Seen<'a>) -> Option<&'a Arc<Gossip>> {
     }
 }
 
-/// How many gossiped states are cached with their digests.
+/// The cache drops dead states after at least this many new ones.
 const GOSSIPS: usize = 8;
 
-/// Caches the digests of recent gossip, since each state is sent to several members. The weak
-/// pointer keeps a cached state from being changed in place and its address from being reused.
+/// Caches the digest of each gossiped state while it exists, since it is sent to many members. The
+/// weak pointer keeps a cached state from being changed in place and its address from being reused.
 #[derive(Clone, Debug, Default)]
 pub struct Gossips {
-    last: [(Weak<Gossip>, u64); GOSSIPS],
-    next: usize,
+    by_address: BTreeMap<usize, (Weak<Gossip>, u64)>,
+    prune_at: usize,
 }
 
 impl Gossips {
@@ -152,17 +153,20 @@ impl Gossips {
     }
 
     fn digest(&mut self, gossip: &Arc<Gossip>) -> u64 {
-        let is_known = |(one, _): &&(Weak<Gossip>, u64)| one.as_ptr() == Arc::as_ptr(gossip);
-        if let Some((_, digest)) = self.last.iter().find(is_known) {
+        let address = Arc::as_ptr(gossip).addr();
+        if let Some((_, digest)) = self.by_address.get(&address) {
             return *digest;
         }
         let mut hash = Hash64::default();
         gossip.digest(&mut hash);
         let digest = hash.value();
-        if let Some(place) = self.last.get_mut(self.next) {
-            *place = (Arc::downgrade(gossip), digest);
+        if self.by_address.len() >= self.prune_at {
+            self.by_address
+                .retain(|_, (state, _)| state.strong_count() > 0);
+            self.prune_at = 2 * self.by_address.len() + GOSSIPS;
         }
-        self.next = (self.next + 1) % GOSSIPS;
+        self.by_address
+            .insert(address, (Arc::downgrade(gossip), digest));
         digest
     }
 }

@@ -45,7 +45,9 @@ impl Tombstones {
             let buried = || removed.keys().any(|dead| dead.incarnation == **one);
             !members.contains(*one) && !buried()
         };
-        let gone = last.members.iter().find(is_gone).copied();
+        let kept = last.members.iter().zip(&members);
+        let kept = kept.take_while(|(old, new)| old == new).count();
+        let gone = last.members[kept..].iter().find(is_gone).copied();
         ensure_unless!(
             removed.len() > TOMBSTONES_MAX / 2,
             NAME,
