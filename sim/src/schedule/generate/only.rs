@@ -57,8 +57,13 @@ impl Profile {
     /// A combination remains if it has a weight already, and loses its faults of other kinds.
     ///
     /// # Errors
-    /// A name is not a kind of fault, or a weight contradicts the list.
+    /// The list is empty, has a name that is not a kind of fault, or contradicts a weight.
     pub fn only(mut self, names: &[&str]) -> Result<Self, ProfileError> {
+        if names.is_empty() {
+            let what =
+                "the list is empty: for runs without faults, set `faults = { min = 0, max = 0 }`";
+            return Err(wrong("only", what.to_owned()));
+        }
         let wanted: Vec<_> = names.iter().map(|name| FAULTS.released(name)).collect();
         let kinds = kinds();
         if let Some(name) = wanted.iter().find(|name| !kinds.contains(name)) {
@@ -100,7 +105,7 @@ fn no_kind(name: &str) -> ProfileError {
 }
 
 fn disabled(kind: &str, weight: &str) -> ProfileError {
-    let what = format!("`{kind}` is listed, but `weights.{weight}` is 0: remove one of them");
+    let what = format!("`{kind}` is listed, but this profile excludes it: `weights.{weight}` is 0");
     wrong("only", what)
 }
 
@@ -159,6 +164,7 @@ mod tests {
                 "only = ['crush']",
                 "`crush` is not a kind of fault: expected one of `partition`",
             ),
+            ("only = []", "the list is empty"),
             ("only = ['halves']", "topologies and features in `weights`"),
             (
                 "only = ['cut']\nweights.cut = 0",

@@ -35,9 +35,14 @@ pub(super) const CORPUS: [(&str, &str); 3] = [
     ),
 ];
 
-pub(super) const SUITES: [(&str, &str); 20] = [
+pub(super) const SUITES: [(&str, &str); 22] = [
     ("long: everything", "run --suite sim/suites/everything.toml"),
     ("long: crowds", "run --suite sim/suites/crowds.toml"),
+    ("long: partitions", "run --suite sim/suites/partitions.toml"),
+    (
+        "long: large partitions",
+        "run --suite sim/suites/large-partitions.toml --seeds 0..4",
+    ),
     ("long: drivers", "run --suite sim/suites/drivers.toml"),
     ("long: floods", "run --suite sim/suites/floods.toml"),
     ("long: seldom", "run --suite sim/suites/seldom.toml"),
