@@ -50,10 +50,10 @@ pub(super) async fn run(
 
 async fn list(client: &Client, json: bool) -> Result<(), Error> {
     let response = client.call(&Request::get(&PATH)).await?;
-    let files: Vec<ApplicationFile> = response.json()?;
     if json {
-        return output::json(&response.body);
+        return output::body(&response);
     }
+    let files: Vec<ApplicationFile> = response.json()?;
     let rows = files.into_iter().map(|file| {
         let size = indicatif::HumanBytes(file.bytes).to_string();
         vec![file.sha256, size, output::time(&file.upload_time)]

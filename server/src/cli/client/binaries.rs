@@ -68,10 +68,10 @@ pub(super) async fn run(client: &Client, verb: &BinariesVerb, json: bool) -> Res
 
 async fn list(client: &Client, json: bool) -> Result<(), Error> {
     let response = client.call(&Request::get(&["binaries"])).await?;
-    let binaries: BTreeMap<String, Binary> = response.json()?;
     if json {
-        return output::json(&response.body);
+        return output::body(&response);
     }
+    let binaries: BTreeMap<String, Binary> = response.json()?;
     let rows = binaries.into_iter().map(|(name, binary)| {
         vec![
             name,

@@ -81,10 +81,10 @@ async fn find<T: DeserializeOwned>(client: &Client, name: &str) -> Result<Option
 
 async fn show(client: &Client, name: &str, json: bool) -> Result<(), Error> {
     let response = client.call(&Request::get(&["contexts", name])).await?;
-    let context: ContextReport = response.json()?;
     if json {
-        return output::json(&response.body);
+        return output::body(&response);
     }
+    let context: ContextReport = response.json()?;
     let state = state(&context);
     let ui = spark_ui(context.spark_ui_url.as_deref(), context.url.as_deref());
     output::fields(&[

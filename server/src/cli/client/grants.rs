@@ -181,10 +181,10 @@ fn report(client: &Client, response: &Response, done: &str, json: bool) -> Resul
 
 pub(super) async fn list(client: &Client, args: &ObjectArgs, json: bool) -> Result<(), Error> {
     let response = client.call(&args.request(Method::GET, "grants")).await?;
-    let list: GrantList = response.json()?;
     if json {
-        return output::json(&response.body);
+        return output::body(&response);
     }
+    let list: GrantList = response.json()?;
     let owner = list.owner.map(|owner| match list.owner_role {
         Some(role) => vec![String::new(), role, "own".to_owned()],
         None => vec![owner, String::new(), "own".to_owned()],
@@ -203,10 +203,10 @@ pub(super) async fn versions(
 ) -> Result<(), Error> {
     let request = Request::get(&["binaries", &args.name, "versions"]);
     let response = client.call(&request).await?;
-    let versions: Vec<BinaryVersion> = response.json()?;
     if json {
-        return output::json(&response.body);
+        return output::body(&response);
     }
+    let versions: Vec<BinaryVersion> = response.json()?;
     let rows = versions.into_iter().map(|version| {
         vec![
             output::time(&version.upload_time),

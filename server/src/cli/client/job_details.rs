@@ -10,7 +10,6 @@ use doyen_api::rest::responses::{CallbackState, CallbackStatus, ContextReport, J
 use doyen_config::spark_settings::masked;
 use doyen_core::records::job_kind::JobKind;
 use doyen_jobs::description::{Description, Outcome, StoredJob, file_name};
-use doyen_stores::rows::QueryResult;
 use doyen_support::terminal::readable;
 use doyen_support::text;
 use serde::de::DeserializeOwned;
@@ -21,13 +20,19 @@ use std::time::Duration;
 const TEXT_CHARACTERS_MAX: usize = 2_000;
 const DETAIL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A part of a query's result. The rest may name a kind of storage that this release does not know.
+#[derive(serde::Deserialize)]
+struct QueryWarnings {
+    warnings: Vec<String>,
+}
+
 pub(super) async fn show(client: &Client, id: &str, json: bool) -> Result<(), Error> {
     let request = Request::get(&["jobs", id]).query("describe", (!json).then_some(true));
     let response = client.call(&request).await?;
-    let job: Job = response.json()?;
     if json {
-        return output::json(&response.body);
+        return output::body(&response);
     }
+    let job: Job = response.json()?;
     let config: Option<Value> = match kind(&job) {
         JobKind::Job(_) | JobKind::Statement => None,
         _ => detail(client, &["jobs", id, "config"]).await,
@@ -68,7 +73,7 @@ fn fields<'a>(job: &'a Job, config: &Value, ui_link: Option<&str>) -> Vec<(&'a s
     let no_application = Default::default();
     let application = job.application.as_ref().unwrap_or(&no_application);
     let warnings = match description.kind {
-        JobKind::Query => serde_json::from_str::<QueryResult>(jobs::result_json(job))
+        JobKind::Query => serde_json::from_str::<QueryWarnings>(jobs::result_json(job))
             .map(|result| result.warnings)
             .unwrap_or_default(),
         _ => application.warnings.clone(),

@@ -2,10 +2,12 @@
 
 use crate::client::error::Error;
 use crate::client::http::Client;
+use crate::client::message::Response;
 use comfy_table::ColumnConstraint;
 use doyen_api::rest::responses::{Exception, Success};
 use doyen_support::terminal::{readable, without_commands};
 use doyen_support::text;
+use serde::de::IgnoredAny;
 use std::io::{ErrorKind, IsTerminal, Write};
 
 /// Writes what a server sent. Returns whether somebody still reads it.
@@ -45,6 +47,12 @@ fn write_without_commands(out: &mut impl Write, bytes: &[u8]) -> std::io::Result
 pub(crate) fn json(body: &[u8]) -> Result<(), Error> {
     bytes(body.trim_ascii_end())?;
     bytes(b"\n").map(drop)
+}
+
+/// Writes a response if it is JSON, whatever fields it has.
+pub(super) fn body(response: &Response) -> Result<(), Error> {
+    response.json::<IgnoredAny>()?;
+    json(&response.body)
 }
 
 /// Writes a table. Only the columns in `wrapped` are broken to fit the terminal, since the others

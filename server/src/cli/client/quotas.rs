@@ -19,10 +19,10 @@ pub(crate) struct QuotasArgs {}
 
 pub(super) async fn list(client: &Client, _: &QuotasArgs, json: bool) -> Result<(), Error> {
     let response = client.call(&Request::get(&["quotas"])).await?;
-    let quotas: Vec<Quota> = response.json()?;
     if json {
-        return output::json(&response.body);
+        return output::body(&response);
     }
+    let quotas: Vec<Quota> = response.json()?;
     let count = |number: u64| number.to_string();
     let size = |bytes: u64| indicatif::HumanBytes(bytes).to_string();
     let rows = quotas.into_iter().map(|quota| {

@@ -141,7 +141,8 @@ impl Refusal {
 /// The request was carried out.
 #[derive(Serialize, Deserialize, ToSchema)]
 pub struct Success {
-    #[schema(pattern = "^SUCCESS$")]
+    #[serde(default)]
+    #[schema(pattern = "^SUCCESS$", required = true)]
     pub status: String,
     /// What was done.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -28,10 +28,12 @@ use utoipa::ToSchema;
 pub struct JobReport<'a> {
     #[schema(value_type = String)]
     pub job_id: Cow<'a, str>,
-    #[schema(format = DateTime)]
+    #[serde(default)]
+    #[schema(format = DateTime, required = true)]
     pub start_time: String,
     /// The main class. A job of another `kind` than `job` has a marker here.
-    #[schema(value_type = String)]
+    #[serde(default)]
+    #[schema(value_type = String, required = true)]
     pub class_path: Cow<'a, str>,
     #[schema(value_type = JobKind, required = true)]
     pub kind: Option<Open<JobKind>>,
@@ -57,11 +59,15 @@ pub struct JobReport<'a> {
     #[schema(nullable = false)]
     pub binaries: Option<Vec<JobBinary<'a>>>,
     /// The name of its context.
-    #[schema(value_type = String)]
+    #[serde(default)]
+    #[schema(value_type = String, required = true)]
     pub context: Cow<'a, str>,
-    #[schema(value_type = String)]
+    #[serde(default)]
+    #[schema(value_type = String, required = true)]
     pub context_id: Cow<'a, str>,
     /// Such as `6.341 secs`, or `Job not done yet`.
+    #[serde(default)]
+    #[schema(required = true)]
     pub duration: String,
     #[schema(value_type = JobStatus)]
     pub status: Open<JobStatus>,
