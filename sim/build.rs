@@ -17,7 +17,9 @@ fn main() {
     let root = package.parent().unwrap_or(Path::new(".."));
     let crates = env::var_os("CARGO_CFG_MADSIM").map_or(DIRECT, |_| MADSIM);
     // `cargo vendor` moves the crates apart. Their sources are unknown then.
-    let sources = Sources::read(root, crates).ok();
+    let sources = Sources::read(root, crates)
+        .inspect_err(|error| println!("cargo::warning=failure files will name no sources: {error}"))
+        .ok();
     // A new file is compiled only after a watched one has declared it.
     for file in sources.iter().flat_map(|sources| &sources.files) {
         println!("cargo::rerun-if-changed=../{file}");

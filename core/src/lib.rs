@@ -152,3 +152,7 @@ pub mod wire;
 
 #[doc(hidden)]
 pub use compat::modules::*;
+
+/// Whether this build checks the costly invariants. A profile can set that for this crate alone.
+#[doc(hidden)]
+pub const CHECKS_INVARIANTS: bool = cfg!(debug_assertions);

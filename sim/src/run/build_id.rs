@@ -2,10 +2,10 @@
 //! says where to get one.
 
 use super::manifest::version;
-use super::sources::{DIRECT, Head, MADSIM, Sources};
+use super::sources::{DIRECT, Head, MADSIM, Sources, checked_out};
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 const CRATES: &[&str] = if cfg!(madsim) { MADSIM } else { DIRECT };
@@ -19,6 +19,8 @@ pub(crate) struct BuildId {
     pub(crate) modified: Option<bool>,
     /// The digest of the sources.
     pub(crate) sources: Option<String>,
+    /// Whether core checks its costly invariants, which depends on the Cargo profile.
+    pub(crate) invariants: Option<bool>,
 }
 
 impl BuildId {
@@ -37,18 +39,34 @@ impl BuildId {
             modified: modified_in.is_some(),
         });
         let head = modified_in
-            .and_then(|root| committed_since(Path::new(&root), sources.as_deref()?))
+            .map(PathBuf::from)
+            .or_else(enclosing_tree)
+            .filter(|root| {
+                built
+                    .as_ref()
+                    .is_some_and(|built| checked_out(root).as_ref() != Some(&built.commit))
+            })
+            .and_then(|root| committed_since(&root, sources.as_deref()?))
             .or(built);
         Self {
             version: version(),
             modified: head.as_ref().map(|head| head.modified),
             commit: head.map(|head| head.commit),
             sources,
+            invariants: Some(doyen_core::CHECKS_INVARIANTS),
         }
     }
 
-    /// Whether both have the same sources; `None` if that is unknown.
+    /// Whether both have the same sources and checks; `None` if that is unknown.
     pub(crate) fn same_as(&self, other: &Self) -> Option<bool> {
+        if self.invariants == other.invariants {
+            self.same_sources(other)
+        } else {
+            Some(false)
+        }
+    }
+
+    pub(crate) fn same_sources(&self, other: &Self) -> Option<bool> {
         if self.version != other.version {
             return Some(false);
         }
@@ -74,12 +92,26 @@ impl fmt::Display for BuildId {
             f.write_str(" with uncommitted changes")?;
         }
         let sources = self.sources.as_deref().unwrap_or("unknown");
-        write!(f, ", sources {sources}")
+        write!(f, ", sources {sources}")?;
+        if self.invariants == Some(false) {
+            f.write_str(", without invariant checks")?;
+        }
+        Ok(())
     }
 }
 
+/// The working tree that this program lies in. An unmodified build has no path compiled in, so
+/// that packages are reproducible.
+fn enclosing_tree() -> Option<PathBuf> {
+    let program = std::env::current_exe().ok()?;
+    let root = program
+        .ancestors()
+        .find(|folder| folder.join("sim/build.rs").is_file())?;
+    Some(root.to_owned())
+}
+
 /// The working tree's commit, if it has exactly the sources with this digest. Changes are usually
-/// compiled first and committed later, which starts no new build.
+/// compiled first and committed or rebased later, which starts no new build.
 fn committed_since(root: &Path, digest: &str) -> Option<Head> {
     let sources = Sources::read(root, CRATES).ok();
     let head = sources.filter(|sources| sources.digest == digest)?.head();
@@ -116,7 +148,7 @@ mod tests {
 
     fn git(root: &Path, line: &str) -> String {
         let settings = "-c user.name=a -c user.email=a@example.com -c commit.gpgsign=false";
-        let printed = read(root).git(settings.split(' ').chain(line.split(' ')));
+        let printed = crate::run::sources::git(root, settings.split(' ').chain(line.split(' ')));
         printed.expect("git works: apt-get install git")
     }
 

@@ -5,6 +5,7 @@ use super::measured::measured;
 use super::report::{Standing, Tried, fingerprint, standing};
 use super::trial::{Trial, alone, recorded};
 use crate::backend::Backend;
+use crate::env::process::SERVICE;
 use crate::fnv::fnv;
 use crate::schedule::model::Schedule;
 use crate::trace::trail::Tracker;
@@ -20,6 +21,8 @@ pub(crate) struct Origin {
     pub(crate) backend: String,
     /// The planted bug.
     pub(crate) bug: Option<String>,
+    /// The name of a user's service, whose code `build` does not cover.
+    pub(crate) service: Option<String>,
     pub(crate) result: RunResult,
     /// The violation's fingerprint.
     pub(crate) violation: Option<String>,
@@ -58,6 +61,11 @@ impl Origin {
         Self {
             backend: trial.map_or(backend, |trial| trial.engine).to_owned(),
             bug: planted_bug(),
+            service: schedule
+                .rest
+                .get(SERVICE)
+                .and_then(toml::Value::as_str)
+                .map(str::to_owned),
             result,
             violation,
             message: message.as_deref().map(abridged),
@@ -99,6 +107,19 @@ impl Origin {
         let mut second = Self::record(backend, schedule);
         let trace = second.trace.take().filter(|_| second == first);
         Some(Self { trace, ..first })
+    }
+
+    /// Whether both have the same violation, or none.
+    pub(crate) fn violates_like(&self, other: &Self) -> bool {
+        self.violation == other.violation
+            || (self.panic().is_some() && self.panic() == other.panic())
+    }
+
+    /// A panic's file and message, without numbers: any edit above it changes its line.
+    fn panic(&self) -> Option<String> {
+        let place = self.violation.as_deref()?.strip_prefix("no_panic/panic ")?;
+        let (_, message) = self.message.as_deref()?.split_once(" panicked: ")?;
+        Some(format!("{place} {message}").replace(|c: char| c.is_ascii_digit(), ""))
     }
 
     /// How the run ended, in a few words.

@@ -33,7 +33,7 @@ enum Outcome {
 impl Outcome {
     fn of(saved: &Origin, replayed: &Origin) -> Self {
         // A changed oracle gives the same trace another verdict.
-        if saved.result != replayed.result || saved.violation != replayed.violation {
+        if saved.result != replayed.result || !saved.violates_like(replayed) {
             Self::NotReproduced
         } else if saved.trace.is_some() && saved.trace == replayed.trace {
             Self::SameRun
@@ -64,9 +64,21 @@ impl Reproduction {
 
     fn advise(&mut self) {
         let saved = &self.saved;
-        if self.same_build != Some(true) {
+        if saved.build.same_sources(&self.replayed.build) != Some(true) {
             self.checkout = saved.build.exact_commit().map(str::to_owned);
             self.advice.push(how_to_get(&saved.build));
+        }
+        let profile = match (saved.build.invariants, self.replayed.build.invariants) {
+            (Some(true), Some(false)) => {
+                Some("build with invariant checks, as `cargo xtask sim` does")
+            }
+            (Some(false), Some(true)) => Some("build with `--release`, without invariant checks"),
+            _ => None,
+        };
+        self.advice.extend(profile.map(str::to_owned));
+        if let Some(service) = &saved.service {
+            self.advice
+                .push(format!("use the same version of the service `{service}`"));
         }
         if saved.backend != self.replayed.backend {
             self.advice
@@ -87,8 +99,8 @@ impl Reproduction {
                 .push("undo the edits of the schedule".to_owned());
         }
         if self.advice.is_empty() {
-            let rest = "use the same Cargo profile, dependencies and, if you simulate your own, \
-                        service; if those are the same too, the run is not deterministic";
+            let rest = "use the same Cargo profile and dependencies; if those are the same too, \
+                        the run is not deterministic";
             self.advice.push(rest.to_owned());
         }
     }
@@ -125,5 +137,55 @@ fn how_to_get(build: &BuildId) -> String {
     match build.exact_commit() {
         Some(_) => checkout,
         None => format!("{checkout}, with the uncommitted changes of the build that saved it"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::process::no_panic::panicked;
+    use crate::run::origin::RunResult;
+    use doyen_core::time::Time;
+
+    fn origin(panic: &str) -> Origin {
+        let violation = panicked(Time::ZERO, "s1", panic);
+        Origin {
+            backend: "direct".to_owned(),
+            bug: None,
+            service: None,
+            result: RunResult::Violation,
+            violation: Some(violation.fingerprint),
+            message: Some(violation.what),
+            trace: None,
+            build: BuildId::current(),
+        }
+    }
+
+    #[test]
+    fn a_panic_may_move_within_its_file() {
+        let saved = origin("epoch 3 at core/a.rs:9:1");
+        for (panic, outcome) in [
+            ("epoch 4 at core/a.rs:12:5", Outcome::SameViolation),
+            ("roster 3 at core/a.rs:12:5", Outcome::NotReproduced),
+            ("epoch 3 at core/b.rs:9:1", Outcome::NotReproduced),
+        ] {
+            assert_eq!(Outcome::of(&saved, &origin(panic)), outcome, "{panic}");
+        }
+    }
+
+    #[test]
+    fn other_checks_need_no_checkout() {
+        let mut saved = origin("a");
+        saved.build.invariants = Some(!doyen_core::CHECKS_INVARIANTS);
+        saved.service = Some("counter".to_owned());
+        let header = Header {
+            origin: saved,
+            edited: false,
+        };
+        let found = Reproduction::new(header, origin("a"));
+        assert_eq!(found.same_build, Some(false));
+        assert_eq!(found.checkout, None);
+        assert!(found.advice[0].contains("invariant checks"), "{found}");
+        assert!(found.advice[1].contains("`counter`"), "{found}");
     }
 }

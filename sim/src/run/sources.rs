@@ -42,7 +42,8 @@ impl Sources {
         files.retain(|file| is_source(file, crates) && root.join(file).is_file());
         let mut lines = Vec::new();
         for file in &files {
-            let text = fs::read_to_string(root.join(file))?.replace("\r\n", "\n");
+            let bytes = fs::read(root.join(file))?;
+            let text = String::from_utf8_lossy(&bytes).replace("\r\n", "\n");
             lines.push(format!("{:016x} {file}\n", fnv(&text)));
         }
         Ok(Self {
@@ -53,41 +54,47 @@ impl Sources {
         })
     }
 
-    /// `None` without git, and in a copy inside another repository, whose commits are not Doyen's.
-    ///
     /// Compares contents: `git status` would trust the index and the rules for ignored files.
     pub(crate) fn head(&self) -> Option<Head> {
-        let place = self.git(["rev-parse", "--show-prefix", "HEAD"])?;
-        // The first line is empty at the top of a working tree.
-        let commit = place.strip_prefix('\n')?.trim();
-        let tree = self.git(["ls-tree", "-r", "-z", commit])?;
+        let commit = checked_out(&self.root)?;
+        let tree = git(&self.root, ["ls-tree", "-r", "-z", commit.as_str()])?;
         let committed = tree.split('\0').filter_map(|entry| {
             let (object, file) = entry.split_once('\t')?;
             is_source(file, self.crates).then_some((file, object.rsplit_once(' ')?.1))
         });
         let files = self.files.iter().map(String::as_str);
-        let hashes = self.git(["hash-object", "--"].into_iter().chain(files.clone()))?;
+        let hashes = git(
+            &self.root,
+            ["hash-object", "--"].into_iter().chain(files.clone()),
+        )?;
         let present: BTreeSet<_> = files.zip(hashes.lines()).collect();
         Some(Head {
-            commit: commit.to_owned(),
+            commit,
             modified: present != committed.collect::<BTreeSet<_>>(),
         })
     }
+}
 
-    /// What git prints, if it succeeds.
-    pub(crate) fn git<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> Option<String> {
-        let mut git = Command::new("git");
-        // In a hook, variables such as `GIT_DIR` name the hook's repository.
-        for (name, _) in env::vars_os() {
-            let text = name.to_string_lossy();
-            if text.starts_with("GIT_") && !text.starts_with("GIT_CONFIG") {
-                git.env_remove(&name);
-            }
+/// `None` without git, and in a copy inside another repository, whose commits are not Doyen's.
+pub(crate) fn checked_out(root: &Path) -> Option<String> {
+    let place = git(root, ["rev-parse", "--show-prefix", "HEAD"])?;
+    // The first line is empty at the top of a working tree.
+    Some(place.strip_prefix('\n')?.trim().to_owned())
+}
+
+/// What git prints, if it succeeds.
+pub(crate) fn git<'a>(root: &Path, arguments: impl IntoIterator<Item = &'a str>) -> Option<String> {
+    let mut git = Command::new("git");
+    // In a hook, variables such as `GIT_DIR` name the hook's repository.
+    for (name, _) in env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("GIT_") && !text.starts_with("GIT_CONFIG") {
+            git.env_remove(&name);
         }
-        let output = git.args(arguments).current_dir(&self.root).output().ok()?;
-        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-        output.status.success().then_some(printed)
     }
+    let output = git.args(arguments).current_dir(root).output().ok()?;
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    output.status.success().then_some(printed)
 }
 
 fn list(root: &Path, folder: &str, files: &mut BTreeSet<String>) -> io::Result<()> {

@@ -267,7 +267,7 @@ fn shards_need_the_same_sources() {
         machine.shell("doyen-sim merge shard-* --report all").code,
         0
     );
-    assert_eq!(machine.summary("all")["run"]["build"], clean);
+    assert_eq!(machine.summary("all")["run"]["build"]["commit"], "a");
     for (build, words) in [
         (edited, "commit a with uncommitted changes, sources y"),
         (json!({ "version": "1" }), "sources unknown"),
