@@ -22,7 +22,7 @@ pub(crate) fn start(service: &Arc<Service>) {
         service
             .extras
             .tasks
-            .spawn("Livy's objects", reconcile(Arc::clone(service)))
+            .spawn("Livy's objects", reconcile(Arc::clone(service)));
     };
     service.livy.reconciler.call_once(spawn);
 }
