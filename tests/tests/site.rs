@@ -82,15 +82,19 @@ async fn a_cut_off_driver_catches_up_without_refusals() {
     let proxy = site.proxy().await.unwrap();
     let orders = Orders::start(proxy.address(), site.cluster.path(), EVERY);
     let mut orders = orders.await.unwrap();
+    site.slow_down_drivers().unwrap();
     for _ in 0..3 {
         assert_eq!(site.cluster.look_after(CALM).await.unwrap(), []);
         let cut = site.suffer(Fault::Alone(Who::WithDriver), Duration::from_secs(18));
         let back = cut.await.unwrap().up;
-        wait::until("a new job is accepted promptly", SOON, async || {
-            let is_prompt =
-                |call: &Sample| call.job.is_some() && call.sent > back && call.took() < CALM;
-            let found = orders.samples().into_iter().find(is_prompt);
-            found.ok_or_else(|| "the backlog remains".to_owned())
+        // New jobs may overtake the backlog, so a prompt one does not show its end.
+        wait::until("the backlog has drained", SOON, async || {
+            let mut calls = orders.samples();
+            calls.retain(|call| call.job.is_some() && call.done.elapsed() < CALM);
+            let longest = calls.iter().map(Sample::took).max();
+            longest
+                .filter(|took| *took < CALM)
+                .ok_or_else(|| format!("jobs wait for {longest:?}"))
         })
         .await
         .unwrap();

@@ -201,6 +201,27 @@ impl Site {
         Ok(pids)
     }
 
+    /// Lets the drivers on the servers' hosts run for a third of the time, until they or the test end.
+    ///
+    /// # Errors
+    /// The processes of a host cannot be listed.
+    pub fn slow_down_drivers(&self) -> Result<()> {
+        for host in 0..self.cluster.len() {
+            for driver in self.drivers_on(host)? {
+                tokio::spawn(async move {
+                    let turns = [(Signal::Stop, 65), (Signal::Continue, 35)];
+                    for (signal, millis) in turns.into_iter().cycle() {
+                        if send(driver, signal).is_err() {
+                            break;
+                        }
+                        tokio::time::sleep(Duration::from_millis(millis)).await;
+                    }
+                });
+            }
+        }
+        Ok(())
+    }
+
     fn signal_drivers(&self, host: usize, signal: Signal) -> Result<()> {
         for driver in self.drivers_on(host)? {
             // It may have ended meanwhile.
