@@ -147,7 +147,7 @@ async fn a_job_of_another_account_is_killed() {
     stop_clean(cluster, &["c"]).await;
 }
 
-#[needs(Spark, Root)]
+#[needs(Heavy, Spark, Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scala_and_python_jobs_run_under_the_account() {
     let python = Need::Spark.python();

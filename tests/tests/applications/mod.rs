@@ -239,7 +239,7 @@ async fn in_a_shared_context(site: &Site) {
         .has(0, &["Pi is roughly 3.1"]);
 }
 
-#[needs(Spark)]
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applications_run_alone_and_in_a_shared_context() {
     let site = Site::start(&Need::Spark.python(), 1, "").await;

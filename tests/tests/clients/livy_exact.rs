@@ -139,7 +139,7 @@ async fn nifi_uses_an_idle_session(api: &Api, conf: &Value) {
     session.delete().await.unwrap();
 }
 
-#[needs(Spark)]
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn zeppelin_hue_and_nifi_get_the_responses_that_they_match() {
     let cluster = cluster_with(1, &format!("{QUICK}{EXACT}")).await;

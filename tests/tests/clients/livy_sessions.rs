@@ -168,7 +168,7 @@ async fn a_cancel_keeps_the_session(session: &Session) {
     }
 }
 
-#[needs(Spark)]
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_has_its_files_and_order_and_dies_with_its_interpreter() {
     let user = User::new(&[]);

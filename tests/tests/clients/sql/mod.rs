@@ -161,7 +161,7 @@ async fn check_all(python: PathBuf) -> Site {
     site
 }
 
-#[needs(Spark, Clients)]
+#[needs(Heavy, Spark, Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queries_run_and_keep_their_values() {
     check_all(Need::Spark.python()).await.stop().await;
