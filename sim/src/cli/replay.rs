@@ -5,6 +5,7 @@ use super::recordings::{self, Listing};
 use super::subject::Subject;
 use super::{Exit, Outcome, ended, note, say_json};
 use crate::backend::Backend;
+use crate::env::process::SERVICE;
 use crate::judge::Verdict;
 use crate::run::origin::Origin;
 use crate::run::report::{Standing, counted, standing};
@@ -94,6 +95,10 @@ pub(super) fn run(options: &Options) -> Outcome {
         return Ok(Exit::Passed);
     }
     let engine = options.subject.engine(&suite)?;
+    if schedule.rest.contains_key(SERVICE) {
+        // The backend refuses it in every build, so there is no run to compare.
+        header = None;
+    }
     // `--trace` is for Doyen, and ignores measures. The saved run did not, so it gets a run of its own.
     let mut reproduction = header
         .take_if(|_| schedule.is_measured())

@@ -10,6 +10,7 @@ use crate::run::expectation::Unmet;
 use crate::run::failure_file;
 use crate::run::origin::Origin;
 use crate::run::report::{plain, standing};
+use crate::run::reproduction::Reproduction;
 use crate::run::trial::tried;
 use crate::schedule::fairness;
 use crate::schedule::model::{Expect, Schedule};
@@ -38,13 +39,16 @@ pub(super) struct Options {
 }
 
 pub(super) fn run(options: &Options) -> Outcome {
-    let (suite, schedule, _) = options.subject.read()?;
+    let (suite, schedule, header) = options.subject.read()?;
     let engine = options.subject.engine(&suite)?;
     let Some(violation) = violation(&*engine, &schedule)? else {
         let name = &schedule.name;
         note(&format!(
             "{name} violates no oracle: there is nothing to shrink"
         ));
+        if let Some(header) = header {
+            note(&Reproduction::new(header, Origin::record(&*engine, &schedule)).to_string());
+        }
         return ended(standing(&schedule, &tried(&*engine, &schedule)));
     };
     let started = Instant::now();

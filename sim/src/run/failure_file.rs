@@ -80,7 +80,13 @@ pub(crate) fn read(file: &Path) -> Result<ScheduleFile> {
 fn header(text: &str) -> Result<Option<Header>> {
     let mut lines = text.lines().map(str::trim_start);
     let Some(index) = lines.position(|line| line.trim_end() == TITLE) else {
-        return Ok(None);
+        return match text.lines().position(is_header_field) {
+            Some(index) => Err(anyhow!(
+                "the header in line {} lacks its first line, `{TITLE}`, and is ignored; restore or delete it",
+                index + 1
+            )),
+            None => Ok(None),
+        };
     };
     let lines: Vec<_> = lines
         .map_while(|line| line.strip_prefix(PREFIX))
@@ -97,6 +103,11 @@ fn header(text: &str) -> Result<Option<Header>> {
         edited: fields.schedule != digest(text)?,
         origin: fields.origin,
     }))
+}
+
+fn is_header_field(line: &str) -> bool {
+    let field = line.trim_start().strip_prefix(PREFIX);
+    field.is_some_and(|field| field.contains('=') && field.parse::<toml::Table>().is_ok())
 }
 
 /// A hash of a schedule's values. Layout, comments, name and story do not affect a run.

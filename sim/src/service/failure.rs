@@ -1,7 +1,7 @@
 //! A failure of a user's service: shrunk, saved, drawn and described.
 
-use super::Simulation;
 use super::runs::{FailedRun, Problem, Repeat, nondeterministic};
+use super::{Simulation, note};
 use crate::explain::page;
 use crate::explain::record::Recorder;
 use crate::judge::Verdict;
@@ -18,6 +18,9 @@ use anyhow::Context as _;
 use doyen_core::cluster::Service;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
+
+/// Shrinking prints a line after this many runs.
+const PROGRESS_RUNS: u32 = 10;
 
 /// Why a [`Simulation`] did not pass. `Debug` prints the same report as `Display`, so a test can
 /// return it.
@@ -135,11 +138,21 @@ impl<S: Service<Tag: Send> + Send + 'static> Simulation<S> {
         first: &Violation,
         failure: &mut Failure,
     ) -> Result<FailedRun, Failure> {
-        let mut fails = |candidate: &Schedule| {
+        let fails = |candidate: &Schedule| {
             let result = self.trial(run.backend, candidate, None);
             violation(&result).is_some_and(|found| found.fingerprint == first.fingerprint)
         };
-        let shrunk = shrink(&run.schedule, self.shrink_runs, &mut fails);
+        let mut runs = 0_u32;
+        let shrunk = shrink(&run.schedule, self.shrink_runs, &mut |candidate| {
+            if runs.is_multiple_of(PROGRESS_RUNS) {
+                note(format!(
+                    "{}: shrinking {}, which violates {}: {runs} of at most {} runs",
+                    self.name, run.schedule.name, first.oracle, self.shrink_runs
+                ));
+            }
+            runs += 1;
+            fails(candidate)
+        });
         // Shrinking left only the time to fail. A fixed service needs the time to converge.
         let mut longer = shrunk.schedule.clone();
         longer.phases.end = fairness::end(&longer);

@@ -52,7 +52,9 @@ pub use failure::Failure;
 
 use crate::oracle::support::strategies::Rule;
 use crate::run::failure_file;
+use crate::run::origin::RunResult;
 use crate::run::report::plain;
+use crate::run::reproduction::Reproduction;
 use crate::schedule::generate::profile::Profile;
 use checks::MakeOracle;
 use doyen_core::cluster::Service;
@@ -60,6 +62,7 @@ use doyen_core::identity::Identity;
 use runs::{Repeat, in_order};
 use std::collections::BTreeSet;
 use std::fmt;
+use std::io::{self, Write as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -69,6 +72,17 @@ use std::sync::Arc;
 #[must_use]
 pub fn profile() -> Profile {
     Profile::cluster_alone()
+}
+
+/// Prints to standard error at once. The test harness would capture `eprintln!`.
+fn note(text: impl fmt::Display) {
+    // There is nowhere to report that standard error is closed.
+    _ = io::stderr().write_all(format!("{text}\n").as_bytes());
+}
+
+fn target_folder() -> PathBuf {
+    let folder = std::env::var_os("CARGO_TARGET_DIR").filter(|folder| !folder.is_empty());
+    folder.map_or_else(|| "target".into(), PathBuf::from)
 }
 
 /// A service, with the oracles that check it.
@@ -99,7 +113,7 @@ impl<S: Service<Tag: Send> + Send + 'static> Simulation<S> {
             oracles: Vec::new(),
             rule: None,
             profile: None,
-            folder: Path::new("target/doyen-sim").join(plain(name)),
+            folder: target_folder().join("doyen-sim").join(plain(name)),
             shrink_runs: 500,
         }
     }
@@ -133,7 +147,8 @@ impl<S: Service<Tag: Send> + Send + 'static> Simulation<S> {
         self
     }
 
-    /// Sets the folder for failing schedules and their pages. Default: `target/doyen-sim/NAME`.
+    /// Sets the folder for failing schedules and their pages. Default: `doyen-sim/NAME` in
+    /// `CARGO_TARGET_DIR`, or else in `target`.
     pub fn folder(mut self, folder: impl Into<PathBuf>) -> Self {
         self.folder = folder.into();
         self
@@ -159,7 +174,8 @@ impl<S: Service<Tag: Send> + Send + 'static> Simulation<S> {
         Ok(())
     }
 
-    /// Runs a schedule file: a saved failure, or one of your own.
+    /// Runs a schedule file: a saved failure, or one of your own. If a saved failure passes, a note
+    /// on standard error compares the two runs.
     ///
     /// # Errors
     /// The run does not pass, and was drawn; or the file is invalid, or needs another service or backend.
@@ -168,7 +184,7 @@ impl<S: Service<Tag: Send> + Send + 'static> Simulation<S> {
         let invalid = |why: &dyn fmt::Display| Failure::new(format!("{}: {why}", path.display()));
         let file = failure_file::read(path).map_err(Failure::new)?;
         let header = file.header.unwrap_or_else(|error| {
-            eprintln!("{}", invalid(&error));
+            note(invalid(&error));
             None
         });
         let schedule = self.adopt(file.schedule).map_err(|error| invalid(&error))?;
@@ -178,8 +194,18 @@ impl<S: Service<Tag: Send> + Send + 'static> Simulation<S> {
                 &"it failed on madsim, which this build lacks: set RUSTFLAGS='--cfg madsim'",
             ));
         }
-        self.pass_everywhere(&schedule, Repeat::Always)
-            .map_err(|problem| self.describe_replay(problem, path, header))
+        if let Err(problem) = self.pass_everywhere(&schedule, Repeat::Always) {
+            return Err(self.describe_replay(problem, path, header));
+        }
+        if let Some(header) = header.filter(|header| header.origin.result != RunResult::Pass) {
+            let replayed = self.origin(&header.origin.backend, &schedule);
+            let reproduction = Reproduction::new(header, replayed);
+            note(format!(
+                "{} passes: the saved failure was {reproduction}",
+                path.display()
+            ));
+        }
+        Ok(())
     }
 }
 

@@ -124,6 +124,16 @@ impl<S: Service<Tag: Send> + Send + 'static> Simulation<S> {
         judged(&backend, schedule, Some(&*user), recorder).map_err(|fault| fault.0)
     }
 
+    /// Identifies a run on the named backend, or on the direct one if this build has no such backend.
+    pub(super) fn origin(&self, backend: &str, schedule: &Schedule) -> Origin {
+        let named = BACKENDS.iter().find(|known| known.plain.name() == backend);
+        let backend = *named.unwrap_or(&BACKENDS[0]);
+        let mut tracker = Tracker::default();
+        let result = self.trial(backend, schedule, Some(&mut tracker));
+        let trace = Some(tracker.trail().hash());
+        Origin::new(backend.plain.name(), schedule, &result, trace)
+    }
+
     /// Runs a schedule that should pass on every backend.
     pub(super) fn pass_everywhere(
         &self,

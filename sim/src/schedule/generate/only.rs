@@ -2,8 +2,9 @@
 
 use super::combinations::{COMBOS, RARE, RESTARTS};
 use super::profile::{Between, Profile, ProfileError, wrong};
-use super::selection::{DAMAGE, FEATURES, LASTING, MANAGER, STRATEGIES};
+use super::selection::{DAMAGE, DISTANCE, FEATURES, LASTING, MANAGER, OVERLOAD, STRATEGIES};
 use super::swarm::{self, KINDS};
+use super::topology::TOPOLOGIES;
 use crate::schedule::names::FAULTS;
 
 pub(super) const STORE_ROLLBACK: &str = "store-rollback";
@@ -55,9 +56,11 @@ impl Profile {
 
     /// Allows only these kinds of fault, such as `partition` and `crash`, as a suite's `only` does.
     /// A combination remains if it has a weight already, and loses its faults of other kinds.
+    /// Call it last: it checks the list against the sizes and weights.
     ///
     /// # Errors
-    /// The list is empty, has a name that is not a kind of fault, or contradicts a weight.
+    /// The list is empty, has a name that is not a kind of fault, contradicts a weight, or has a kind
+    /// that this profile cannot generate.
     pub fn only(mut self, names: &[&str]) -> Result<Self, ProfileError> {
         if names.is_empty() {
             let what =
@@ -90,7 +93,33 @@ impl Profile {
         for (combination, _) in COMBOS.into_iter().chain(RARE) {
             self.weights.entry(combination.to_owned()).or_insert(0);
         }
+        for kind in wanted {
+            if let Some(need) = self.unmet_need(kind) {
+                let what = format!("`{}` is listed, but needs {need}", FAULTS.clear(kind));
+                return Err(wrong("only", what));
+            }
+        }
         Ok(self)
+    }
+
+    /// What the generator lacks for this kind of fault, with the remedy.
+    fn unmet_need(&self, kind: &str) -> Option<&'static str> {
+        let always_has = |feature: &str| self.weights.get(feature) == Some(&100);
+        match kind {
+            MANAGER | "engine-death" | "launches" | "ignores-term" | "pid-reused"
+                if self.contexts.most == 0 =>
+            {
+                Some("a context: raise `contexts.max`")
+            }
+            STORE_ROLLBACK | RECORD_LOST if always_has(OVERLOAD) || always_has(DISTANCE) => {
+                Some("a run without a load: lower `weights.overload` and `weights.distance`")
+            }
+            MANAGER | STORE_ROLLBACK | RECORD_LOST => None,
+            "cut" | "flap" if TOPOLOGIES.iter().all(|name| self.excludes(name)) => {
+                Some("a topology: give one a weight above 0")
+            }
+            _ => (self.faults.most == 0).then_some("a run with faults: raise `faults.max`"),
+        }
     }
 }
 
@@ -144,6 +173,31 @@ mod tests {
         for kind in kinds() {
             let profile = toml::from_str(&format!("only = ['{}']", FAULTS.clear(kind))).unwrap();
             assert_eq!(kinds_in(&schedules(profile, 8)), [kind].into());
+        }
+    }
+
+    #[test]
+    fn a_kind_comes_or_is_refused() {
+        let no_topology = TOPOLOGIES
+            .map(|name| format!("weights.{name} = 0"))
+            .join("\n");
+        for (limit, remedy) in [
+            ("contexts = { min = 0, max = 0 }", "`contexts.max`"),
+            ("faults = { min = 0, max = 0 }", "`faults.max`"),
+            ("weights.overload = 100", "`weights.overload`"),
+            ("weights.distance = 100", "`weights.distance`"),
+            (no_topology.as_str(), "a topology"),
+        ] {
+            for kind in kinds() {
+                match toml::from_str::<Profile>(limit).unwrap().only(&[kind]) {
+                    Ok(profile) => {
+                        let profile = profile.validate().unwrap();
+                        let comes = (0..50).any(|seed| !generate(seed, &profile).faults.is_empty());
+                        assert!(comes, "{kind} with {limit}");
+                    }
+                    Err(error) => assert!(error.what.contains(remedy), "{error}"),
+                }
+            }
         }
     }
 

@@ -221,6 +221,18 @@ fn replay_says_how_to_get_the_saved_run() {
 }
 
 #[test]
+fn shrink_says_how_to_get_the_saved_run() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = with_header(&saved(FAILS), "bug = 'canary'").replace(FAILS, "");
+    fs::write(folder.path().join("a.toml"), file).unwrap();
+    let called = call(folder.path(), "shrink a.toml");
+    for words in ["nothing to shrink", "not reproduced", "`--bug canary`"] {
+        assert!(called.err.contains(words), "{}", called.err);
+    }
+    assert_eq!(called.code, 0);
+}
+
+#[test]
 fn only_changed_values_are_edits() {
     let file = saved(FAILS);
     let windows = format!("\u{feff}{}", file.replace('\n', "\r\n"));
@@ -248,7 +260,10 @@ fn a_missing_or_damaged_header_claims_nothing() {
     let damaged = replay(saved(FAILS).replace("#| result =", "#| result"));
     let warning = "a.toml: the header in line 1 is damaged";
     assert!(damaged.text.contains(warning), "{}", damaged.text);
-    for replay in [old, damaged] {
+    let untitled = replay(saved(FAILS).split_once('\n').unwrap().1);
+    let warning = "a.toml: the header in line 1 lacks its first line";
+    assert!(untitled.text.contains(warning), "{}", untitled.text);
+    for replay in [old, damaged, untitled] {
         assert_eq!((replay.code, replay.reproduction), (1, Value::Null));
     }
 }

@@ -202,3 +202,37 @@ fn invalid_arguments() {
         &["keep-oldest"],
     );
 }
+
+/// Runs itself in a child process, whose test harness captures output.
+#[test]
+fn notes_and_target_folder() {
+    const CHILD: &str = "SERVICE_TEST_CHILD";
+    if std::env::var_os(CHILD).is_some() {
+        let mut profile = doyen_sim::service::profile();
+        profile.servers.most = 1;
+        let profile = profile.only(&["responses-lost", "crash-point"]).unwrap();
+        let buggy = Simulation::new("own", || Mistake::PanicsAsHolder);
+        let failure = buggy.profile(profile).shrink_runs(2).run(0..1).unwrap_err();
+        let fixed = Simulation::new("own", || Mistake::None);
+        fixed.replay(failure.file().unwrap()).unwrap();
+        return; // Not a skip: the parent checks what the child printed.
+    }
+    let target = tempfile::tempdir().unwrap();
+    let output = std::process::Command::new(std::env::current_exe().unwrap())
+        .arg("mistakes::notes_and_target_folder")
+        .env(CHILD, "1")
+        .env("CARGO_TARGET_DIR", target.path())
+        .env_remove("RUST_TEST_NOCAPTURE")
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let notes = String::from_utf8_lossy(&output.stderr);
+    for words in [
+        "shrinking seed-0, which violates no_panic: 0 of at most 2 runs",
+        "the saved failure was not reproduced",
+        "the same version of the service `own`",
+    ] {
+        assert!(notes.contains(words), "{notes}");
+    }
+    assert!(target.path().join("doyen-sim/own/seed-0.toml").exists());
+}

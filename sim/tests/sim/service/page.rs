@@ -87,6 +87,7 @@ fn plain_simulator_refuses(file: &Path) {
         assert_eq!(output.status.code(), Some(3), "{errors}");
         assert!(errors.contains("`Simulation::replay`"), "{errors}");
         assert!(!errors.contains("check its spelling"), "{errors}");
+        assert!(!errors.contains("to get the saved run"), "{errors}");
     }
 }
 
