@@ -1,7 +1,7 @@
 //! Tasks that are written as an `async fn`, in the order of their steps.
 //!
 //! There is no runtime. [`Task::next`] polls the function once, and it runs until it awaits a step
-//! of its [`Host`]. It awaits nothing else, and one step at a time, so equal replies give equal steps.
+//! of its `Host`. It awaits nothing else, and one step at a time, so equal replies give equal steps.
 
 use crate::jobs::task::{Reply, Step, Task};
 use crate::store::transaction::{CommitOutcome, Query, ReadOutcome, Snapshot, Transaction};
