@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 
 const FACTOR: u32 = 10;
 const SERVERS: usize = 3;
+/// `bench all` reads the rows in this order.
 const MEASURES: [&str; 5] = ["submit_ms", "list_ms", "failover_ms", "start_ms", "rss_mib"];
 /// Submissions and lists of which the median is taken.
 const REQUESTS: u32 = 200;
@@ -144,8 +145,8 @@ impl<'a> Site<'a> {
 
     async fn grow(&mut self, axis: Axis, sizes: Range<u32>) -> Result<()> {
         if axis == Axis::Jobs {
-            let (common, more) = (&self.options.common, sizes.end - sizes.start);
-            return add_history(common, &self.cluster, more, HISTORY_HOURS).await;
+            let more = sizes.end - sizes.start;
+            return add_history(&self.cluster, more, HISTORY_HOURS).await;
         }
         let wanted = sizes.end.saturating_sub(KEPT_FREE);
         let step = Step::begin(format!("grow to {wanted} contexts"));

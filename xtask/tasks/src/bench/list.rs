@@ -14,6 +14,7 @@ use doyen_tests::cluster::Cluster;
 use doyen_tests::load::millis;
 use doyen_tests::program::{Profile, build_example, root};
 use serde_json::{Map, Value};
+use std::path::PathBuf;
 use std::time::Instant;
 use tokio::process::Command;
 
@@ -46,7 +47,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     api.create_process_context("past").await?;
     api.run_job("past", "quick", "quick", &Value::Null).await?;
     api.delete_context("past").await?.expect(&[200, 202])?;
-    add_history(common, &cluster, options.jobs, options.hours).await?;
+    add_history(&cluster, options.jobs, options.hours).await?;
 
     let machine = Machine::before();
     cluster.stop(0).await?;
@@ -99,14 +100,15 @@ pub(super) fn quick_job() -> Result<Vec<u8>> {
     Ok(std::fs::read(root().join("demo/jobs/quick_job"))?)
 }
 
+/// Builds the program that fills a store. It is not measured, and in the release profile an example's
+/// features would compile the server a second time.
+pub(super) fn history_program() -> Result<PathBuf> {
+    build_example(Profile::Debug, "history")
+}
+
 /// Stores so many copies of the last job that ended, over the last hours.
-pub(super) async fn add_history(
-    common: &BenchCommon,
-    cluster: &Cluster,
-    jobs: u32,
-    hours: u32,
-) -> Result<()> {
-    let mut command = Command::new(build_example(Profile::from(common.profile), "history")?);
+pub(super) async fn add_history(cluster: &Cluster, jobs: u32, hours: u32) -> Result<()> {
+    let mut command = Command::new(history_program()?);
     command.arg(&cluster.server(0).config);
     command.args([jobs.to_string(), hours.to_string()]);
     let fill = async {
