@@ -86,6 +86,9 @@ enum Verb {
 
 #[derive(Subcommand)]
 enum Bench {
+    /// Run the published benchmarks, each once, and print one Markdown table. Needs root, Java and
+    /// half an hour on a quiet machine.
+    All(bench::all::Options),
     /// How long requests wait when the singleton holder fails, and whether any fails.
     ///
     /// Each surviving server gets a request that needs the singleton (DELETE of an absent context)
@@ -201,6 +204,7 @@ fn main() -> ExitCode {
         Verb::Api(options) => api::run(&options),
         Verb::Book => book::main(),
         Verb::BareHolder => bench::bare::hold().map(|()| Verdict::Good),
+        Verb::Bench(Bench::All(options)) => bench::all::run(&options),
         Verb::Bench(Bench::Failover(options)) => block_on(bench::failover::run(options)),
         Verb::Bench(Bench::Overload(options)) => block_on(bench::overload::run(options)),
         Verb::Bench(Bench::Store(options)) => block_on(bench::store::run(options)),

@@ -1,10 +1,10 @@
-//! How long a disk may take for a single small write, with nothing else to do: nobody who answers
+//! How long a disk may take for a write, with nothing else to do: nobody who answers
 //! after a write is faster.
 
 use anyhow::Result;
 use doyen_tests::load::millis;
 use std::io::{Seek, SeekFrom, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// A disk that stalls does so every few seconds.
@@ -35,4 +35,21 @@ pub(super) async fn longest_sync_ms(folder: PathBuf) -> Result<f64> {
         Ok(millis(longest))
     });
     longest.await?
+}
+
+/// The time to write a new file of this size and flush it.
+///
+/// # Errors
+/// The folder cannot be written into.
+pub(super) async fn write_seconds(folder: &Path, mib: u64) -> Result<f64> {
+    let mut file = tempfile::tempfile_in(folder)?;
+    let seconds = tokio::task::spawn_blocking(move || {
+        let (block, begun) = (vec![0; 1 << 20], Instant::now());
+        for _ in 0..mib {
+            file.write_all(&block)?;
+        }
+        file.sync_all()?;
+        Ok(begun.elapsed().as_secs_f64())
+    });
+    seconds.await?
 }

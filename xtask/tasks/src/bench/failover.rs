@@ -57,9 +57,12 @@ pub(crate) struct Options {
     /// Keep two processors busy with other work meanwhile.
     #[arg(long)]
     busy: bool,
-    /// How often. Below 100 rounds p99 is the maximum; published figures use at least 300.
+    /// How often. Below 100 rounds p99 is the maximum.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     rounds: u64,
+    /// Do not measure the idle disk first, which takes 20 s.
+    #[arg(long)]
+    skip_disk: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -158,7 +161,10 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
         (_, store) => Ground::Loopback(store),
     };
     let disk = longest_sync_ms(std::env::temp_dir());
-    let disk_ms = say::step("what the disk alone takes", disk).await?;
+    let disk_ms = match options.skip_disk {
+        true => None,
+        false => Some(say::step("what the disk alone takes", disk).await?),
+    };
     let (mut cluster, mut beside) = start_cluster_on(ground, &options.common, servers).await?;
     if options.store == StoreKind::Zookeeper {
         say::step("let ZooKeeper's Java compile", keep_busy(&cluster)).await?;
@@ -195,7 +201,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     step.done(format!("{} calls, {} failed", totals.calls, totals.failed));
     drop(spinners);
     let mut result = lines(&options, &mut totals);
-    result.insert("disk_max_ms".to_owned(), rounded(disk_ms).into());
+    result.insert("disk_max_ms".to_owned(), disk_ms.map(rounded).into());
     machine.after(&options.common, &mut result);
     stop_cluster(cluster).await?;
     drop(beside);

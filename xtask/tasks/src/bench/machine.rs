@@ -3,6 +3,7 @@
 
 use super::stats::rounded;
 use crate::BenchCommon;
+use anyhow::{Context, Result};
 use doyen_tests::load::millis;
 use doyen_tests::procfs::{self, MachineTicks};
 use doyen_tests::program::{self, Profile};
@@ -48,6 +49,22 @@ impl Machine {
     }
 }
 
+/// The processor, its cores and the memory, in words.
+pub(super) fn hardware() -> Result<String> {
+    let field = |file: &str, name: &str| {
+        let text = std::fs::read_to_string(file).ok()?;
+        let line = text.lines().find(|line| line.starts_with(name))?;
+        Some(line.split_once(':')?.1.trim().to_owned())
+    };
+    // Linux names no model on ARM.
+    let model = field("/proc/cpuinfo", "model name");
+    let model = model.as_deref().unwrap_or(std::env::consts::ARCH);
+    let cores = std::thread::available_parallelism()?;
+    let memory = field("/proc/meminfo", "MemTotal").context("/proc/meminfo has no MemTotal")?;
+    let gib = memory.trim_end_matches(" kB").parse::<f64>()? / f64::from(1 << 20);
+    Ok(format!("{model}, {cores} cores, {gib:.0} GiB of memory"))
+}
+
 fn is_noisy(before_ms: f64, after_ms: f64) -> bool {
     before_ms.max(after_ms) > NOISY_RATIO * before_ms.min(after_ms)
 }
@@ -88,6 +105,11 @@ fn commit() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn this_machine_can_be_described() {
+        assert!(hardware().unwrap().ends_with("GiB of memory"));
+    }
 
     #[test]
     fn a_fifth_of_difference_is_noise() {

@@ -1,5 +1,6 @@
 //! Measuring. Every bench ends with one line whose field names stay the same in later releases.
 
+pub(crate) mod all;
 pub(crate) mod application;
 mod asker;
 pub(crate) mod bare;

@@ -1,5 +1,6 @@
 //! `bench upload`: one large binary through a server, how fast, and what it costs in memory.
 
+use super::disk::write_seconds;
 use super::machine::Machine;
 use super::stats::rounded;
 use super::{report, stop_cluster};
@@ -34,7 +35,7 @@ pub(crate) struct Options {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum StoreKind {
-    /// Files of this host.
+    /// Files of this host; the disk alone is measured beside it.
     Files,
     /// An HDFS with one DataNode, on this machine; `hdfs-native` alone is measured beside it.
     Hdfs,
@@ -78,10 +79,11 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     add("size_mib", options.mib.into());
     add("rss_growth_mib", rounded(mib(growth)).into());
     add("mib_per_second", rounded(size / seconds).into());
-    if let Some(hdfs) = &hdfs {
-        let bare = say::step("hdfs-native alone", bare(profile, hdfs, options.mib)).await?;
-        add("bare_mib_per_second", rounded(size / bare).into());
-    }
+    let bare = match &hdfs {
+        Some(hdfs) => say::step("hdfs-native alone", bare(profile, hdfs, options.mib)).await?,
+        None => say::step("the disk alone", write_seconds(cluster.path(), options.mib)).await?,
+    };
+    add("bare_mib_per_second", rounded(size / bare).into());
     machine.after(&options.common, &mut result);
     stop_cluster(cluster).await?;
     report(&options.common, result);
