@@ -28,7 +28,7 @@ Permissions, of which a group such as jobs grants all members and * grants all:
   binaries:read|upload|delete            jobs:read|start|delete|log
   contexts:read|start|delete|reset|log   data:read|upload|delete|reset
   objects:read|delete   cluster:read|leave   events:read   metrics:read   drain
-  all-users (extends the others to the objects of every user)";
+  spark-connect   all-users (extends the others to the objects of every user)";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenVerb {
@@ -230,4 +230,22 @@ fn expiry(text: &str) -> Result<String, &'static str> {
         .and_then(|duration| OffsetDateTime::now_utc().checked_add(duration.try_into().ok()?))
         .and_then(tokens::timestamp)
         .ok_or("expected a duration with a unit, e.g. 12h or 90d")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_help_lists_every_permission() {
+        let (_, list) = EXAMPLES.split_once("grants all:").unwrap();
+        let mut listed = Permissions::default();
+        for word in list.split_whitespace() {
+            let (group, actions) = word.split_at(word.find(':').map_or(0, |colon| colon + 1));
+            for action in actions.split('|') {
+                listed |= Permissions::named(&format!("{group}{action}"));
+            }
+        }
+        assert_eq!(listed, Permissions::named("*"));
+    }
 }
