@@ -11,20 +11,22 @@ use doyen_core::store::transaction::{
 };
 use doyen_runtime::store::MetaDataDao;
 use doyen_tests::fixtures::SOON;
+use doyen_tests::program::{Release, find_doyen};
 use doyen_tests::services::openid::{Provider, Vendor};
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::wait;
 use futures_util::future::join_all;
 use serde_json::json;
 
-#[needs(Heavy)]
+#[needs(Heavy, Release0_4_0)]
 #[tokio::test]
 async fn a_login_moves_into_the_store_once_all_servers_read_it_and_outlasts_its_server() {
     let mut site = Site::prepare(2);
     let provider = Provider::start(Vendor::Entra, &site.url(0, "")).await;
     let config = site.server.cluster.server(0).config.clone();
     let without_sign_on = std::fs::read(&config).unwrap();
-    // Server 1 does not register as a reader, just like one of an older release.
+    let released = Release::V0_4_0.program().unwrap();
+    site.server.cluster.server_mut(1).program = released.clone();
     site.configure(0, &provider.settings());
     site.start_servers(&[0, 1]).await;
     provider.set_groups(90);
@@ -33,6 +35,7 @@ async fn a_login_moves_into_the_store_once_all_servers_read_it_and_outlasts_its_
     assert!(whole.cookies().contains("doyen-login-2="));
 
     site.server.cluster.stop(1).await.unwrap();
+    site.server.cluster.server_mut(1).program = find_doyen().to_owned();
     site.configure(1, &provider.settings());
     site.start_servers(&[1]).await;
     assert_eq!(site.status(1, &whole).await, 200);
@@ -45,6 +48,7 @@ async fn a_login_moves_into_the_store_once_all_servers_read_it_and_outlasts_its_
 
     site.server.cluster.stop(0).await.unwrap();
     std::fs::write(&config, without_sign_on).unwrap();
+    site.server.cluster.server_mut(0).program = released;
     site.start_servers(&[0]).await;
     assert_eq!(site.renew(1, &mut agent).await, 200);
     assert!(agent.cookies().len() < COOKIE_BYTES_MAX, "it stays there");
