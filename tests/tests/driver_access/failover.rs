@@ -90,6 +90,9 @@ async fn a_long_idle_driver_moves_and_stores_its_log() {
         .unwrap();
     echoes(&api, CONTEXT, "first").await;
     cluster.kill(used).await.unwrap();
+    // It may be server 0, through which the context is deleted.
+    cluster.start_server(used).unwrap();
+    cluster.wait_up(&[0, 1, 2]).await.unwrap();
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
