@@ -48,6 +48,8 @@ pub(super) enum Part {
     Madsim,
     /// Heavy tests without Spark
     Heavy,
+    /// Heavy tests of the simulator, with crates outside the workspace that use it
+    HeavySim,
     /// Heavy tests on Spark 3.5 in client mode
     HeavySpark,
     /// Heavy tests of applications on Spark 3.5 in client mode
@@ -142,6 +144,7 @@ impl Part {
             (true, _) if is_in("cluster_mode") => Self::ClusterMode,
             (true, true) if is_in("applications") => Self::Applications,
             (true, true) => Self::HeavySpark,
+            (true, false) if test.binary.starts_with("doyen-sim") => Self::HeavySim,
             (true, false) => Self::Heavy,
         }
     }
@@ -165,6 +168,7 @@ impl Part {
             }
             Self::Programs
             | Self::Heavy
+            | Self::HeavySim
             | Self::HeavySpark
             | Self::ClusterMode
             | Self::ClusterManagers
@@ -308,5 +312,11 @@ mod tests {
             assert_eq!(Part::of(&test).to_string(), part, "{test:?}");
         }
         assert_eq!(Part::of(&Test::default()), Part::Crates);
+        let of_simulator = Test {
+            binary: "doyen-sim::sim".to_owned(),
+            needs: vec![Heavy],
+            ..Test::default()
+        };
+        assert_eq!(Part::of(&of_simulator), Part::HeavySim);
     }
 }
