@@ -37,8 +37,14 @@ fn gist(mut text: &str) -> &str {
         let raised = traceback
             .lines()
             .find(|line| line.starts_with(char::is_alphabetic));
-        // A long traceback is cut, but a Python job's message begins with the cause.
-        text = raised.or(text.lines().next()).unwrap_or(text);
+        // A long traceback is cut, even within that line, but a Python job's message begins with
+        // the cause.
+        let first = text.lines().next().unwrap_or(text);
+        let completed = raised
+            .filter(|line| text.ends_with(line))
+            .and_then(|line| first.find(&format!(": {line}")))
+            .map(|colon| &first[colon + ": ".len()..]);
+        text = completed.or(raised).unwrap_or(first);
     }
     let of_task = text
         .split_once("most recent failure: ")
@@ -91,6 +97,16 @@ mod tests {
             ("ValueError: a: b", "ValueError: a: b"),
         ] {
             assert_eq!(gist(text), cause);
+        }
+    }
+
+    #[test]
+    fn the_cause_is_whole_wherever_its_traceback_is_cut() {
+        let cause = "ZeroDivisionError: division by zero";
+        let start = format!("py4j.E: {cause}\nTraceback (most recent call last):\n");
+        let text = format!("{start}  File \"a.py\"\n{cause}\n\n\tat b");
+        for end in start.len()..=text.len() {
+            assert_eq!(gist(&text[..end]), cause, "cut at {end}");
         }
     }
 }
