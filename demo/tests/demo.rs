@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use std::path::Path;
 use std::process::{Command, Output};
 
-#[doyen_tests::needs(Alone, Curl)]
+#[doyen_tests::needs(Curl)]
 #[test]
 fn what_keep_prints_can_be_played_and_ended_as_it_says() {
     let output = Command::new(env!("CARGO_BIN_EXE_doyen-demo"))

@@ -40,8 +40,6 @@ macro_rules! define {
 define! {
     /// Minutes of time: only `--full` selects the test.
     Heavy,
-    /// All processors, for load that must not be refused. `.config/nextest.toml` runs the test alone.
-    Alone,
     /// Java, and PySpark 3.5 in `DOYEN_TEST_PYTHON`.
     Spark,
     /// Java, and PySpark 4 in `DOYEN_TEST_PYTHON_4`. Only `--full` selects the test.
@@ -149,7 +147,7 @@ impl Need {
     /// What is missing, and the remedy.
     pub fn check(self, say: &mut dyn FnMut(&str)) -> Result<()> {
         match self {
-            Self::Heavy | Self::Alone => Ok(()),
+            Self::Heavy => Ok(()),
             Self::Spark | Self::Spark4 => self.find_program().and_then(|_| Self::Java.check(say)),
             Self::Connect => Self::ConnectClient.check(say).and(Self::Java17.check(say)),
             Self::ConnectClient | Self::Connect4 | Self::Connect4_3 => {

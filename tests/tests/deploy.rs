@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The interval of each of three kinds of requests: 60 a second, so the test runs alone.
+/// The interval of each of three kinds of requests: 60 a second in all.
 const EVERY: Duration = Duration::from_millis(50);
 
 #[needs(HaProxy)]

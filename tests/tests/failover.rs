@@ -63,7 +63,6 @@ async fn assert_jobs_finished(cluster: &Cluster, index: usize, samples: &[Sample
     }
 }
 
-#[needs(Alone)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killing_the_oldest_with_calls_in_flight_fails_none_and_loses_nothing() {
     let mut cluster = cluster(3).await;
@@ -103,7 +102,6 @@ async fn killing_the_oldest_with_calls_in_flight_fails_none_and_loses_nothing() 
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
-#[needs(Alone)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_graceful_stop_of_the_holder_grants_the_office_and_exits_0() {
     let mut cluster = cluster(3).await;
@@ -132,7 +130,6 @@ async fn a_graceful_stop_of_the_holder_grants_the_office_and_exits_0() {
     assert!(state.holder.is_some());
 }
 
-#[needs(Alone)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopped_holder_continues_fenced_and_serves_on_as_an_ordinary_member() {
     let mut cluster = cluster(3).await;
@@ -170,7 +167,6 @@ async fn a_stopped_holder_continues_fenced_and_serves_on_as_an_ordinary_member()
     stop_clean(cluster, &[CONTEXT, "through-the-old-holder"]).await;
 }
 
-#[needs(Alone)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_servers_the_survivor_serves_whatever_happens_to_the_other() {
     for fault in [Fault::Kill, Fault::Stop, Fault::Terminate] {

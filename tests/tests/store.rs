@@ -78,13 +78,11 @@ async fn survive(fault: Fault) {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
-#[needs(Alone)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_killed_under_load_is_replaced_and_loses_nothing() {
     survive(Fault::Kill).await;
 }
 
-#[needs(Alone)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_stopped_under_load_is_replaced_and_loses_nothing() {
     survive(Fault::Stop).await;

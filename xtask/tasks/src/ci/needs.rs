@@ -78,7 +78,7 @@ impl Provided {
             xtask::machine::require_java()?;
         }
         let found = match (need, Packages::of(need)) {
-            (Need::Heavy | Need::Alone, _) => Ok(None),
+            (Need::Heavy, _) => Ok(None),
             // A version that the machine lacks leaves tests out. A failed download is an error.
             (_, Some(packages)) => match check_versions(need, &packages) {
                 Ok(()) => Ok(Some(packages.install()?)),
