@@ -22,11 +22,16 @@ use doyen_runtime::transport::{Encryption, Stream};
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{SOON, cluster_with, stop_clean};
 use serde_json::{Value, json};
+use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
+
+/// A server accepts 32 connections of one driver, and each client keeps one for records. If 32 clients
+/// acted as one driver at once, as behind a slow disk, none could open another for its object.
+const OTHER_DRIVERS: usize = 8;
 
 /// A context with a running job.
 struct Driver {
@@ -38,7 +43,9 @@ struct Driver {
 
 struct Drivers {
     silent: Driver,
-    other: Driver,
+    others: Vec<Driver>,
+    /// How many other clients were opened.
+    opened: Cell<usize>,
 }
 
 struct ForRecords<'a>(&'a Drivers);
@@ -97,7 +104,7 @@ impl Drivers {
     fn open(&self, gate: &mut Gate, role: Role) -> (&Driver, RelayedStore) {
         let driver = match role {
             Role::Silent => &self.silent,
-            Role::Other => &self.other,
+            Role::Other => &self.others[self.opened.replace(self.opened.get() + 1) % OTHER_DRIVERS],
         };
         let Driver {
             cluster, attempt, ..
@@ -175,12 +182,19 @@ impl Site for ForObjects<'_> {
 async fn with_drivers(binary_bytes: usize, test: impl AsyncFnOnce(&Drivers)) {
     let settings = format!("{THROUGH_SERVERS}doyen.cluster-name = site\n");
     let cluster = cluster_with(1, &settings).await;
-    let drivers = Drivers {
+    let mut drivers = Drivers {
         silent: Driver::start(&cluster, "silent", binary_bytes).await,
-        other: Driver::start(&cluster, "other", 0).await,
+        others: Vec::new(),
+        opened: Cell::new(0),
     };
+    let others: Vec<String> = (0..OTHER_DRIVERS).map(|n| format!("other-{n}")).collect();
+    let mut contexts = vec!["silent"];
+    for name in &others {
+        drivers.others.push(Driver::start(&cluster, name, 0).await);
+        contexts.push(name);
+    }
     test(&drivers).await;
-    stop_clean(cluster, &["silent", "other"]).await;
+    stop_clean(cluster, &contexts).await;
 }
 
 pub(super) async fn check_records() {
