@@ -89,6 +89,30 @@ fn assert_holds(file: &Path, parts: &[&str]) {
     }
 }
 
+/// What the package's Markdown links to, includes or names in `docs/deploy`, and the package lacks.
+fn missing_references(prefix: &Path) -> Vec<String> {
+    let mut find = Command::new("find");
+    let pages = output(find.arg(prefix.join("share/doc")).args(["-name", "*.md"]));
+    let is_in_path = |c: char| c.is_alphanumeric() || "./-_@".contains(c);
+    let mut missing = Vec::new();
+    for page in pages.lines().map(Path::new) {
+        let text = fs::read_to_string(page).unwrap();
+        for (mark, folder) in [
+            ("](", page.with_file_name("")),
+            ("{{#include ", page.with_file_name("")),
+            ("docs/deploy/", prefix.join("share/doyen/deploy")),
+        ] {
+            for rest in text.split(mark).skip(1) {
+                let path = rest.split(|c| !is_in_path(c)).next().unwrap();
+                if !rest.starts_with("http") && !folder.join(path).exists() {
+                    missing.push(format!("{}: {mark}{path}", page.display()));
+                }
+            }
+        }
+    }
+    missing
+}
+
 #[needs(Dpkg, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_packages_are_complete_and_the_tarball_upgrades_a_running_server() {
@@ -101,6 +125,7 @@ async fn both_packages_are_complete_and_the_tarball_upgrades_a_running_server() 
     for prefix in [&tar, &usr] {
         let is_missing = |path: &&str| !prefix.join(path).is_file();
         assert_eq!(EXPECTED.into_iter().find(is_missing), None);
+        assert_eq!(missing_references(prefix), [""; 0]);
         let notices = prefix.join("share/doc/doyen/THIRD-PARTY-NOTICES");
         assert_holds(&notices, &["\ntokio v1", "Permission is hereby granted"]);
     }

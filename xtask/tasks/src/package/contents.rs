@@ -1,7 +1,7 @@
 //! What both packages hold, and where it goes below the prefix.
 
 use super::tree::Tree;
-use super::{PROGRAMS, VERSION, licenses};
+use super::{PROGRAMS, VERSION, licenses, manual};
 use anyhow::{Context, Result, ensure};
 use doyen_tests::program;
 use doyen_tests::running::run;
@@ -13,30 +13,13 @@ use std::process::Command;
 pub(super) const CONFIGURATION: &str = "docs/deploy/doyen.conf";
 /// Where the files of `docs/deploy` expect the program.
 const LOCAL_PROGRAM: &str = "/usr/local/bin/doyen";
+const DEPLOY: &str = "share/doyen/deploy";
 /// The program looks for the job API here, relative to its own path.
 const JVM: &str = "share/doyen/jvm";
 
-/// Files and folders of the repository that are copied unchanged, and their places.
-const COPIED: [(&str, &str); 14] = [
-    (CONFIGURATION, "share/doyen/deploy/doyen.conf"),
-    (
-        "docs/deploy/haproxy-connect.cfg",
-        "share/doyen/deploy/haproxy-connect.cfg",
-    ),
-    (
-        "docs/deploy/haproxy-spark-ui.cfg",
-        "share/doyen/deploy/haproxy-spark-ui.cfg",
-    ),
-    ("docs/deploy/haproxy.cfg", "share/doyen/deploy/haproxy.cfg"),
-    ("docs/deploy/nginx.conf", "share/doyen/deploy/nginx.conf"),
-    (
-        "docs/deploy/prometheus-rules.yml",
-        "share/doyen/deploy/prometheus-rules.yml",
-    ),
-    (
-        "docs/deploy/grafana-dashboard.json",
-        "share/doyen/deploy/grafana-dashboard.json",
-    ),
+/// Files and folders of the repository, and their places.
+const COPIED: [(&str, &str); 7] = [
+    ("docs/deploy", DEPLOY),
     ("server/drivers/examples/jvm", "share/doyen/examples/jvm"),
     (
         "server/drivers/examples/wordcount",
@@ -51,7 +34,6 @@ const COPIED: [(&str, &str); 14] = [
         "share/doyen/examples/script",
     ),
     ("server/clients/python", "share/doyen/python-client"),
-    ("docs/src", "share/doc/doyen/manual"),
     (
         "xtask/tasks/src/package/files/README",
         "share/doc/doyen/README",
@@ -99,6 +81,7 @@ impl Contents {
         for (source, path) in COPIED {
             contents.common.copy(&program::root().join(source), path)?;
         }
+        manual::add(&contents.common)?;
         let notices = licenses::third_party()?;
         let path = "share/doc/doyen/THIRD-PARTY-NOTICES";
         contents.common.write(path, notices)?;
@@ -124,11 +107,12 @@ impl Contents {
         }
         let program = (LOCAL_PROGRAM, layout.program);
         let unit = adapted("docs/deploy/doyen@.service", &[program])?;
-        tree.write(&format!("{}/doyen@.service", layout.units), unit)?;
+        tree.write(&format!("{}/doyen@.service", layout.units), &unit)?;
+        tree.write(&format!("{prefix}/{DEPLOY}/doyen@.service"), unit)?;
         // monit must watch the port of the example configuration, or it restarts a healthy server.
         let port = ("port 8091", "port 8090");
         let monit = adapted("docs/deploy/doyen.monitrc", &[program, port])?;
-        tree.write(&format!("{prefix}/share/doyen/deploy/doyen.monitrc"), monit)
+        tree.write(&format!("{prefix}/{DEPLOY}/doyen.monitrc"), monit)
     }
 
     fn command(&self, name: &str) -> Command {

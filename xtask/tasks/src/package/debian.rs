@@ -2,7 +2,7 @@
 
 use super::contents::{CONFIGURATION, Layout};
 use super::tree::{Tree, files_below};
-use super::{PROGRAMS, Packaging, VERSION};
+use super::{PROGRAMS, Packaging, VERSION, manual};
 use anyhow::{Context, Result};
 use doyen_tests::program;
 use doyen_tests::running::run;
@@ -95,8 +95,7 @@ fn add_changelogs(tree: &Tree, version: &str, epoch: u64) -> Result<()> {
         maintainer()
     );
     tree.write(&format!("{DOC}/changelog.Debian"), entry)?;
-    let upstream = program::root().join("CHANGELOG.md");
-    tree.copy(&upstream, &format!("{DOC}/changelog"))?;
+    tree.write(&format!("{DOC}/changelog"), manual::changelog()?)?;
     let mut gzip = Command::new("gzip");
     gzip.args(["--best", "--no-name", "changelog", "changelog.Debian"]);
     run(gzip.current_dir(tree.root().join(DOC))).map(drop)

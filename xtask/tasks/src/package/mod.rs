@@ -6,6 +6,7 @@
 mod contents;
 mod debian;
 mod licenses;
+mod manual;
 mod tarball;
 mod tree;
 

@@ -2,7 +2,7 @@
 
 use super::contents::Layout;
 use super::tree::Tree;
-use super::{Packaging, VERSION};
+use super::{Packaging, VERSION, manual};
 use anyhow::Result;
 use doyen_tests::program;
 use doyen_tests::running::run;
@@ -22,10 +22,8 @@ pub(super) fn write(packaging: &Packaging<'_>) -> Result<String> {
     packaging.contents.lay_out(&tree, &LAYOUT)?;
     tree.write_script("install.sh", include_str!("files/install.sh"))?;
     tree.write("README", include_str!("files/README"))?;
-    for file in ["LICENSE", "CHANGELOG.md"] {
-        let source = program::root().join(file);
-        tree.copy(&source, &format!("share/doc/doyen/{file}"))?;
-    }
+    tree.copy(&program::root().join("LICENSE"), "share/doc/doyen/LICENSE")?;
+    tree.write("share/doc/doyen/CHANGELOG.md", manual::changelog()?)?;
     let file = format!("{name}.tar.gz");
     let level = if packaging.options.fast { 1 } else { 9 };
     let mut tar = Command::new("tar");
