@@ -16,6 +16,7 @@ pub(super) mod output;
 mod properties_file;
 mod quotas;
 mod run;
+mod run_options;
 pub(super) mod run_or_submit;
 mod run_output;
 mod settings;

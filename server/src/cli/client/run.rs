@@ -3,12 +3,11 @@
 use super::args::RunArgs;
 use super::interrupts::Interrupts;
 use super::jobs::{self, Job};
-use super::run_output;
+use super::{run_options, run_output};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Body, Request};
 use clap::Command;
-use clap::parser::ValueSource;
 use doyen_api::rest::responses::{JobOutcome, Upload};
 use doyen_support::{exit, text};
 use reqwest::Method;
@@ -22,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns the exit code.
 pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> Result<u8, Error> {
-    if let Some(options) = ambiguous_options(grammar) {
+    if let Some(options) = run_options::ambiguous(grammar, std::env::args_os().collect()) {
         client.progress.note(&format!(
             "warning: doyen has taken {options}, which spark-submit would pass to the application. \
              Put -- before the application's arguments"
@@ -112,37 +111,6 @@ pub(super) async fn kill(client: &Client, id: &str) -> Result<(), Error> {
         response.success()?;
     }
     Ok(())
-}
-
-/// The options that may be the application's, as in a line of `spark-submit`: those after its first
-/// argument, or after its file if others come before that.
-fn ambiguous_options(grammar: &Command) -> Option<String> {
-    const UNAMBIGUOUS: [&str; 3] = ["context", "detach", "idempotency-key"];
-    if std::env::args_os().any(|word| word == "--") {
-        return None;
-    }
-    let matches = grammar.clone().try_get_matches().ok()?;
-    let matches = matches.subcommand_matches("run")?;
-    let mut given = Vec::new();
-    for option in grammar.find_subcommand("run")?.get_arguments() {
-        let id = option.get_id().as_str();
-        if let Some(name) = option.get_long().filter(|name| !UNAMBIGUOUS.contains(name))
-            && matches.value_source(id) == Some(ValueSource::CommandLine)
-        {
-            let indices = matches.indices_of(id).into_iter().flatten();
-            given.extend(indices.map(|index| (index, format!("--{name}"))));
-        }
-    }
-    let file = matches.index_of("file")?;
-    let start = if given.iter().any(|(index, _)| *index < file) {
-        file
-    } else {
-        matches.index_of("args")?
-    };
-    given.retain(|(index, _)| *index > start);
-    let mut names: Vec<String> = given.into_iter().map(|(_, name)| name).collect();
-    names.dedup();
-    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// Prints the application's output, and returns its exit code; never 0 if standard output is missing.
