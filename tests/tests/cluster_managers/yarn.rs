@@ -150,6 +150,8 @@ async fn a_restart_in_client_mode_kills_the_old_application_first() {
     let processes = doyen_tests::leftovers::of_folder(site.server.path());
     let is_jvm = |command: &str| command.contains("doyen.host.Main");
     let jvm = processes.iter().find(|one| is_jvm(&one.command)).unwrap();
+    // Otherwise it may stop Spark in order before its keeper kills it, which a lost host cannot do.
+    send(jvm.pid, Fault::Stop).unwrap();
     let _silent = doyen_tests::procfs::hold_connections(jvm.pid).unwrap();
     let old = site.yarn.containers();
     assert!(old.len() >= 2, "the application master and an executor");
