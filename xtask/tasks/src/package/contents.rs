@@ -1,11 +1,11 @@
 //! What both packages hold, and where it goes below the prefix.
 
+use super::texts::adapted;
 use super::tree::Tree;
 use super::{PROGRAMS, VERSION, licenses, manual};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use doyen_tests::program;
 use doyen_tests::running::run;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -159,15 +159,4 @@ impl Contents {
         }
         Ok(())
     }
-}
-
-/// A file of the repository with some texts replaced.
-fn adapted(source: &str, replacements: &[(&str, &str)]) -> Result<String> {
-    let file = program::root().join(source);
-    let mut text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
-    for (old, new) in replacements {
-        ensure!(text.contains(old), "{source} no longer contains `{old}`");
-        text = text.replace(old, new);
-    }
-    Ok(text)
 }

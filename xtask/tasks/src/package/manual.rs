@@ -1,9 +1,9 @@
 //! The book and the changelog, as they read in a package: without mdBook, and without the repository.
 
+use super::texts::{adapted, read};
 use super::tree::{Tree, files_below};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use doyen_tests::program;
-use std::fs;
 use std::path::Path;
 
 const SOURCE: &str = "docs/src";
@@ -27,8 +27,8 @@ pub(super) fn add(tree: &Tree) -> Result<()> {
 
 /// The changelog, with links to the package's book.
 pub(super) fn changelog() -> Result<String> {
-    let text = read(&program::root().join("CHANGELOG.md"))?;
-    Ok(text.replace(&format!("]({SOURCE}/"), &format!("]({FOLDER}/")))
+    let (old, new) = (format!("]({SOURCE}/"), format!("]({FOLDER}/"));
+    adapted("CHANGELOG.md", &[(&old, &new)])
 }
 
 fn with_includes(page: &Path) -> Result<String> {
@@ -40,8 +40,4 @@ fn with_includes(page: &Path) -> Result<String> {
         }
     };
     read(page)?.split_inclusive('\n').map(expand).collect()
-}
-
-fn read(file: &Path) -> Result<String> {
-    fs::read_to_string(file).with_context(|| file.display().to_string())
 }

@@ -8,6 +8,7 @@ mod debian;
 mod licenses;
 mod manual;
 mod tarball;
+mod texts;
 mod tree;
 
 use crate::Verdict;
