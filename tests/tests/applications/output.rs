@@ -187,6 +187,20 @@ pub(super) async fn streams_stay_apart(site: &Site) {
     full.ends(1, &["is incomplete: cannot write the output"])
         .await;
     assert_eq!(status(&site.api, &job, "stream=both").await, 400);
+    a_failure_shows_its_trace_once(&shell).await;
+}
+
+async fn a_failure_shows_its_trace_once(shell: &Shell) {
+    shell.write("fails.py", "raise ValueError('no orders')");
+    let traces = |run: &Run| run.0.stderr().matches("Traceback").count();
+    let run = shell.start("$doyen run --context shared fails.py");
+    let run = run.ends(1, &[" failed: "]).await;
+    assert_eq!(traces(&run), 1, "{}", run.0.stderr());
+    for verb in ["wait", "wait --follow", "rerun --follow"] {
+        let run = shell.start(&format!("$doyen {verb} {}", run.job()));
+        let run = run.ends(3, &[" failed: ", "ValueError: no orders"]).await;
+        assert_eq!(traces(&run), 1, "{verb}: {}", run.0.stderr());
+    }
 }
 
 async fn status(api: &Api, job: &str, query: &str) -> u16 {

@@ -43,6 +43,14 @@ pub(super) fn check(job: &JobOutcome<'_>) -> Result<(), Error> {
     Err(Error::JobFailed(format!("job {} {how}", job.job_id)))
 }
 
+/// The exit code of an application that has failed by itself, and a message without the stack, which
+/// repeats the end of its log.
+pub(super) fn failed_exit(job: &Job) -> Option<(i32, String)> {
+    let code = job.application.as_ref()?.exit_code.filter(|it| *it != 0)?;
+    let message = exception(job.result.as_deref()).message;
+    Some((code, format!("job {} failed: {message}", job.job_id)))
+}
+
 pub(super) fn error(result: Option<&RawValue>) -> String {
     let error = exception(result);
     match error.error_class.as_str() {

@@ -76,8 +76,8 @@ pub(super) async fn print(client: &Client, args: &LogsArgs) -> Result<(), Error>
 }
 
 /// Follows the log of a job whose outcome is awaited, which counts even for a user who may not read
-/// logs.
-pub(super) async fn accompany(client: &Client, id: &str, sink: Sink<'_>) -> Result<(), Error> {
+/// logs. Returns whether the log was shown to its end.
+pub(super) async fn accompany(client: &Client, id: &str, sink: Sink<'_>) -> Result<bool, Error> {
     client.progress.clear();
     match read(
         client,
@@ -88,8 +88,8 @@ pub(super) async fn accompany(client: &Client, id: &str, sink: Sink<'_>) -> Resu
     )
     .await
     {
-        Ok(_) => Ok(()),
-        Err(error) => not_shown(client, id, error).map(drop),
+        Ok(ending) => Ok(!ending.is_truncated),
+        Err(error) => not_shown(client, id, error).map(|_| false),
     }
 }
 

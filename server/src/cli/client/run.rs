@@ -126,13 +126,10 @@ async fn follow(client: &Client, id: &str) -> Result<u8, Error> {
                 client.progress.note(&note);
                 success = exit::FAILED;
             }
-            let code = job.application.as_ref().and_then(|it| it.exit_code);
-            let Some(code) = code.filter(|c| *c != 0) else {
+            let Some((code, message)) = jobs::failed_exit(&job) else {
                 return jobs::check(&job.into()).map(|()| success);
             };
-            // The log has shown its trace.
-            let message = jobs::exception(job.result.as_deref()).message;
-            client.progress.note(&format!("job {id} failed: {message}"));
+            client.progress.note(&message);
             return Ok(u8::try_from(code.rem_euclid(256))
                 .unwrap_or(0)
                 .max(exit::FAILED));

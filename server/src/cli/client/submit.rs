@@ -152,8 +152,14 @@ async fn follow(
         let (log, start) = (logs::accompany(client, id, &show), Instant::now());
         let shown = tokio::time::timeout(timeout, log).await;
         end_line();
-        shown.map_err(|_| not_ended(id))??;
-        finish(client, id, timeout.saturating_sub(start.elapsed()), json).await
+        let is_shown = shown.map_err(|_| not_ended(id))??;
+        let job = print_end(client, id, timeout.saturating_sub(start.elapsed()), json).await?;
+        match jobs::failed_exit(&job) {
+            Some((_, message)) if is_shown && job.status == JobStatus::Error => {
+                Err(Error::JobFailed(message))
+            }
+            _ => jobs::check(&job.into()),
+        }
     };
     if let Some(outcome) = interrupts.race(followed).await {
         return outcome;
@@ -181,8 +187,13 @@ async fn follow(
     }))
 }
 
-/// Waits for a job to end, and prints its result or, for programs, the whole job.
+/// Like [`print_end`], and fails if the job has.
 async fn finish(client: &Client, id: &str, timeout: Duration, json: bool) -> Result<(), Error> {
+    jobs::check(&print_end(client, id, timeout, json).await?.into())
+}
+
+/// Waits for a job to end, and prints its result or, for programs, the whole job.
+async fn print_end(client: &Client, id: &str, timeout: Duration, json: bool) -> Result<Job, Error> {
     let (job, response) = ended(client, id, timeout).await?;
     client.progress.clear();
     if json {
@@ -190,7 +201,7 @@ async fn finish(client: &Client, id: &str, timeout: Duration, json: bool) -> Res
     } else if job.status == JobStatus::Finished {
         print_result(client, &job)?;
     }
-    jobs::check(&job.into())
+    Ok(job)
 }
 
 /// Scripts parse the JSON of every kind of job, so only a terminal gets words instead.
