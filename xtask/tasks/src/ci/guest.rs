@@ -12,6 +12,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
+use xtask::build::LINTED;
 
 const PACKAGES: [&str; 8] = [
     "debian-archive-keyring",
@@ -55,8 +56,9 @@ fn prerequisites() -> Result<()> {
 /// Unpacks the tarball in `folder/package`, and adds what the image would fetch or compile.
 fn package(doyen: &Path, folder: &Path) -> Result<()> {
     let scratch = tempfile::tempdir()?;
-    // No check runs the simulator, so a debug build will do.
-    cargo("build --locked --workspace --all-targets").run()?;
+    // No check runs the simulator, so the build of the tests will do.
+    let build = cargo("build --locked --workspace --all-targets");
+    build.envs(LINTED).run()?;
     let built = program::target().join("debug");
     symlink(built.join("doyen-sim"), scratch.path().join("doyen-sim"))?;
     symlink(doyen.canonicalize()?, scratch.path().join("doyen"))?;
