@@ -12,9 +12,11 @@ use serde_json::{Value, json};
 const STATEMENT: &str = "doyen:statement";
 const TABLE: &str = "application/vnd.livy.table.v1+json";
 
-/// Leaves a view whose classes no executor has loaded, and the name of a class file that none needs.
+/// Leaves a view whose classes no executor has loaded, the name of a class file that none needs, and
+/// a thread, as Spark's pools do.
 const LEAVE_A_VIEW: &str = r#"def triple(n: Long) = n * 3
 spark.range(4).select(udf((n: Long) => triple(n)).apply($"id")).createGlobalTempView("left")
+System.getProperties.put("timer", new java.util.Timer(true))
 System.setProperty("unneeded", getClass.getName.replace('.', '/') + ".class")"#;
 
 /// Waits until that file is deleted and only this session's interpreter is on the heap.

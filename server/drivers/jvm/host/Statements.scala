@@ -34,7 +34,7 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
   def close(number: Long): Unit = {
     for (worker <- workers.remove(number)) {
       running.values.asScala.filter(_.worker eq worker).foreach(_.kill())
-      worker.thread.execute(() => worker.started.foreach(_.close()))
+      worker.thread.execute(() => worker.close())
       worker.thread.shutdown()
     }
     shared.sessions.close(number)
@@ -46,7 +46,7 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
       made.setDaemon(true)
       made
     }
-    var started = Option.empty[ScalaInterpreter]
+    private var started = Option.empty[ScalaInterpreter]
 
     def interpreter: ScalaInterpreter = {
       if (started.isEmpty) {
@@ -55,6 +55,11 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
       }
       started.get
     }
+
+    /** A thread that a statement has started keeps its job, and through that this worker. */
+    def close(): Unit =
+      try started.foreach(_.close())
+      finally started = None
   }
 
   private final class Run(request: Message, val worker: Worker) {
