@@ -13,6 +13,7 @@ use serde::Deserialize;
 const SEARCHED_BYTES: u64 = 512 * 1024;
 const RESULT_BYTES_MAX: u64 = 256 * 1024;
 const CAUSE_CHARACTERS_MAX: usize = 1_000;
+/// For each end of the output from a trace on.
 const STACK_CHARACTERS_MAX: usize = 4_000;
 const TRACEBACK: &str = "Traceback (most recent call last):";
 const UNCAUGHT: &str = "Exception in thread \"main\" ";
@@ -95,9 +96,19 @@ fn of_code(code: i32, files: &JobFiles) -> JobEnd {
     match cause(code, &output) {
         Some((cause, stack)) => {
             let cause = cut(&cause, CAUSE_CHARACTERS_MAX);
-            failure(code, Some(&cause), cut(stack, STACK_CHARACTERS_MAX))
+            failure(code, Some(&cause), both_ends(stack))
         }
         None => failure(code, None, last),
+    }
+}
+
+/// An application that has survived the trace says at the end why it failed.
+fn both_ends(output: &str) -> String {
+    let mut starts = output.char_indices().map(|(at, _)| at);
+    let gap = starts.nth(STACK_CHARACTERS_MAX);
+    match gap.zip(starts.nth_back(STACK_CHARACTERS_MAX - 1)) {
+        Some((from, to)) => format!("{}\n…\n{}", &output[..from], &output[to..]),
+        None => output.to_owned(),
     }
 }
 
@@ -167,18 +178,28 @@ fn with_remedy(stack: &str) -> String {
     }
 }
 
-/// The exception at the end of a Python traceback, with the JVM's if it only wraps that.
+/// The exception at the end of a Python traceback, with the JVM's if it only wraps that. A script
+/// may print one that it has handled, so it is certain only if nothing but Spark's output follows.
 fn raised(traceback: &str) -> Option<String> {
     let mut lines = traceback
         .lines()
         .skip(1)
         .skip_while(|line| line.starts_with(' '));
     let line = lines.next()?;
-    let of_jvm = lines.next().filter(|next| next.starts_with(": "));
-    Some(with_python_remedy(format!(
-        "{line}{}",
-        of_jvm.unwrap_or_default()
-    )))
+    let of_jvm = lines.clone().next().filter(|next| next.starts_with(": "));
+    let doubt = match lines.all(is_of_spark) {
+        true => "",
+        false => " (the last traceback; more output follows it)",
+    };
+    let exception = format!("{line}{}", of_jvm.unwrap_or_default());
+    Some(with_python_remedy(exception) + doubt)
+}
+
+/// A line of a JVM's trace, or of Spark's log in its default layouts.
+fn is_of_spark(line: &str) -> bool {
+    let has_date = matches!(line.as_bytes(), [_, _, b'/', _, _, b'/', _, _, b' ', ..]);
+    let starts = [": ", "\t", "Caused by: ", "{\"ts\":"];
+    has_date || line.is_empty() || starts.iter().any(|start| line.starts_with(start))
 }
 
 /// Under `spark-submit` a script finds the modules and files beside it. They are not uploaded.
@@ -208,10 +229,21 @@ mod tests {
     }
 
     #[test]
+    fn a_long_excerpt_keeps_its_trace_and_the_last_words() {
+        let whole = "é".repeat(2 * STACK_CHARACTERS_MAX);
+        assert_eq!(both_ends(&whole), whole);
+        let excerpt = both_ends(&format!("trace{whole}last words"));
+        assert!(excerpt.starts_with("traceé") && excerpt.ends_with("élast words"));
+        assert_eq!(excerpt.chars().count(), 2 * STACK_CHARACTERS_MAX + 3);
+    }
+
+    #[test]
     fn the_cause_is_the_last_trace_unless_the_application_chose_its_code() {
         let survived = format!("{TRACEBACK}\n  File \"a.py\"\nKeyError: 'old'\n");
-        let python =
-            format!("{survived}{TRACEBACK}\n  File \"a.py\"\nValueError: new\nINFO stop\n");
+        let stop = "27/01/04 06:20:28 INFO ShutdownHookManager: Shutdown hook called\n";
+        let python = format!("{survived}{TRACEBACK}\n  File \"a.py\"\nValueError: new\n{stop}");
+        let recovered = format!("{survived}no input\n{stop}");
+        let doubted = "KeyError: 'old' (the last traceback; more output follows it)";
         let java = format!("{survived}{UNCAUGHT}java.io.IOException: full\n\tat A.main\n");
         let quoted = format!("it said {UNCAUGHT}x\n");
         let heap = format!("{BAD_HEAP}-Xmxlots\nError: A fatal exception has occurred.\n");
@@ -221,6 +253,7 @@ mod tests {
             (1, &tiny, Some("Too small maximum heap")),
             (1, &heap, Some("Invalid maximum heap size: -Xmxlots")),
             (1, &python, Some("ValueError: new")),
+            (1, &recovered, Some(doubted)),
             (1, &java, Some("java.io.IOException: full")),
             (3, &survived, None),
             (1, &quoted, None),
