@@ -233,13 +233,15 @@ fn look_for_launch(folder: &DriverFolder, context: &ContextId) -> Verdict {
     }
 }
 
+/// It becomes the stack of each job that ran, so it says that it is not that job's.
 fn last_output(folder: &DriverFolder) -> String {
     let engine = tail_of(&newest_of(&folder.engine_log()), LAST_OUTPUT_BYTES);
     let driver = tail_of(&folder.driver_log(), LAST_OUTPUT_BYTES);
-    [engine, driver]
+    [("engine", engine), ("driver", driver)]
         .iter()
-        .map(|text| text.trim_end())
-        .filter(|text| !text.is_empty())
+        .map(|(writer, text)| (writer, text.trim_end()))
+        .filter(|(_, text)| !text.is_empty())
+        .map(|(writer, text)| format!("The last output of the context's {writer}:\n{text}"))
         .collect::<Vec<_>>()
         .join("\n")
 }

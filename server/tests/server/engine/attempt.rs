@@ -189,7 +189,8 @@ async fn death_is_only_reported_with_proof() {
     std::fs::write(host.folder.engine_log(), "the JVM said no\n").unwrap();
     host.expect_dead(&owner).await;
     let (_, last_output) = host.verify(Some(owner.clone())).await;
-    assert_eq!(last_output, "the JVM said no");
+    let expected = "The last output of the context's engine:\nthe JVM said no";
+    assert_eq!(last_output, expected);
     let mut child = sleeper(&host.context, owner.driver.0, "exec sleep 600");
     assert_eq!(host.verify(Some(owner.clone())).await.0, Verdict::Alive);
     assert_eq!(host.verify(None).await.0, Verdict::Alive);
