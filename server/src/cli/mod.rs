@@ -98,7 +98,7 @@ fn parse() -> Cli {
     let matches = help::command().try_get_matches();
     let parsed = matches.and_then(|matches| Cli::from_arg_matches(&matches));
     parsed.unwrap_or_else(|problem| {
-        if let Some(hint) = client::run_or_submit::for_usage_error() {
+        if let Some(hint) = client::run_or_submit::for_usage_error(problem.kind()) {
             error(&format!("doyen: {hint}"));
         }
         problem.exit()

@@ -3,6 +3,7 @@
 
 use crate::client::connection::read_bounded;
 use crate::client::error::Error;
+use clap::error::ErrorKind;
 use doyen_jobs::description::shell_word;
 use std::fs::File;
 use std::path::Path;
@@ -10,6 +11,7 @@ use std::path::Path;
 const SCRIPT_BYTES_MAX: u64 = 1 << 20;
 const USE_RUN: &str = "`doyen submit` takes a job class of an uploaded binary; for a script or a \
     class with main, use `doyen run FILE`";
+const USE_DASHES: &str = "if the option is the application's, put -- before its arguments";
 
 /// For a local script that only defines a job class. It is a guess, so the script runs all the same.
 pub(super) fn for_script(file: &str) -> Option<String> {
@@ -41,10 +43,13 @@ pub(super) fn with_hint(error: Error, class_path: &str, class: &str) -> Error {
 }
 
 /// For a command line that cannot be parsed, such as `doyen submit --class Main app.jar`.
-pub(crate) fn for_usage_error() -> Option<&'static str> {
+pub(crate) fn for_usage_error(kind: ErrorKind) -> Option<&'static str> {
     let mut words = std::env::args_os().skip(1);
-    let is_submit = words.next()? == "submit";
-    (is_submit && words.any(|word| is_application(&word.to_string_lossy()))).then_some(USE_RUN)
+    match words.next()?.to_str()? {
+        "run" if kind == ErrorKind::UnknownArgument => Some(USE_DASHES),
+        "submit" if words.any(|word| is_application(&word.to_string_lossy())) => Some(USE_RUN),
+        _ => None,
+    }
 }
 
 fn is_application(file: &str) -> bool {

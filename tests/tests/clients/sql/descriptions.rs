@@ -65,4 +65,6 @@ pub(super) async fn of_a_mixed_up_application(site: &Site) {
         let refused = user.run(&format!("submit {words} --context sql")).await;
         refused.fails(code, "use `doyen run FILE`");
     }
+    let refused = user.run("run script.py --date 1").await;
+    refused.fails(2, "put -- before its arguments");
 }
