@@ -70,6 +70,8 @@ define! {
     Release1b809747,
     /// The program of release 0.4.0.
     Release0_4_0,
+    /// The program of release 0.5.0.
+    Release0_5_0,
     /// An optimised build of this tree in `DOYEN_TEST_OPTIMISED`.
     Optimised,
     /// A Java runtime, as for ZooKeeper and HDFS.
@@ -159,6 +161,7 @@ impl Need {
             Self::Release0_3_0 => Release::V0_3_0.program().map(drop),
             Self::Release1b809747 => Release::Commit1b809747.program().map(drop),
             Self::Release0_4_0 => Release::V0_4_0.program().map(drop),
+            Self::Release0_5_0 => Release::V0_5_0.program().map(drop),
             Self::Clients | Self::Optimised => self.find_program().map(drop),
             Self::Java => holds(java().is_some(), NO_JAVA),
             Self::Jdk => has_javac().map_err(remedy("apt-get install openjdk-17-jdk-headless")),

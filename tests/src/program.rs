@@ -23,6 +23,8 @@ pub enum Release {
     Commit1b809747,
     /// 0.4.0.
     V0_4_0,
+    /// 0.5.0.
+    V0_5_0,
 }
 
 impl Release {
@@ -37,6 +39,7 @@ impl Release {
             Self::V0_3_0 => "ef64599a",
             Self::Commit1b809747 => "1b809747",
             Self::V0_4_0 => "034ed681",
+            Self::V0_5_0 => "6aa03c15",
         })
     }
 }

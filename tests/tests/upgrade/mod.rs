@@ -133,6 +133,15 @@ async fn with_zookeeper(release: Release) {
     upgrade_and_roll_back(release, options, |index| format!("bin-{index}/doyen")).await;
 }
 
+async fn with_postgresql_and_relayed_drivers(release: Release) {
+    let store = Postgres::start().await.unwrap();
+    let mut options = Options::new(find_doyen(), SERVERS.len());
+    options.use_postgres(&store.url(store.port));
+    options.extra.push_str("doyen.driver-access = servers\n");
+    let program_of = |index| format!("bin-{index}/doyen");
+    upgrade_and_roll_back(release, options, program_of).await;
+}
+
 #[needs(Heavy, Release0_1_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_1_0_with_the_embedded_store_no_request_fails_and_nothing_is_lost() {
@@ -196,10 +205,23 @@ async fn from_0_4_0_with_zookeeper() {
 #[needs(Heavy, Release0_4_0, Spark, HaProxy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_4_0_with_postgresql_and_relayed_drivers() {
-    let store = Postgres::start().await.unwrap();
-    let mut options = Options::new(find_doyen(), SERVERS.len());
-    options.use_postgres(&store.url(store.port));
-    options.extra.push_str("doyen.driver-access = servers\n");
-    let program_of = |index| format!("bin-{index}/doyen");
-    upgrade_and_roll_back(Release::V0_4_0, options, program_of).await;
+    with_postgresql_and_relayed_drivers(Release::V0_4_0).await;
+}
+
+#[needs(Heavy, Release0_5_0, Spark, HaProxy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_0_5_0_with_the_embedded_store() {
+    with_the_embedded_store(Release::V0_5_0).await;
+}
+
+#[needs(Heavy, Release0_5_0, Spark, HaProxy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_0_5_0_with_zookeeper() {
+    with_zookeeper(Release::V0_5_0).await;
+}
+
+#[needs(Heavy, Release0_5_0, Spark, HaProxy, Postgres)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_0_5_0_with_postgresql_and_relayed_drivers() {
+    with_postgresql_and_relayed_drivers(Release::V0_5_0).await;
 }

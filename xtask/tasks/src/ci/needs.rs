@@ -90,7 +90,8 @@ impl Provided {
                 | Need::Release0_2_0
                 | Need::Release0_3_0
                 | Need::Release1b809747
-                | Need::Release0_4_0,
+                | Need::Release0_4_0
+                | Need::Release0_5_0,
                 _,
             ) => return check(need),
             (Need::Optimised, _) => Ok(Some(optimised()?)),

@@ -104,6 +104,9 @@ pub(super) enum Part {
     /// Rolling upgrades from release 0.4.0 on each store, and back
     #[value(name = "upgrade-0.4.0")]
     Upgrade0_4_0,
+    /// Rolling upgrades from release 0.5.0 on each store, and back
+    #[value(name = "upgrade-0.5.0")]
+    Upgrade0_5_0,
     /// Builds without default features, and with `kerberos`
     Features,
     /// Each fuzz target, briefly
@@ -136,6 +139,7 @@ impl Part {
             (true, _) if needs(Need::Release0_3_0) => Self::Upgrade0_3_0,
             (true, _) if needs(Need::Release1b809747) => Self::Upgrade1b809747,
             (true, _) if needs(Need::Release0_4_0) => Self::Upgrade0_4_0,
+            (true, _) if needs(Need::Release0_5_0) => Self::Upgrade0_5_0,
             (true, _) if needs(Need::Optimised) => Self::LargeSite,
             (true, _) if is_in("plain_spark") && is_in("runs") => Self::SparkSubmit,
             (true, _) if is_in("plain_spark") && is_in("warm") => Self::WarmJvms,
@@ -188,7 +192,8 @@ impl Part {
             | Self::Upgrade0_2_0
             | Self::Upgrade0_3_0
             | Self::Upgrade1b809747
-            | Self::Upgrade0_4_0 => self.run_tests(steps, tools, scope),
+            | Self::Upgrade0_4_0
+            | Self::Upgrade0_5_0 => self.run_tests(steps, tools, scope),
             Self::Madsim => {
                 let tests = steps.calls(&super::madsim(&tools.nextest));
                 tests.and(simulations::short_madsim(steps))
@@ -307,6 +312,7 @@ mod tests {
             ("a", &[Heavy, Need::Release0_3_0], "upgrade-0.3.0"),
             ("a", &[Heavy, Need::Release1b809747], "upgrade-1b809747"),
             ("a", &[Heavy, Need::Release0_4_0], "upgrade-0.4.0"),
+            ("a", &[Heavy, Need::Release0_5_0], "upgrade-0.5.0"),
         ] {
             let test = Test {
                 binary: "doyen-tests::programs".to_owned(),
