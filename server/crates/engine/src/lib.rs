@@ -40,6 +40,7 @@ pub mod managers;
 pub mod observed;
 mod output;
 pub mod paths;
+mod pipe;
 mod process_engine;
 pub mod process_table;
 pub mod request_settings;

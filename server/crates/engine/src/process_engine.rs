@@ -7,7 +7,9 @@
 use super::base::EngineBase;
 use super::copies::{CopyForm, UsedCopy};
 use super::job::{JobChild, JobControl, JobEnd, JobFiles, Step, unless_over};
-use super::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec, Exit};
+use super::keeper::protocol::{
+    ANSWER_LOST, AnswerChannel, ChildInput, ChildOutput, ChildSpec, Exit,
+};
 use super::result::{RESULT_BYTES_MAX, too_large};
 use doyen_core::records::host_fault::HostFault;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal};
@@ -70,11 +72,13 @@ fn returned(exit: Exit) -> JobEnd {
         let message = format!("the job's program {}", exit.in_words());
         return JobEnd::failed("doyen.ProgramFailed", message, exit.last_output);
     }
-    if exit.answer_bytes > RESULT_BYTES_MAX {
-        let message = format!("the job returned, but {}", too_large(exit.answer_bytes));
-        return JobEnd::failed("doyen.ResultRefused", message, exit.last_output);
-    }
-    JobEnd::Returned
+    let why = match exit.answer_bytes {
+        ..=RESULT_BYTES_MAX => return JobEnd::Returned,
+        ANSWER_LOST => "the driver could not keep its result; see the context's log".to_owned(),
+        bytes => too_large(bytes),
+    };
+    let message = format!("the job returned, but {why}");
+    JobEnd::failed("doyen.ResultRefused", message, exit.last_output)
 }
 
 async fn validate(

@@ -2,11 +2,11 @@
 
 use super::log::{BoundedLog, pipes_beside};
 use super::protocol::{
-    ANSWER_FD, AnswerChannel, ChildInput, ChildOutput, ChildSpec, Command, Exit, LOCK_FD, Report,
-    Rung,
+    ANSWER_FD, ANSWER_LOST, AnswerChannel, ChildInput, ChildOutput, ChildSpec, Command, Exit,
+    LOCK_FD, Report, Rung,
 };
 use super::spawner::Spawner;
-use super::streams;
+use super::streams::{self, Reader};
 use crate::environment::CHILD;
 use crate::process_table::{own_descendants, variable_of};
 use anyhow::{Context, anyhow};
@@ -16,16 +16,13 @@ use doyen_support::errors::reworded;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process_group, wait};
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, PipeReader};
+use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 use tokio::net::unix::pipe;
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::sync::mpsc;
 
 /// What is missing when a file that is there is not found.
 const NO_INTERPRETER: &str =
@@ -33,8 +30,6 @@ const NO_INTERPRETER: &str =
 
 /// Texts that wait for a child to read its input; the driver sends few and short ones.
 const INPUTS_MAX: usize = 16;
-/// How long the pipes of an ended child may stay open: what it started is killed by then.
-const DRAIN: Duration = Duration::from_secs(2);
 
 pub(super) struct Children {
     lock: File,
@@ -46,9 +41,8 @@ pub(super) struct Children {
 struct Child {
     name: String,
     input: Option<mpsc::Sender<String>>,
-    log: JoinHandle<String>,
-    stop_log: oneshot::Sender<()>,
-    answer: JoinHandle<u64>,
+    log: Option<Reader<String>>,
+    answer: Option<Reader<u64>>,
 }
 
 impl Children {
@@ -188,32 +182,27 @@ impl Children {
             tokio::spawn(streams::feed(pipe, queue));
             texts
         });
-        let (stop_log, stopped) = oneshot::channel();
         let child = Child {
             name: spec.child.clone(),
             input,
-            log: match output {
-                Some((pipe, log)) => tokio::spawn(streams::keep_log(pipe.into(), log, stopped)),
-                None => tokio::spawn(async { String::new() }),
-            },
-            stop_log,
+            log: output.map(|(pipe, log)| Reader::spawn(pipe, |it| streams::keep_log(it, log))),
             answer: self.keep_answers(spec.child, answers),
         };
         Ok((pid, child))
     }
 
-    fn keep_answers(&self, child: String, answers: Answers) -> JoinHandle<u64> {
+    fn keep_answers(&self, child: String, answers: Answers) -> Option<Reader<u64>> {
         match answers {
-            Answers::None => tokio::spawn(async { 0 }),
-            Answers::File(pipe, file, bytes_max) => {
-                tokio::spawn(streams::keep_answer(pipe.into(), file, bytes_max))
-            }
+            Answers::None => None,
+            Answers::File(pipe, file, bytes_max) => Some(Reader::spawn(pipe, |answer| {
+                streams::keep_answer(answer, file, bytes_max)
+            })),
             Answers::Lines(pipe) => {
                 let reports = self.reports.clone();
-                tokio::spawn(async move {
-                    streams::report_lines(pipe.into(), child, reports).await;
+                Some(Reader::spawn(pipe, |lines| async move {
+                    streams::report_lines(lines, child, reports).await;
                     0
-                })
+                }))
             }
         }
     }
@@ -231,18 +220,13 @@ impl Children {
         let reports = self.reports.clone();
         tokio::spawn(async move {
             // Answers first: a line must be reported before the end.
-            let mut answer = child.answer;
-            let answer_bytes = match timeout(DRAIN, &mut answer).await {
-                Ok(Ok(bytes)) => bytes,
-                Ok(Err(_)) | Err(_) => u64::MAX,
+            let answer_bytes = match child.answer {
+                Some(answer) => answer.finish().await.unwrap_or(ANSWER_LOST),
+                None => 0,
             };
-            answer.abort();
-            let mut log = child.log;
-            let last_output = if let Ok(last) = timeout(DRAIN, &mut log).await {
-                last.unwrap_or_default()
-            } else {
-                let _ = child.stop_log.send(());
-                log.await.unwrap_or_default()
+            let last_output = match child.log {
+                Some(log) => log.finish().await.unwrap_or_else(|error| error.to_string()),
+                None => String::new(),
             };
             let exit = Exit {
                 code: status.exit_status(),
@@ -258,8 +242,8 @@ impl Children {
 
 enum Answers {
     None,
-    File(PipeReader, File, u64),
-    Lines(PipeReader),
+    File(pipe::Receiver, File, u64),
+    Lines(pipe::Receiver),
 }
 
 fn attach_answers(
@@ -269,9 +253,9 @@ fn attach_answers(
     if *channel == AnswerChannel::None {
         return Ok(Answers::None);
     }
-    let (read, write) = io::pipe().context("no pipe for the answer")?;
+    let (read, write) = output_pipe().context("no pipe for the answer")?;
     mappings.push(FdMapping {
-        parent_fd: write.into(),
+        parent_fd: write,
         child_fd: ANSWER_FD,
     });
     match channel {
@@ -287,7 +271,7 @@ fn attach_answers(
 fn attach_output(
     command: &mut std::process::Command,
     spec: &ChildSpec,
-) -> anyhow::Result<Option<(PipeReader, BoundedLog)>> {
+) -> anyhow::Result<Option<(pipe::Receiver, BoundedLog)>> {
     if spec.output == ChildOutput::Pipes {
         let open = |stream: Stream| {
             let path = pipes_beside(&spec.log).join(stream.name());
@@ -301,7 +285,7 @@ fn attach_output(
         return Ok(None);
     }
     let log = BoundedLog::create(&spec.log)?;
-    let (output, output_end) = io::pipe().context("no pipe for the output")?;
+    let (output, output_end) = output_pipe().context("no pipe for the output")?;
     command.stdout(match spec.output {
         ChildOutput::Both => Stdio::from(output_end.try_clone().context("no pipe")?),
         _ => Stdio::null(),
@@ -313,7 +297,7 @@ fn attach_output(
 fn attach_input(
     command: &mut std::process::Command,
     input: ChildInput,
-) -> anyhow::Result<Option<(OwnedFd, String)>> {
+) -> anyhow::Result<Option<(pipe::Sender, String)>> {
     match input {
         ChildInput::File(path) => {
             let file = File::open(&path)
@@ -324,9 +308,16 @@ fn attach_input(
         ChildInput::Open(first) => {
             let (read, write) = io::pipe().context("no pipe for the input")?;
             command.stdin(read);
-            Ok(Some((write.into(), first)))
+            let write = pipe::Sender::from_owned_fd(write.into());
+            Ok(Some((write.context("no pipe for the input")?, first)))
         }
     }
+}
+
+/// The keeper's end, and the child's, which blocks.
+fn output_pipe() -> io::Result<(pipe::Receiver, OwnedFd)> {
+    let (read, write) = io::pipe()?;
+    Ok((pipe::Receiver::from_owned_fd(read.into())?, write.into()))
 }
 
 fn make_private_file(path: &Path) -> io::Result<File> {

@@ -4,7 +4,7 @@ use doyen_stores::logs::log::note;
 use std::collections::VecDeque;
 use std::fs::{File, Permissions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// How much of a child's first output is kept.
@@ -194,24 +194,45 @@ impl BoundedLog {
 
 /// The output from `offset` to the end of the file that holds it, while the log is being written. If
 /// that part is gone, the next one that is not. Returns the offset at which it really begins.
-pub(crate) fn open_at(path: &Path, offset: u64) -> Option<(u64, impl Read + use<>)> {
+pub(crate) fn open_at(path: &Path, offset: u64) -> io::Result<Option<(u64, impl Read + use<>)>> {
     if offset < HEAD_BYTES {
-        let mut head = File::open(path).ok()?;
-        head.seek(SeekFrom::Start(offset)).ok()?;
-        return Some((offset, head.take(HEAD_BYTES - offset)));
+        let Some(mut head) = open_if_exists(path)? else {
+            return Ok(None);
+        };
+        head.seek(SeekFrom::Start(offset))?;
+        return Ok(Some((offset, head.take(HEAD_BYTES - offset))));
     }
-    let tails = [Part::TailA, Part::TailB].into_iter().filter_map(|part| {
-        let file = File::open(path_of(path, part)).ok()?;
-        let mut header = [0; TAIL_HEADER_BYTES];
-        file.read_exact_at(&mut header, 0).ok()?;
-        let digits = str::from_utf8(&header).ok()?.strip_prefix(TAIL_HEADER)?;
-        let start: u64 = digits.strip_suffix("]\n")?.parse().ok()?;
-        (offset < start.saturating_add(TAIL_FILE_BYTES)).then_some((start, file))
-    });
-    let (start, mut tail) = tails.min_by_key(|(start, _)| *start)?;
+    let tails = [open_tail(path, Part::TailA)?, open_tail(path, Part::TailB)?];
+    let tails = tails.into_iter().flatten();
+    let unread = tails.filter(|(start, _)| offset < start.saturating_add(TAIL_FILE_BYTES));
+    let Some((start, mut tail)) = unread.min_by_key(|(start, _)| *start) else {
+        return Ok(None);
+    };
     let skip = TAIL_HEADER_BYTES as u64 + offset.saturating_sub(start);
-    tail.seek(SeekFrom::Start(skip)).ok()?;
-    Some((start.max(offset), tail.take(TAIL_FILE_BYTES)))
+    tail.seek(SeekFrom::Start(skip))?;
+    Ok(Some((start.max(offset), tail.take(TAIL_FILE_BYTES))))
+}
+
+/// With the offset of its content. `None` until its header is written.
+fn open_tail(path: &Path, part: Part) -> io::Result<Option<(u64, File)>> {
+    let Some(file) = open_if_exists(&path_of(path, part))? else {
+        return Ok(None);
+    };
+    let mut header = Vec::new();
+    (&file)
+        .take(TAIL_HEADER_BYTES as u64)
+        .read_to_end(&mut header)?;
+    let header = String::from_utf8_lossy(&header);
+    let digits = header.strip_prefix(TAIL_HEADER);
+    let start = digits.and_then(|digits| digits.strip_suffix("]\n")?.parse().ok());
+    Ok(start.map(|start| (start, file)))
+}
+
+fn open_if_exists(path: &Path) -> io::Result<Option<File>> {
+    match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        opened => opened.map(Some),
+    }
 }
 
 /// The note that a finished log needs if its last output could not be written.

@@ -8,6 +8,8 @@ use std::path::PathBuf;
 pub const LINE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The most bytes of one line that a child answers on descriptor 3.
 pub const ANSWER_LINE_BYTES_MAX: usize = 256 * 1024;
+/// [`Exit::answer_bytes`] of an answer that could not be read or written.
+pub(crate) const ANSWER_LOST: u64 = u64::MAX;
 /// The descriptor on which children answer.
 pub const ANSWER_FD: i32 = 3;
 /// The descriptor under which children inherit the driver's lock.

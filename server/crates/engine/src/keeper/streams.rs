@@ -1,22 +1,50 @@
 //! The pipes of a child: its input, its output into a bounded log, its answers.
 
 use super::log::BoundedLog;
-use super::protocol::{ANSWER_LINE_BYTES_MAX, Report};
-use std::io::Write;
-use std::os::fd::OwnedFd;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use super::protocol::{ANSWER_LINE_BYTES_MAX, ANSWER_LOST, Report};
+use crate::pipe::{self, Chunks, KeepReading};
+use doyen_stores::logs::log::note;
+use std::fs::File;
+use std::io::{self, Write};
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::sync::mpsc;
+use tokio::task::{JoinError, JoinHandle};
+use tokio::time::timeout;
 use tokio_stream::StreamExt;
-use tokio_util::codec::{FramedRead, LinesCodec};
 
-const BUFFER_BYTES: usize = 64 * 1024;
+/// How long the pipes of an ended child may stay open: what it started is killed by then.
+const DRAIN: Duration = Duration::from_secs(2);
+
+/// A task that reads one pipe of a child.
+pub(super) struct Reader<T> {
+    task: JoinHandle<T>,
+    keep_reading: KeepReading,
+}
+
+impl<T: Send + 'static> Reader<T> {
+    pub(super) fn spawn<F>(pipe: Receiver, read: impl FnOnce(Chunks) -> F) -> Self
+    where
+        F: Future<Output = T> + Send + 'static,
+    {
+        let (chunks, keep_reading) = pipe::chunks(pipe);
+        let task = tokio::spawn(read(chunks));
+        Self { task, keep_reading }
+    }
+
+    /// Call it when the child has ended. The task gets all that the child has written.
+    pub(super) async fn finish(mut self) -> Result<T, JoinError> {
+        if let Ok(outcome) = timeout(DRAIN, &mut self.task).await {
+            return outcome;
+        }
+        drop(self.keep_reading);
+        self.task.await
+    }
+}
 
 /// Writes texts to a child until the channel closes or the child reads no more.
-pub(super) async fn feed(pipe: OwnedFd, mut texts: mpsc::Receiver<String>) {
-    let Ok(mut pipe) = Sender::from_owned_fd(pipe) else {
-        return;
-    };
+pub(super) async fn feed(mut pipe: Sender, mut texts: mpsc::Receiver<String>) {
     while let Some(text) = texts.recv().await {
         if pipe.write_all(text.as_bytes()).await.is_err() {
             return;
@@ -24,59 +52,42 @@ pub(super) async fn feed(pipe: OwnedFd, mut texts: mpsc::Receiver<String>) {
     }
 }
 
-/// Reads a child's output into its log until it ends or `stop` says so; gives the end of it.
-pub(super) async fn keep_log(
-    pipe: OwnedFd,
-    mut log: BoundedLog,
-    mut stop: tokio::sync::oneshot::Receiver<()>,
-) -> String {
-    let Ok(mut pipe) = Receiver::from_owned_fd(pipe) else {
-        return String::new();
+/// Copies a child's output into its log. Returns the end of it.
+pub(super) async fn keep_log(mut output: Chunks, mut log: BoundedLog) -> String {
+    while let Some(chunk) = output.next().await {
+        match chunk {
+            Ok(bytes) => log.write(&bytes),
+            Err(error) => log.write(&note(&format!("the rest cannot be read: {error}"))),
+        }
+    }
+    log.last()
+}
+
+/// Copies a child's answer into a file, up to `bytes_max`. Returns its whole length.
+pub(super) async fn keep_answer(mut answer: Chunks, mut file: File, bytes_max: u64) -> u64 {
+    let copy = async {
+        let mut total: u64 = 0;
+        while let Some(chunk) = answer.try_next().await? {
+            let room = usize::try_from(bytes_max.saturating_sub(total)).unwrap_or(usize::MAX);
+            file.write_all(&chunk[..chunk.len().min(room)])?;
+            total = total.saturating_add(chunk.len() as u64);
+        }
+        io::Result::Ok(total)
     };
-    let mut buffer = vec![0; BUFFER_BYTES];
-    loop {
-        let count = tokio::select! {
-            biased;
-            count = pipe.read(&mut buffer) => count.unwrap_or(0),
-            _ = &mut stop => 0,
+    copy.await.unwrap_or_else(|error| {
+        tracing::error!(%error, "cannot keep the result of a job");
+        ANSWER_LOST
+    })
+}
+
+/// Reports each line that a child answers. One that cannot be read ends the channel.
+pub(super) async fn report_lines(answers: Chunks, child: String, reports: mpsc::Sender<Report>) {
+    let mut lines = pipe::lines(answers, ANSWER_LINE_BYTES_MAX);
+    while let Some(line) = lines.next().await {
+        let text = match line {
+            Ok(text) => text,
+            Err(error) => return tracing::error!(%error, "cannot read an event of {child}"),
         };
-        if count == 0 {
-            return log.last();
-        }
-        log.write(buffer.get(..count).unwrap_or_default());
-    }
-}
-
-/// Reads a child's answer into a file up to `bytes_max`; gives how much there was in all.
-pub(super) async fn keep_answer(pipe: OwnedFd, mut file: std::fs::File, bytes_max: u64) -> u64 {
-    let Ok(mut pipe) = Receiver::from_owned_fd(pipe) else {
-        return 0;
-    };
-    let mut buffer = vec![0; BUFFER_BYTES];
-    let mut total: u64 = 0;
-    loop {
-        let count = pipe.read(&mut buffer).await.unwrap_or(0);
-        if count == 0 {
-            return total;
-        }
-        let room = usize::try_from(bytes_max.saturating_sub(total)).unwrap_or(usize::MAX);
-        let kept = buffer.get(..count.min(room)).unwrap_or_default();
-        if file.write_all(kept).is_err() {
-            // A short answer is no JSON, or another one: say that it is over its bound instead.
-            return u64::MAX;
-        }
-        total = total.saturating_add(count as u64);
-    }
-}
-
-/// Reports each line that a child answers. One that is too long ends the channel.
-pub(super) async fn report_lines(pipe: OwnedFd, child: String, reports: mpsc::Sender<Report>) {
-    let Ok(pipe) = Receiver::from_owned_fd(pipe) else {
-        return;
-    };
-    let codec = LinesCodec::new_with_max_length(ANSWER_LINE_BYTES_MAX);
-    let mut lines = FramedRead::new(pipe, codec);
-    while let Some(Ok(text)) = lines.next().await {
         let child = child.clone();
         if reports.send(Report::Line { child, text }).await.is_err() {
             return;

@@ -5,7 +5,7 @@ use crate::keeper::log::{lost_end, open_at};
 use crate::paths::DriverFolder;
 use doyen_stores::logs::log::{SEGMENT_BYTES, note};
 use std::fs::{self, File};
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -47,36 +47,51 @@ impl ChildOutput {
         }
         lost_end(&self.path).unwrap_or_default()
     }
-}
 
-impl Source for ChildOutput {
-    fn read(&mut self, is_over: bool) -> Vec<u8> {
-        let Some((start, file)) = open_at(&self.path, self.offset) else {
+    fn try_read(&mut self, is_over: bool) -> io::Result<Vec<u8>> {
+        let Some((start, file)) = open_at(&self.path, self.offset)? else {
             // The disk keeps only the newest jobs' logs, and a store may be unavailable for long.
             let is_deleted = self.offset > 0 && !self.is_done && !self.path.exists();
             self.is_done |= is_deleted;
             let text = "the rest may be missing: its file was deleted before it could be stored";
-            return if is_deleted {
+            return Ok(if is_deleted {
                 note(text)
             } else {
                 self.end(is_over)
-            };
+            });
         };
-        let output = read_some(file);
+        let output = read_some(file)?;
         if output.is_empty() {
-            return self.end(is_over);
+            return Ok(self.end(is_over));
         }
         let skipped = start - self.offset;
         self.offset = start + output.len() as u64;
         if skipped == 0 {
-            return output;
+            return Ok(output);
         }
         let why = "they were written faster than they could be stored";
-        [note(&format!("{skipped} bytes are missing: {why}")), output].concat()
+        Ok([note(&format!("{skipped} bytes are missing: {why}")), output].concat())
     }
 }
 
-/// The log of the driver and its keeper, which is renamed when it is full.
+impl Source for ChildOutput {
+    fn read(&mut self, is_over: bool) -> Vec<u8> {
+        match self.try_read(is_over) {
+            Ok(output) => output,
+            Err(error) if is_over && !std::mem::replace(&mut self.is_done, true) => {
+                let path = self.path.display();
+                note(&format!(
+                    "the rest may be missing: cannot read {path}: {error}"
+                ))
+            }
+            // The next read begins at the same offset.
+            Err(_) => Vec::new(),
+        }
+    }
+}
+
+/// The log of the driver and its keeper, which is renamed when it is full. It has no output of users,
+/// and a read that fails is repeated at the next poll.
 struct DriverOutput {
     path: PathBuf,
     file: Option<File>,
@@ -87,13 +102,14 @@ impl Source for DriverOutput {
         let inode = |found: fs::Metadata| found.ino();
         let named = fs::metadata(&self.path).map(inode).ok();
         if let Some(file) = &self.file {
-            let output = read_some(file);
+            let output = read_some(file).unwrap_or_default();
             if !output.is_empty() || file.metadata().map(inode).ok() == named {
                 return output;
             }
         }
         self.file = File::open(&self.path).ok();
-        self.file.as_ref().map(read_some).unwrap_or_default()
+        let output = self.file.as_ref().and_then(|file| read_some(file).ok());
+        output.unwrap_or_default()
     }
 }
 
@@ -148,10 +164,10 @@ pub(super) fn take_note(log: &Path) -> Option<Vec<u8>> {
         .filter(|_| fs::remove_file(&note).is_ok())
 }
 
-fn read_some(file: impl Read) -> Vec<u8> {
+fn read_some(file: impl Read) -> io::Result<Vec<u8>> {
     let mut output = Vec::new();
-    let _ = file.take(SEGMENT_BYTES as u64).read_to_end(&mut output);
-    output
+    file.take(SEGMENT_BYTES as u64).read_to_end(&mut output)?;
+    Ok(output)
 }
 
 #[cfg(test)]
@@ -165,6 +181,16 @@ mod tests {
             .take_while(|read| !read.is_empty())
             .flatten()
             .collect()
+    }
+
+    #[test]
+    fn an_unreadable_file_is_no_empty_log() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut source = ChildOutput::new(folder.path().to_owned());
+        assert!(source.read(false).is_empty());
+        let note = String::from_utf8(source.read(true)).unwrap();
+        assert!(note.contains("may be missing: cannot read"), "{note}");
+        assert!(source.read(true).is_empty());
     }
 
     #[test]

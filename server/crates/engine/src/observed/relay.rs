@@ -24,7 +24,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::copy_bidirectional_with_sizes;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -280,24 +280,9 @@ async fn connect_to_ui(port: u16) -> Result<TcpStream, NoUi> {
     Err(NoUi::Busy)
 }
 
-/// Until either side closes.
-async fn join(tunnel: Tunnel, mut jvm: TcpStream) -> io::Result<()> {
+/// Until both sides have closed, so that neither loses what the other has sent last.
+async fn join(mut tunnel: Tunnel, mut jvm: TcpStream) -> io::Result<()> {
     jvm.set_nodelay(true)?;
-    let ((from_server, to_server), (from_jvm, to_jvm)) = (tokio::io::split(tunnel), jvm.split());
-    tokio::select! {
-        biased;
-        ended = copy(from_server, to_jvm) => ended,
-        ended = copy(from_jvm, to_server) => ended,
-    }
-}
-
-/// `tokio::io::copy` with a buffer that suits large results.
-async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
-    let mut buffer = Vec::with_capacity(BUFFER_BYTES);
-    while from.read_buf(&mut buffer).await? > 0 {
-        to.write_all(&buffer).await?;
-        to.flush().await?;
-        buffer.clear();
-    }
-    Ok(())
+    let copied = copy_bidirectional_with_sizes(&mut tunnel, &mut jvm, BUFFER_BYTES, BUFFER_BYTES);
+    copied.await.map(drop)
 }

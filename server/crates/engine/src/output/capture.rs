@@ -11,6 +11,7 @@ use super::OutputQueue;
 use crate::held;
 use crate::keeper::log::{BoundedLog, pipes_beside};
 use crate::paths::{make_fifo, make_private, write_private};
+use crate::pipe::{READ_BYTES, take_available};
 use doyen_auth::engine_user::{Access, share};
 use doyen_stores::logs::streams::{Loss, Stream};
 use serde::Deserialize;
@@ -19,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::unix::pipe::{OpenOptions, Receiver};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep, timeout};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
@@ -50,9 +51,14 @@ struct Pipe {
     /// `None` for events.
     stream: Option<Stream>,
     receiver: Receiver,
-    /// The beginning of a line, and since when it waits. A reader holds this lock.
-    unfinished: Mutex<(Vec<u8>, Instant)>,
+    /// A reader holds this lock, so that bytes are logged in the order in which they were read.
+    unfinished: Mutex<UnfinishedLine>,
     sink: Arc<Sink>,
+}
+
+struct UnfinishedLine {
+    bytes: Vec<u8>,
+    since: Instant,
 }
 
 #[derive(Deserialize)]
@@ -95,7 +101,10 @@ impl Capture {
             let pipe = Arc::new(Pipe {
                 stream,
                 receiver: OpenOptions::new().read_write(true).open_receiver(path)?,
-                unfinished: Mutex::new((Vec::new(), Instant::now())),
+                unfinished: Mutex::new(UnfinishedLine {
+                    bytes: Vec::new(),
+                    since: Instant::now(),
+                }),
                 sink: Arc::clone(&capture.sink),
             });
             let stdout = capture.pipes.first().cloned();
@@ -133,7 +142,7 @@ impl Capture {
     /// Logs what is in the pipes now. Returns the end of the output as text.
     pub(crate) fn flush(&self) -> String {
         for pipe in &self.pipes {
-            if let Err(error) = pipe.read(Duration::ZERO) {
+            if let Err(error) = pipe.flush() {
                 self.sink.fail(&error);
             }
         }
@@ -155,7 +164,7 @@ impl Pipe {
     /// What waits in `ahead` is logged first.
     async fn follow(&self, ahead: Option<&Self>) -> io::Result<std::convert::Infallible> {
         loop {
-            if held(&self.unfinished).0.is_empty() {
+            if held(&self.unfinished).bytes.is_empty() {
                 self.receiver.readable().await?;
             } else if let Ok(ready) = timeout(LINE_TIMEOUT, self.receiver.readable()).await {
                 ready?;
@@ -166,11 +175,9 @@ impl Pipe {
             if self.stream.is_some() {
                 self.sink.queue.room().await;
             }
-            // This clears the readiness: the read takes all, and any later write sets it again.
-            let _ = self
-                .receiver
-                .try_io(|| Err::<(), _>(io::ErrorKind::WouldBlock.into()));
-            self.read(LINE_TIMEOUT)?;
+            self.read()?;
+            // A pipe that never runs dry must not keep the thread.
+            yield_now().await;
         }
     }
 
@@ -179,21 +186,36 @@ impl Pipe {
         let start = Instant::now();
         while start.elapsed() < ORDER_TIMEOUT
             && (rustix::io::ioctl_fionread(&self.receiver)? > 0
-                || !held(&self.unfinished).0.is_empty())
+                || !held(&self.unfinished).bytes.is_empty())
         {
             sleep(ORDER_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Takes all that the pipe holds. An unfinished line stays until it has waited for `patience`.
-    fn read(&self, patience: Duration) -> io::Result<()> {
-        let (bytes, since) = &mut *held(&self.unfinished);
+    /// The pipe stays ready until a read finds it empty.
+    fn read(&self) -> io::Result<()> {
+        let unfinished = &mut *held(&self.unfinished);
+        let mut more = Vec::with_capacity(READ_BYTES);
+        match self.receiver.try_read_buf(&mut more) {
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+            _ => self.log(unfinished, &more, LINE_TIMEOUT),
+        }
+        Ok(())
+    }
+
+    /// Logs all that was written so far.
+    fn flush(&self) -> io::Result<()> {
+        let unfinished = &mut *held(&self.unfinished);
+        self.log(unfinished, &take_available(&self.receiver)?, Duration::ZERO);
+        Ok(())
+    }
+
+    /// An unfinished line stays until it has waited for `patience`.
+    fn log(&self, unfinished: &mut UnfinishedLine, more: &[u8], patience: Duration) {
+        let UnfinishedLine { bytes, since } = unfinished;
         let before = bytes.len();
-        let available = rustix::io::ioctl_fionread(&self.receiver)?;
-        let mut more = vec![0; usize::try_from(available).map_err(io::Error::other)?];
-        let count = rustix::io::read(&self.receiver, &mut more[..])?;
-        bytes.extend_from_slice(&more[..count]);
+        bytes.extend_from_slice(more);
         let line_end = more.iter().rposition(|byte| *byte == b'\n');
         let mut whole = line_end.map_or(0, |end| before + end + 1);
         if before == 0 || whole > 0 {
@@ -209,7 +231,6 @@ impl Pipe {
             (Some(stream), lines) => self.sink.write(stream, lines),
             (None, lines) => self.sink.handle_events(lines),
         }
-        Ok(())
     }
 }
 

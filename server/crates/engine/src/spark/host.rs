@@ -393,7 +393,10 @@ async fn write_commands(mut write: OwnedWriteHalf, mut queue: mpsc::UnboundedRec
 /// `None` when the connection has ended.
 async fn next_event(lines: &mut Lines) -> Option<HostEvent> {
     loop {
-        match serde_json::from_str(&lines.next().await?.ok()?) {
+        let line = lines.next().await?;
+        let line =
+            line.inspect_err(|error| tracing::error!(%error, "the JVM's connection has failed"));
+        match serde_json::from_str(&line.ok()?) {
             Ok(event) => return Some(event),
             // The line may hold a secret.
             Err(error) => tracing::error!(kind = ?error.classify(), "cannot read the JVM's event"),

@@ -27,7 +27,7 @@ use tokio::net::unix::pipe;
 use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// How long the kill of the JVM waits, so that the driver can record the end: YARN and
 /// Kubernetes kill the whole container with the JVM.
@@ -38,6 +38,8 @@ const DRIVER_WAITS: Duration = Duration::from_secs(2);
 const JVM_EXITS_WITHIN: Duration = Duration::from_secs(1);
 /// The same once it has stopped Spark as it was asked to.
 const STOPPED_JVM_EXITS_WITHIN: Duration = Duration::from_secs(10);
+/// How long the output of a JVM that has exited may take to reach the driver.
+const LAST_OUTPUT_WITHIN: Duration = Duration::from_millis(500);
 
 /// What the JVM tells its sidecar.
 #[derive(Clone, Debug, clap::Args)]
@@ -92,10 +94,15 @@ pub async fn run(args: SidecarArgs) -> io::Result<()> {
         }
     };
     let mut was_attached = false;
+    // The relay ends first, with the JVM's last words, unless another process holds their pipe.
+    let jvm_gone = async {
+        jvm.exited().await;
+        sleep(LAST_OUTPUT_WITHIN).await;
+    };
     let end = tokio::select! {
         biased;
         _ = driver.wait() => End::Driver,
-        () = jvm.exited() => End::Jvm,
+        () = jvm_gone => End::Jvm,
         end = relay(&installed, &mut was_attached) => end.unwrap_or(End::StandIn),
     };
     if end == End::StandIn {

@@ -86,7 +86,7 @@ impl PythonJobs {
     ) -> JobEnd {
         let started = async {
             let mut process = self.take().await?;
-            let begun = process.begin(job, task, files).await;
+            let begun = process.begin(job, task, files);
             begun.map_err(|error| JobEnd::io("the job cannot be prepared", &error))?;
             Ok(process)
         };

@@ -7,11 +7,14 @@ use crate::keeper::protocol::{ANSWER_LINE_BYTES_MAX, Exit, Rung};
 use crate::keeper_client::ChildEvent;
 use crate::output::JobLog;
 use crate::paths::make_fifo;
+use crate::pipe::{self, KeepReading, READ_BYTES, take_available};
 use crate::spark::command::{Command, Fork, line};
 use crate::spark::host::Host;
+use bytes::Bytes;
 use doyen_auth::engine_user::{Access, share};
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
+use doyen_stores::logs::log::note;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::io;
 use std::path::Path;
@@ -20,26 +23,33 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe::{OpenOptions, Receiver, Sender};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio_stream::StreamExt;
-use tokio_util::codec::{FramedRead, LinesCodec};
-
-/// What a pipe holds.
-const PIPE_BYTES: usize = 64 * 1024;
 
 /// A process that attaches to the JVM and then waits for its job. Dropping it kills it.
 pub(super) struct PythonProcess {
     forked: Forked,
-    has_exited: bool,
+    state: State,
     pipes: Pipes,
     job: Option<(JobId, JobLog)>,
     gateway: OpenGateway,
 }
 
+enum State {
+    Running {
+        _events: KeepReading,
+    },
+    /// Its last events are passed on before its exit is.
+    Exited(Exit),
+    Gone,
+}
+
 /// Each is open for reading and writing, so that neither side has to wait for the other.
 struct Pipes {
     input: Sender,
+    /// It is written while the output is read: the process may print or die before it reads.
+    unsent: Bytes,
     output: Receiver,
-    events: FramedRead<Receiver, LinesCodec>,
-    buffer: Vec<u8>,
+    /// `None` after the last one.
+    events: Option<pipe::Lines>,
     folder: tempfile::TempDir,
 }
 
@@ -65,7 +75,8 @@ impl PythonProcess {
             let message = format!("cannot start a process for the job: {error:#}");
             crate::host_fault::error_or("doyen.DriverError", message, &*error)
         };
-        let pipes = Pipes::make(&launch.folder.jobs()).map_err(|e| refuse(e.into()))?;
+        let (pipes, keep_reading) =
+            Pipes::make(&launch.folder.jobs()).map_err(|e| refuse(e.into()))?;
         let output = pipes.folder.path().join("output");
         let address = host.open(number, &output).await?;
         let gateway = OpenGateway {
@@ -86,7 +97,9 @@ impl PythonProcess {
         };
         Ok(Self {
             forked: server.fork(&request).await.map_err(refuse)?,
-            has_exited: false,
+            state: State::Running {
+                _events: keep_reading,
+            },
             pipes,
             job: None,
             gateway,
@@ -94,31 +107,62 @@ impl PythonProcess {
     }
 
     pub(super) fn is_alive(&mut self) -> bool {
-        self.has_exited |= self.forked.exit.try_recv() != Err(TryRecvError::Empty);
-        !self.has_exited
+        if self.is_running() && self.forked.exit.try_recv() != Err(TryRecvError::Empty) {
+            self.state = State::Gone;
+        }
+        self.is_running()
     }
 
-    /// Gives the process its job.
-    pub(super) async fn begin(
+    const fn is_running(&self) -> bool {
+        matches!(self.state, State::Running { .. })
+    }
+
+    /// Gives the process its job, which it gets while it is followed.
+    pub(super) fn begin(
         &mut self,
         job: &JobId,
         task: &Command<'_>,
         files: &JobFiles,
     ) -> io::Result<()> {
         self.job = Some((job.clone(), files.open_log()?));
-        self.pipes.input.write_all(line(task).as_bytes()).await
+        self.pipes.unsent = line(task).into();
+        Ok(())
     }
 
-    fn log(&mut self, count: usize) {
-        if let (Some((_, log)), Some(bytes)) = (&mut self.job, self.pipes.buffer.get(..count)) {
+    fn log(&mut self, bytes: &[u8]) {
+        if let Some((_, log)) = &mut self.job {
             log.write(bytes);
         }
     }
 
     /// Logs what is in the pipe now, without waiting for more.
     pub(super) fn drain(&mut self) {
-        let read = rustix::io::read(&self.pipes.output, &mut self.pipes.buffer[..]);
-        self.log(read.unwrap_or(0));
+        match take_available(&self.pipes.output) {
+            Ok(bytes) => self.log(&bytes),
+            Err(error) => self.abandon(&error),
+        }
+    }
+
+    /// Without one of its pipes the process would wait for ever.
+    fn abandon(&mut self, error: &dyn std::error::Error) {
+        self.log(&note(&format!(
+            "a pipe of the Python process has failed: {error}"
+        )));
+        self.signal_group(Signal::KILL);
+        (self.pipes.unsent, self.pipes.events) = (Bytes::new(), None);
+    }
+
+    /// The event of its exit, once.
+    fn report_exit(&mut self) -> Option<ChildEvent> {
+        let State::Exited(exit) = std::mem::replace(&mut self.state, State::Gone) else {
+            return None;
+        };
+        self.drain();
+        let last_output = self.job.as_ref().map(|(_, log)| log.last());
+        Some(ChildEvent::Exited(Exit {
+            last_output: last_output.unwrap_or_default(),
+            ..exit
+        }))
     }
 
     /// Sends SIGINT to the process, and perhaps to those that it has started.
@@ -131,13 +175,13 @@ impl PythonProcess {
     }
 
     fn signal_alone(&self, signal: Signal) {
-        if let Some(pid) = Pid::from_raw(self.forked.pid).filter(|_| !self.has_exited) {
+        if let Some(pid) = Pid::from_raw(self.forked.pid).filter(|_| self.is_running()) {
             let _ = kill_process(pid, signal);
         }
     }
 
     fn signal_group(&self, signal: Signal) {
-        if let Some(pid) = Pid::from_raw(self.forked.pid).filter(|_| !self.has_exited) {
+        if let Some(pid) = Pid::from_raw(self.forked.pid).filter(|_| self.is_running()) {
             let _ = kill_process_group(pid, signal);
         }
     }
@@ -145,29 +189,42 @@ impl PythonProcess {
 
 impl JobProcess for PythonProcess {
     async fn next(&mut self) -> Option<ChildEvent> {
-        while !self.has_exited {
+        loop {
+            let is_running = self.is_running();
             let Pipes {
+                input,
+                unsent,
                 output,
                 events,
-                buffer,
                 ..
             } = &mut self.pipes;
+            let Some(events) = events else {
+                if is_running {
+                    self.state = State::Exited((&mut self.forked.exit).await.unwrap_or_default());
+                }
+                return self.report_exit();
+            };
+            let mut printed = Vec::with_capacity(READ_BYTES);
             tokio::select! {
                 biased;
-                Some(Ok(line)) = events.next() => return Some(ChildEvent::Line(line)),
-                exit = &mut self.forked.exit => {
-                    self.has_exited = true;
-                    self.drain();
-                    let last_output = self.job.as_ref().map(|(_, log)| log.last());
-                    return Some(ChildEvent::Exited(Exit {
-                        last_output: last_output.unwrap_or_default(),
-                        ..exit.unwrap_or_default()
-                    }));
+                event = events.next() => match event {
+                    Some(Ok(line)) => return Some(ChildEvent::Line(line)),
+                    Some(Err(error)) => self.abandon(&error),
+                    None => self.pipes.events = None,
+                },
+                exit = &mut self.forked.exit, if is_running => {
+                    // No status is known if the fork server has died.
+                    self.state = State::Exited(exit.unwrap_or_default());
                 }
-                Ok(count) = output.read(buffer) => self.log(count),
+                sent = input.write_buf(unsent), if !unsent.is_empty() => {
+                    sent.map_or_else(|error| self.abandon(&error), drop);
+                }
+                read = output.read_buf(&mut printed) => match read {
+                    Ok(_) => self.log(&printed),
+                    Err(error) => self.abandon(&error),
+                },
             }
         }
-        None
     }
 
     async fn signal(&self, rung: Rung) {
@@ -203,7 +260,7 @@ impl Drop for OpenGateway {
 }
 
 impl Pipes {
-    fn make(parent: &Path) -> io::Result<Self> {
+    fn make(parent: &Path) -> io::Result<(Self, KeepReading)> {
         let folder = tempfile::Builder::new()
             .prefix("pipes-")
             .tempdir_in(parent)?;
@@ -211,13 +268,14 @@ impl Pipes {
         let fifo = |name: &str| make_fifo(folder.path(), name);
         let mut options = OpenOptions::new();
         options.read_write(true);
-        let codec = LinesCodec::new_with_max_length(ANSWER_LINE_BYTES_MAX);
-        Ok(Self {
+        let (events, keep_reading) = pipe::chunks(options.open_receiver(fifo("events")?)?);
+        let pipes = Self {
             input: options.open_sender(fifo("input")?)?,
+            unsent: Bytes::new(),
             output: options.open_receiver(fifo("output")?)?,
-            events: FramedRead::new(options.open_receiver(fifo("events")?)?, codec),
-            buffer: vec![0; PIPE_BYTES],
+            events: Some(pipe::lines(events, ANSWER_LINE_BYTES_MAX)),
             folder,
-        })
+        };
+        Ok((pipes, keep_reading))
     }
 }

@@ -15,8 +15,6 @@ use tokio::time::{sleep, timeout};
 
 /// How long a cancelled statement may run on before its process is killed, as in Livy.
 const CANCEL_WITHIN: Duration = Duration::from_secs(30);
-/// A long statement does not fit into the pipe, and the write does not fail if the process has died.
-const READ_WITHIN: Duration = Duration::from_secs(120);
 /// How long a statement may take to notice that its Spark jobs were cancelled.
 const GRACE: Duration = Duration::from_millis(500);
 /// The code may catch an interrupt, and may also be cleaning up after one.
@@ -71,8 +69,7 @@ impl PythonSession {
         drop(self.wake);
         let process = self.idle.await.map_err(|error| lost(error.to_string()))?;
         let mut process = process.map_err(ended)?;
-        let begun = timeout(READ_WITHIN, process.begin(job, task, files)).await;
-        let begun = begun.map_err(|_| lost("its Python process reads no statement".to_owned()))?;
+        let begun = process.begin(job, task, files);
         begun.map_err(|error| lost(format!("a statement could not be prepared: {error}")))?;
         let overdue = async {
             raised(&mut kill).await;
