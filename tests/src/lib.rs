@@ -28,6 +28,7 @@ pub mod program;
 pub mod running;
 pub mod services;
 pub mod site;
+pub mod spin;
 pub mod task;
 pub mod wait;
 pub mod wheel;

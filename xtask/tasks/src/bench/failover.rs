@@ -4,7 +4,6 @@
 use super::disk::longest_sync_ms;
 use super::machine::Machine;
 use super::shared::{Beside, Ground, StoreKind, name};
-use super::spin::Spinners;
 use super::stats::{Times, rounded};
 use super::{bare, keep_logs, report, start_cluster_on, stop_cluster};
 use crate::say::{self, Step};
@@ -16,6 +15,7 @@ use doyen_tests::events::{Event, now_ms};
 use doyen_tests::hosts::Way;
 use doyen_tests::load::{Kind, Load, Plan, Sample, gap_ms, longest_silence_ms, millis, sum_up};
 use doyen_tests::running::Fault;
+use doyen_tests::spin::Spinners;
 use doyen_tests::wait;
 use serde_json::{Map, Value};
 use std::time::{Duration, Instant};

@@ -1,7 +1,6 @@
 //! `bench flap`: the machine is busy, nobody is broken: how often does the singleton move?
 
 use super::machine::Machine;
-use super::spin::Spinners;
 use super::stats::rounded;
 use super::{report, start_cluster, stop_cluster};
 use crate::say::{self, Step};
@@ -10,6 +9,7 @@ use anyhow::Result;
 use clap::Args;
 use doyen_tests::load::{Load, Plan, sum_up};
 use doyen_tests::procfs::MachineTicks;
+use doyen_tests::spin::Spinners;
 use serde_json::{Map, Value};
 use std::time::{Duration, Instant};
 

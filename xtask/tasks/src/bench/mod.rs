@@ -21,7 +21,6 @@ mod secure;
 mod shared;
 pub(crate) mod spare;
 pub(crate) mod spark;
-mod spin;
 pub(crate) mod sql;
 pub(crate) mod standby;
 mod stats;

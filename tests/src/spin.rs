@@ -4,11 +4,15 @@ use anyhow::Result;
 use std::process::{Child, Command, Stdio};
 
 /// Busy processes; dropping ends them.
-pub(super) struct Spinners(Vec<Child>);
+#[derive(Debug)]
+pub struct Spinners(Vec<Child>);
 
 impl Spinners {
     /// Starts so many.
-    pub(super) fn start(count: usize) -> Result<Self> {
+    ///
+    /// # Errors
+    /// There is no shell.
+    pub fn start(count: usize) -> Result<Self> {
         let mut spinners = Self(Vec::new());
         for _ in 0..count {
             let mut shell = Command::new("sh");
