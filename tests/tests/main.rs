@@ -61,6 +61,7 @@ mod spares;
 mod spark;
 mod store;
 mod strategies;
+mod streams;
 mod texts;
 mod tls;
 mod upgrade;

@@ -7,7 +7,7 @@ mod executors;
 mod launches;
 mod sessions;
 mod staging;
-mod stub;
+pub(crate) mod stub;
 pub(crate) mod support;
 
 use doyen_tests::api::Api;

@@ -14,15 +14,15 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 /// It ends when it is dropped.
-pub(super) struct Stub {
-    pub(super) address: SocketAddr,
+pub(crate) struct Stub {
+    pub(crate) address: SocketAddr,
     calls: Arc<Mutex<Vec<String>>>,
     task: JoinHandle<()>,
 }
 
 impl Stub {
     /// `answer` gives status and body. A call has the headers `authorization` and `content-type`.
-    pub(super) async fn start<Answer: Future<Output = (u16, Vec<u8>)> + Send + 'static>(
+    pub(crate) async fn start<Answer: Future<Output = (u16, Vec<u8>)> + Send + 'static>(
         answer: impl Fn(Call) -> Answer + Clone + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -60,7 +60,7 @@ impl Stub {
     }
 
     /// The path and the `Authorization` of each request so far.
-    pub(super) fn calls(&self) -> Vec<String> {
+    pub(crate) fn calls(&self) -> Vec<String> {
         self.calls.lock().unwrap().clone()
     }
 }

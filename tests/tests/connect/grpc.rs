@@ -12,11 +12,11 @@ use std::io;
 use std::net::SocketAddr;
 use tokio::net::TcpStream;
 
-pub(super) type Body = UnsyncBoxBody<Bytes, io::Error>;
+pub(crate) type Body = UnsyncBoxBody<Bytes, io::Error>;
 
 /// One connection, which closes when the last clone is dropped.
 #[derive(Clone)]
-pub(super) struct Channel {
+pub(crate) struct Channel {
     sender: SendRequest<Body>,
     headers: Vec<(&'static str, String)>,
 }
@@ -30,7 +30,7 @@ pub(super) struct Answer {
 }
 
 impl Channel {
-    pub(super) async fn open(gateway: SocketAddr) -> Self {
+    pub(crate) async fn open(gateway: SocketAddr) -> Self {
         let stream = TokioIo::new(TcpStream::connect(gateway).await.unwrap());
         let handshake = http2::handshake(TokioExecutor::new(), stream);
         let (sender, connection) = handshake.await.unwrap();
@@ -39,7 +39,7 @@ impl Channel {
         Self { sender, headers }
     }
 
-    pub(super) fn with(&self, name: &'static str, value: &str) -> Self {
+    pub(crate) fn with(&self, name: &'static str, value: &str) -> Self {
         let mut channel = self.clone();
         channel.headers.push((name, value.to_owned()));
         channel
@@ -49,7 +49,7 @@ impl Channel {
         self.with("authorization", &format!("Bearer {token}"))
     }
 
-    pub(super) async fn begin(&self, method: &str, body: Body) -> Response<Incoming> {
+    pub(crate) async fn begin(&self, method: &str, body: Body) -> Response<Incoming> {
         let uri = format!("http://localhost/spark.connect.SparkConnectService/{method}");
         let mut request = Request::post(uri).header("content-type", "application/grpc");
         for (name, value) in &self.headers {
@@ -102,7 +102,7 @@ impl Answer {
     }
 }
 
-pub(super) fn framed(content: &[u8]) -> Vec<u8> {
+pub(crate) fn framed(content: &[u8]) -> Vec<u8> {
     let length = u32::try_from(content.len()).unwrap();
     [&[0], &length.to_be_bytes()[..], content].concat()
 }

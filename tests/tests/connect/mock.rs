@@ -45,7 +45,7 @@ pub(crate) fn with_submit(folder: &Path, servers: usize, submit: &str) -> Option
 
 /// It echoes a request, unless its session is `endless`, `slow`, `half` or `reset`.
 #[derive(Default)]
-pub(super) struct Service {
+pub(crate) struct Service {
     /// The headers of each call whose request was complete.
     pub(super) calls: Mutex<Vec<HeaderMap>>,
     /// The bytes that `endless` has produced.
@@ -55,7 +55,7 @@ pub(super) struct Service {
 
 impl Service {
     /// Returns it with its port.
-    pub(super) async fn start() -> (Arc<Self>, String) {
+    pub(crate) async fn start() -> (Arc<Self>, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port().to_string();
         let service = Arc::new(Self::default());

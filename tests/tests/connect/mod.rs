@@ -1,7 +1,7 @@
 //! The Spark Connect gateway: with a mock in place of Spark, and with Spark's own clients.
 
 mod gateway;
-mod grpc;
+pub(crate) mod grpc;
 pub(crate) mod mock;
 mod spark;
 

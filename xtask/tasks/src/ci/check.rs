@@ -11,7 +11,7 @@ use clap::Args;
 use doyen_tests::needs::Need;
 
 /// The whole-program tests that it runs.
-const MODULES: [&str; 3] = ["basics::", "doors::", "failover::"];
+const MODULES: [&str; 4] = ["basics::", "doors::", "failover::", "streams::"];
 
 /// The one test program of a crate that it leaves to `ci`: it runs hundreds of whole simulations.
 const SIMULATIONS: &str = "doyen-sim::sim";
@@ -26,7 +26,7 @@ pub(crate) struct Options {
 /// Whether `check` runs this test. `ci --after-check` runs exactly the others.
 pub(super) fn includes(test: &Test) -> bool {
     match test.is_whole_program() {
-        true => MODULES.iter().any(|module| test.name.starts_with(module)),
+        true => MODULES.iter().any(|module| test.name.starts_with(module)) && !test.is_heavy(),
         false => test.needs.is_empty() && test.binary != SIMULATIONS,
     }
 }
