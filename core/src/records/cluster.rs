@@ -4,6 +4,7 @@ use crate::identity::{ClusterId, Identity};
 use crate::records::Rest;
 use crate::records::extension::Extension;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -106,15 +107,24 @@ pub struct ClusterRecord {
     /// The current roster.
     pub roster: Roster,
     /// What a newer release added.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "super::decoders::cluster")]
     pub rest: Rest,
 }
 
 /// The ids that the site had before its last repairs, the latest first (F11).
-const FORMER: Extension<Vec<ClusterId>> = Extension::new("former");
+pub(super) const FORMER: Extension<Vec<ClusterId>> = Extension::new("former");
 const FORMER_MAX: usize = 8;
 
 impl ClusterRecord {
+    /// For a backup or a repair: the record without its damaged extensions, if it has no other damage.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn salvage(text: &str) -> Option<Self> {
+        let mut fields: Rest = serde_json::from_str(text).ok()?;
+        fields.retain(|name, value| super::decoders::cluster(json!({ name: value })).is_ok());
+        Self::deserialize(json!(fields)).ok()
+    }
+
     pub(crate) fn former(&self) -> Vec<ClusterId> {
         FORMER.get(&self.rest).unwrap_or_default()
     }

@@ -1,10 +1,15 @@
 //! Decodes the `rest` of each record that has [extensions](super::extension), and checks them.
 
 use super::{
-    Rest, call, callback, context, drain, exit_code, expired, grants, history, imported, ownership,
-    placement, restart, spare,
+    Rest, call, callback, cluster, context, drain, exit_code, expired, grants, history, imported,
+    ownership, placement, restart, spare,
 };
 use serde::{Deserialize, Deserializer};
+
+pub(super) fn cluster<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
+    let rest = Rest::deserialize(fields)?;
+    cluster::FORMER.check(&rest).map(|()| rest)
+}
 
 pub(super) fn binary<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
     let rest = Rest::deserialize(fields)?;

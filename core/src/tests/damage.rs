@@ -232,6 +232,19 @@ fn f11_a_server_that_starts_during_a_repair_waits_for_its_end() {
 }
 
 #[test]
+fn w7_a_damaged_list_of_former_clusters_is_reported() {
+    let mut world = World::member(1, &[1], 1);
+    let whole: ClusterRecord = world.get(&cluster_key()).unwrap().value;
+    let mut damaged = serde_json::json!(whole);
+    damaged["former"] = 1.into();
+    let text = damaged.to_string();
+    world.other(|other| other.put_any(cluster_key(), text.as_str().into()));
+    let next = world.restarted_on(world.store.clone());
+    next.assert_waits_with("`cluster` cannot be read");
+    assert_eq!(ClusterRecord::salvage(&text), Some(whole));
+}
+
+#[test]
 fn f9_a_server_that_returns_late_does_not_seal_a_cluster_that_has_moved_on() {
     let (world, copy) = ahead_of_copy(&layout().split());
     world

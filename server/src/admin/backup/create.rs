@@ -45,7 +45,8 @@ struct Backup<'a, W: Write> {
 
 /// Writes a backup of a site and its token file.
 pub(crate) fn create(site: &Site, tokens: Option<&[u8]>, output: impl Write) -> Result<Summary> {
-    let (cluster, created) = cluster(site)?;
+    let mut problems = Problems::default();
+    let (cluster, created) = cluster(site, &mut problems)?;
     let header = Header {
         release: env!("CARGO_PKG_VERSION").to_owned(),
         created,
@@ -59,7 +60,7 @@ pub(crate) fn create(site: &Site, tokens: Option<&[u8]>, output: impl Write) -> 
         writer: Writer::new(output, &header).map_err(unwritten)?,
         tally: Tally::new(header, "backing up"),
         copied: BTreeSet::new(),
-        problems: Problems::default(),
+        problems,
     };
     let layout = backup.layout.clone();
     site.walk_cluster(&layout, |key, stored| backup.copy_record(key, stored))?;
@@ -70,13 +71,13 @@ pub(crate) fn create(site: &Site, tokens: Option<&[u8]>, output: impl Write) -> 
     if let Some(tokens) = tokens {
         backup.copy_tokens(tokens)?;
     }
-    if self::cluster(site)?.0.id != cluster.id {
+    if self::cluster(site, &mut Problems::default())?.0.id != cluster.id {
         bail!("the store's data was replaced during the backup; run it again");
     }
     backup.finish()
 }
 
-fn cluster(site: &Site) -> Result<(ClusterRecord, Stamp)> {
+fn cluster(site: &Site, problems: &mut Problems) -> Result<(ClusterRecord, Stamp)> {
     let found = site.read([cluster_key()])?;
     if let Some(marker) = Marker::of(&found) {
         bail!(marker.unfinished());
@@ -87,8 +88,12 @@ fn cluster(site: &Site) -> Result<(ClusterRecord, Stamp)> {
             site.store_kind()
         )
     })?;
-    let cluster = stored.value.read();
-    let cluster = cluster.map_err(|_| anyhow!("the record `cluster` of the store is damaged"))?;
+    let cluster = ClusterRecord::salvage(&stored.value).ok_or_else(|| {
+        anyhow!("the record `cluster` of the store is damaged; run `doyen repair`")
+    })?;
+    if stored.value.read::<ClusterRecord>().is_err() {
+        problems.add("left out a damaged field of the record `cluster`; run `doyen repair`");
+    }
     Ok((cluster, found.stamp))
 }
 

@@ -105,14 +105,18 @@ pub(crate) fn repair(site: &Site, options: &RepairOptions) -> Result<Repaired> {
 
 /// Chooses the cluster to repair, or says why there is none.
 fn plan(site: &Site, found: &Snapshot, options: &RepairOptions) -> Result<Repairing> {
-    let record = found.records.get(&cluster_key());
-    let record = record.and_then(|stored| stored.value.read::<ClusterRecord>().ok());
+    let stored = found.records.get(&cluster_key());
+    let is_damaged = stored.is_some_and(|stored| stored.value.read::<ClusterRecord>().is_err());
+    let record = stored.and_then(|stored| ClusterRecord::salvage(&stored.value));
     let (current, fields) = record.map(|record| (record.id, record.rest)).unzip();
     let from = match (&options.cluster, &current) {
         (None, Some(current)) => current.clone(),
         (wanted, _) => choose(site, wanted.as_ref())?,
     };
-    if let Some(id) = current.as_ref().filter(|_| !options.is_forced) {
+    if let Some(id) = current
+        .as_ref()
+        .filter(|_| !options.is_forced && !is_damaged)
+    {
         let own = Layout::new(id).own().map(Key::clone);
         if own.len() == site.read(own)?.records.len() {
             bail!(
@@ -127,7 +131,7 @@ fn plan(site: &Site, found: &Snapshot, options: &RepairOptions) -> Result<Repair
         from,
         fields: fields.unwrap_or_default(),
         is_copied: false,
-        problems: Vec::new(),
+        problems: Vec::from_iter(is_damaged.then(|| "the record `cluster` was damaged".to_owned())),
     })
 }
 
@@ -158,7 +162,7 @@ fn copy(target: &mut Target<'_>, plan: &mut Repairing, options: &RepairOptions) 
     let (site, old, fenced) = (target.site, Layout::new(from), Instant::now());
     target.delete_below(Layout::new(&target.id).root())?;
     let (survey, problems) = survey(site, &old)?;
-    plan.problems = problems;
+    plan.problems.extend(problems);
     let (contents, unreadable) = (survey.contents(), survey.unreadable().to_vec());
     let mut restoration = Restoration::new(survey, from, target.now, &target.id, target.now)
         .with(options.contexts, options.callbacks)

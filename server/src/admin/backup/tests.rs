@@ -453,6 +453,34 @@ fn a_repair_keeps_a_record_that_it_cannot_read_and_names_the_old_cluster() {
 }
 
 #[test]
+fn a_damaged_cluster_record_is_backed_up_and_repaired() {
+    let world = World::new();
+    repaired(&world).unwrap();
+    let cluster = world.cluster().unwrap();
+    let mut damaged = json!(cluster);
+    damaged["former"] = json!(1);
+    world.commit(|empty| empty.put_any(cluster_key(), encode(&damaged)));
+    assert_eq!(world.cluster(), None);
+
+    let ((file, summary), restored) = (backup_of(&world.site()), World::default());
+    assert!(summary.problems[0].contains("damaged field of the record `cluster`"));
+    restore_from(&restored.site(), &file, &file).unwrap();
+    let problems = repaired(&world).unwrap().problems;
+    assert_eq!(problems[0], "the record `cluster` was damaged");
+    assert_eq!(world.cluster().unwrap().rest["former"], json!([cluster.id]));
+    for world in [&world, &restored] {
+        assert_eq!(world.cluster().unwrap().rest["later"], 7);
+        assert!(world.records().contains_key("data/1"));
+    }
+
+    world.commit(|empty| empty.put_any(cluster_key(), "{".into()));
+    let refusal = create(&world.site(), None, Vec::<u8>::new()).err().unwrap();
+    assert!(refusal.to_string().contains("doyen repair"));
+    repaired(&world).unwrap();
+    assert!(world.records().contains_key("data/1"));
+}
+
+#[test]
 fn without_the_cluster_record_a_repair_does_not_guess_among_clusters() {
     let world = World::new();
     let other = Layout::new(&ClusterId::new("other")).pulse();
