@@ -49,8 +49,8 @@ impl Principal for SessionLogin {
     }
 }
 
-fn login(record: &ObjectRecord) -> Option<SessionLogin> {
-    SessionLogin::deserialize(record.details.get("login")?).ok()
+fn login(record: &ObjectRecord) -> Option<Result<SessionLogin, serde_json::Error>> {
+    record.details.get("login").map(SessionLogin::deserialize)
 }
 
 /// The grants that the session depends on.
@@ -60,8 +60,11 @@ pub(super) fn grants_key(layout: &Layout, record: &ObjectRecord) -> Option<Key> 
 
 pub(super) fn is_revoked(scene: &Scene, layout: &Layout) -> bool {
     let record = &scene.object.value;
-    let Some(login) = login(record) else {
-        return false;
+    let login = match login(record) {
+        None => return false,
+        Some(Ok(login)) => login,
+        // A damaged login has no right.
+        Some(Err(_)) => return true,
     };
     let key = layout.context_grants(&record.context);
     match scene.get::<ContextGrants>(&key, "a context's grants") {

@@ -412,6 +412,21 @@ fn a_session_ends_when_its_last_right_to_use_the_context_is_revoked() {
 }
 
 #[test]
+fn a_session_with_a_damaged_login_ends() {
+    let mut site = Site::new();
+    let id = site.session(Timeouts::default());
+    site.post(id).unwrap();
+    site.reconcile(1);
+    let mut session = site.object(id).unwrap();
+    session.details = json!({"login": {"user": 1}});
+    let key = site.layout.livy_object(id);
+    let version = site.store.get(&key).unwrap().version;
+    site.commit(|transaction, _| transaction.put(key, encode(&session), version));
+    site.reconcile(1);
+    assert!(site.object(id).unwrap().end.is_some());
+}
+
+#[test]
 fn a_report_has_the_context_of_its_session() {
     let mut site = Site::new();
     let id = site.session(Timeouts::default());
