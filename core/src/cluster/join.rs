@@ -19,8 +19,8 @@ use crate::records::layout::{Layout, cluster_key};
 use crate::records::singleton::{
     ChallengeRecord, Epoch, PulseRecord, SingletonRecord, SplitRecord,
 };
-use crate::store::encode;
 use crate::store::health::RESTARTS_MAX;
+use crate::store::own::encode;
 use crate::store::transaction::CommitOutcome;
 use crate::time::Time;
 use crate::wire::{Message, NackReason};

@@ -16,8 +16,9 @@ use crate::records::singleton::{
 use crate::store::content::{Content, Record};
 use crate::store::health::Health;
 use crate::store::key::Key;
+use crate::store::own::encode;
 use crate::store::transaction::{Query, Snapshot, Stored, Transaction, TransactionId, Version};
-use crate::store::{Versioned, decode, encode};
+use crate::store::{Versioned, decode};
 use crate::time::Time;
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -7,8 +7,9 @@ use crate::records::drain::{Drain, DrainsRecord};
 use crate::records::layout::Layout;
 use crate::store::key::Key;
 use crate::store::model::over_bounds;
+use crate::store::own::encode;
 use crate::store::transaction::{CommitOutcome, Query, Snapshot, Transaction, TransactionId};
-use crate::store::{RecordError, decode, encode};
+use crate::store::{RecordError, decode};
 use std::convert::Infallible;
 use std::time::Duration;
 

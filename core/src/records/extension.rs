@@ -2,12 +2,14 @@
 //!
 //! They are checked when the record is decoded: a damaged one makes the whole record unreadable, as a
 //! damaged field of the struct does. So in a decoded record, an [`Extension`] is valid or absent.
-//! Each must be listed in its record's function in [`super::decoders`].
+//! Each must be listed in its record's function in [`super::decoders`]; `core/tests/extensions.rs`
+//! finds one that is not.
 //!
 //! The decoded value cannot be kept in the record: `rest` is a public map of JSON, which users build
 //! and change. Code that needs a field often keeps its value, as the supervisor does for ready spares.
 
 use super::Rest;
+use crate::store::content::unstorable;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, Error};
 use serde_json::Value;
@@ -54,14 +56,45 @@ impl<T: Serialize + DeserializeOwned> Extension<T> {
     }
 
     /// Members that a newer release added to an object stay (W7).
+    ///
+    /// # Panics
+    /// If the record would be unreadable.
     pub(super) fn set(&self, rest: &mut Rest, value: &T) {
-        // Plain structures with text keys, for which serde_json cannot fail.
-        let value = serde_json::to_value(value).unwrap_or_default();
+        let value = serde_json::to_value(value).unwrap_or_else(|error| unstorable::<T>(&error));
         match (rest.get_mut(self.0), value) {
             (Some(Value::Object(old)), Value::Object(new)) => old.extend(new),
             (_, value) => {
                 rest.insert(self.0.to_owned(), value);
             }
         }
+        if let Err(error) = self.decode(rest) {
+            unstorable::<T>(&error);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde::Deserialize;
+    use std::collections::BTreeMap;
+
+    #[test]
+    #[should_panic(expected = "key must be a string")]
+    fn what_json_cannot_hold_panics() {
+        Extension::new("a").set(&mut Rest::new(), &BTreeMap::from([((1_u8, 2_u8), 3_u8)]));
+    }
+
+    #[test]
+    #[should_panic(expected = "cannot be stored")]
+    fn an_unreadable_merge_panics() {
+        #[derive(Serialize, Deserialize)]
+        enum Either {
+            Left(u8),
+            Right(u8),
+        }
+        let (field, mut rest) = (Extension::new("a"), Rest::new());
+        field.set(&mut rest, &Either::Left(1));
+        field.set(&mut rest, &Either::Right(1));
     }
 }

@@ -15,16 +15,26 @@ impl<T: Serialize + for<'de> Deserialize<'de> + Clone + Send + Sync + 'static> R
 /// The content of a record: a JSON text, shared by the transaction that writes it, the store and
 /// its readers.
 ///
-/// Within one process it also keeps the original value, so a writer need not parse its own writes,
-/// and a simulation need not parse any. Two contents are equal when their texts are.
+/// A reader gets what the text holds, in a simulation as from a real store. Two contents are equal
+/// when their texts are.
 #[derive(Clone, Deserialize)]
 #[serde(from = "String")]
 pub struct Content(Arc<Inner>);
 
 struct Inner {
     text: String,
-    /// The value that the text was serialised from; `None` if the text came from outside.
-    made_of: Option<Box<dyn Any + Send + Sync>>,
+    origin: Origin,
+}
+
+/// The value that a text was serialised from.
+enum Origin {
+    /// The text came from outside.
+    Unknown,
+    /// The text may have lost a part of it.
+    Checked(Box<dyn Any + Send + Sync>),
+    /// One of Doyen's own records, which readers copy instead of parsing. The simulator's oracles
+    /// compare it with its text.
+    Own(Box<dyn Any + Send + Sync>),
 }
 
 // The contents are immutable.
@@ -32,12 +42,41 @@ impl RefUnwindSafe for Inner {}
 
 impl Content {
     /// Serialises a value.
+    ///
+    /// # Panics
+    /// If [`Self::try_of`] fails.
     #[must_use]
+    #[track_caller]
     pub fn of<T: Record>(value: &T) -> Self {
-        // Records are plain structures with text keys, for which serde_json cannot fail.
-        let text = serde_json::to_string(value).unwrap_or_default();
-        let made_of = Some(Box::new(value.clone()) as Box<dyn Any + Send + Sync>);
-        Self(Arc::new(Inner { text, made_of }))
+        match Self::try_of(value) {
+            Ok(content) => content,
+            Err(error) => unstorable::<T>(&error),
+        }
+    }
+
+    /// Serialises a value, and checks that its text can be read again.
+    ///
+    /// # Errors
+    /// JSON cannot hold the value, such as a map with tuples as keys. Or its text is not a `T`, such
+    /// as the `null` that stands for a NaN.
+    pub fn try_of<T: Record>(value: &T) -> Result<Self, serde_json::Error> {
+        let text = serde_json::to_string(value)?;
+        if let Err(error) = serde_json::from_str::<T>(&text) {
+            let reason = format_args!("its JSON does not read back: {error}");
+            return Err(serde::ser::Error::custom(reason));
+        }
+        let origin = Origin::Checked(Box::new(value.clone()));
+        Ok(Self(Arc::new(Inner { text, origin })))
+    }
+
+    #[track_caller]
+    pub(crate) fn of_own<T: Record>(record: &T) -> Self {
+        let text = match serde_json::to_string(record) {
+            Ok(text) => text,
+            Err(error) => unstorable::<T>(&error),
+        };
+        let origin = Origin::Own(Box::new(record.clone()));
+        Self(Arc::new(Inner { text, origin }))
     }
 
     /// Its text.
@@ -46,15 +85,17 @@ impl Content {
         &self.0.text
     }
 
-    /// The value, parsed from the text unless the original is at hand.
+    /// The value that the text holds.
     ///
     /// # Errors
     /// The parser's error, if the text is not a `T`.
     pub fn read<T: Record>(&self) -> Result<T, serde_json::Error> {
-        match self.made_of::<T>() {
-            Some(value) => Ok(value.clone()),
-            None => serde_json::from_str(self),
+        if let Origin::Own(record) = &self.0.origin
+            && let Some(record) = record.downcast_ref::<T>()
+        {
+            return Ok(record.clone());
         }
+        serde_json::from_str(self)
     }
 
     /// Whether `value` equals the original value, if that is known. A difference shows that the
@@ -65,8 +106,20 @@ impl Content {
     }
 
     fn made_of<T: 'static>(&self) -> Option<&T> {
-        self.0.made_of.as_ref()?.downcast_ref()
+        match &self.0.origin {
+            Origin::Unknown => None,
+            Origin::Checked(value) | Origin::Own(value) => value.downcast_ref(),
+        }
     }
+}
+
+#[track_caller]
+pub(crate) fn unstorable<T>(error: &serde_json::Error) -> ! {
+    panic!(
+        "a `{}` cannot be stored as a record: {error}. Use texts or integers as the keys of maps, \
+         finite numbers, and a type that deserialises what it serialises",
+        std::any::type_name::<T>()
+    )
 }
 
 impl Deref for Content {
@@ -79,8 +132,8 @@ impl Deref for Content {
 
 impl From<String> for Content {
     fn from(text: String) -> Self {
-        let made_of = None;
-        Self(Arc::new(Inner { text, made_of }))
+        let origin = Origin::Unknown;
+        Self(Arc::new(Inner { text, origin }))
     }
 }
 
@@ -139,6 +192,7 @@ impl fmt::Debug for Content {
 mod tests {
     use super::*;
     use crate::records::singleton::{Epoch, PulseRecord};
+    use std::collections::BTreeMap;
 
     #[test]
     fn it_says_the_same_to_who_made_it_and_to_who_read_its_text() {
@@ -159,5 +213,31 @@ mod tests {
         let made = Content::of(&"x".to_owned());
         assert_eq!(made.read::<serde_json::Value>().unwrap(), "x");
         assert!(made.read::<PulseRecord>().is_err());
+    }
+
+    #[test]
+    #[should_panic(expected = "cannot be stored as a record: key must be a string")]
+    fn what_json_cannot_hold_panics() {
+        let _ = Content::of(&BTreeMap::from([((1_u32, 2_u32), 3_u64)]));
+    }
+
+    #[test]
+    fn what_does_not_read_back_is_refused() {
+        #[derive(Clone, Serialize, Deserialize)]
+        struct Sparse {
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            items: Vec<u8>,
+        }
+        Content::try_of(&Sparse { items: vec![1] }).unwrap();
+        let error = Content::try_of(&Sparse { items: Vec::new() }).unwrap_err();
+        assert!(error.to_string().contains("read back: missing field"));
+    }
+
+    #[test]
+    fn a_reader_gets_what_the_text_holds() {
+        let content = Content::of(&Some(None::<u8>));
+        let read = content.read::<Option<Option<u8>>>().unwrap();
+        assert_eq!(read, None);
+        assert!(!content.means(&read));
     }
 }

@@ -5,6 +5,7 @@ pub mod content;
 pub(crate) mod health;
 pub mod key;
 pub mod model;
+pub(crate) mod own;
 pub mod transaction;
 
 use content::{Content, Record};
@@ -73,7 +74,11 @@ pub fn decode<T: Record>(
 }
 
 /// Serialises a record.
+///
+/// # Panics
+/// If JSON cannot hold it, or it does not read back. [`Content::try_of`] returns that as an error.
 #[must_use]
+#[track_caller]
 pub fn encode<T: Record>(record: &T) -> Content {
     Content::of(record)
 }

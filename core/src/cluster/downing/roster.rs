@@ -13,7 +13,7 @@ use crate::planted::planted;
 use crate::records::cluster::Roster;
 use crate::records::layout::cluster_key;
 use crate::records::singleton::{SingletonRecord, SplitRecord};
-use crate::store::encode;
+use crate::store::own::encode;
 use crate::store::transaction::{CommitOutcome, Transaction, Version};
 use crate::time::Time;
 use std::collections::BTreeSet;

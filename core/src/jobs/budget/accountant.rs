@@ -18,8 +18,8 @@ use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
 use crate::records::restore::{last_written, transaction_id};
 use crate::splitmix::SplitMix64;
-use crate::store::encode;
 use crate::store::key::Key;
+use crate::store::own::encode;
 use crate::store::transaction::{
     Change, CommitOutcome, Query, ReadOutcome, Snapshot, Stored, Transaction, TransactionId,
 };

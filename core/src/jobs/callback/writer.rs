@@ -7,8 +7,8 @@ use crate::planted::planted;
 use crate::records::callback::CallbackRecord;
 use crate::records::job::JobError;
 use crate::records::layout::Layout;
-use crate::store::encode;
 use crate::store::key::Key;
+use crate::store::own::encode;
 use crate::store::transaction::{CommitOutcome, Transaction, TransactionId, Version};
 use std::time::Duration;
 

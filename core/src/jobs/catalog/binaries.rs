@@ -7,8 +7,9 @@ use crate::records::job::{
     BINARY_VERSIONS_MAX, BinaryRecord, BinaryType, BinaryVersion, JobRecord,
 };
 use crate::records::layout::Layout;
+use crate::store::decode;
+use crate::store::own::encode;
 use crate::store::transaction::{Query, Snapshot, Transaction, Version};
-use crate::store::{decode, encode};
 use crate::time::Stamp;
 
 /// The page sizes for contexts, and for the jobs of each context.

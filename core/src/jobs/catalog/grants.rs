@@ -12,8 +12,9 @@ use crate::records::job::BinaryRecord;
 use crate::records::layout::Layout;
 use crate::store::content::Record;
 use crate::store::key::Key;
+use crate::store::own::encode;
 use crate::store::transaction::{Query, Snapshot, Transaction};
-use crate::store::{Versioned, decode, encode};
+use crate::store::{Versioned, decode};
 use crate::time::Stamp;
 
 /// An object that can be shared.

@@ -11,9 +11,10 @@ use crate::records::job::{BinaryRecord, BinaryVersion};
 use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
 use crate::records::ownership::UploadPolicy;
+use crate::store::decode;
 use crate::store::key::Key;
+use crate::store::own::encode;
 use crate::store::transaction::{Query, Snapshot, Stored, Transaction, Version};
-use crate::store::{decode, encode};
 
 /// A user who changes a binary, on a server with this policy.
 #[derive(Debug)]

@@ -3,8 +3,9 @@
 use super::{ChangeError, Changed, Decide, Decision, Edit};
 use crate::records::layout::Layout;
 use crate::records::uploads::UploadsRecord;
+use crate::store::decode;
+use crate::store::own::encode;
 use crate::store::transaction::{Query, Snapshot, Transaction};
-use crate::store::{decode, encode};
 use crate::time::Stamp;
 
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use crate::load::Access;
 use crate::planted::planted;
 use crate::records::job::{JobError, JobRecord, JobState, Payload};
 use crate::records::long_lived::create_final;
-use crate::store::encode;
 use crate::store::model::over_bounds;
+use crate::store::own::encode;
 use crate::store::transaction::{CommitOutcome, Transaction, Version};
 
 /// The index of the deletion of `job-context` in the transaction that ends a job.

@@ -9,8 +9,9 @@ use crate::planted::planted;
 use crate::records::context::{DriverPhase, LifeRecord};
 use crate::records::host_fault::JobFault;
 use crate::records::restart::Lease;
+use crate::store::Versioned;
+use crate::store::own::encode;
 use crate::store::transaction::{CommitOutcome, TransactionId, Version};
-use crate::store::{Versioned, encode};
 use crate::time::Time;
 use std::time::Duration;
 

@@ -17,8 +17,9 @@ use crate::records::context::{
 };
 use crate::records::restart::Lease;
 use crate::store::key::Key;
+use crate::store::own::encode;
 use crate::store::transaction::{CommitOutcome, Snapshot, Version};
-use crate::store::{RecordError, Versioned, encode};
+use crate::store::{RecordError, Versioned};
 use crate::time::Time;
 
 /// The ownership of the context, as a read shows it.

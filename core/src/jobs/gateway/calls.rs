@@ -8,8 +8,9 @@ use crate::output::Answer;
 use crate::planted::planted;
 use crate::records::call::{CallOutcome, CallRecord, CallState, KeyObject, KeyRecord};
 use crate::records::layout::Layout;
+use crate::store::Versioned;
+use crate::store::own::encode;
 use crate::store::transaction::{CommitOutcome, Query, Snapshot, Transaction, Version};
-use crate::store::{Versioned, encode};
 use crate::time::Time;
 use crate::wire::Message;
 

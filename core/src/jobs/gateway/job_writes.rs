@@ -10,7 +10,7 @@ use crate::output::Answer;
 use crate::records::call::KeyObject;
 use crate::records::job::{JobContextRecord, JobRecord};
 use crate::records::layout::Layout;
-use crate::store::encode;
+use crate::store::own::encode;
 use crate::store::transaction::{Transaction, Version};
 use crate::wire::Message;
 

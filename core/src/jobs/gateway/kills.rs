@@ -8,8 +8,8 @@ use crate::output::Answer;
 use crate::planted::planted;
 use crate::records::job::{JobContextRecord, JobRecord, JobState};
 use crate::records::layout::Layout;
-use crate::store::encode;
 use crate::store::key::Key;
+use crate::store::own::encode;
 use crate::store::transaction::{CommitOutcome, Snapshot};
 
 /// A request to kill a job.

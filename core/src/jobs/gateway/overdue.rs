@@ -9,9 +9,10 @@ use crate::planted::planted;
 use crate::records::context::{ContextRecord, ContextState, LifeRecord, OwnerRecord};
 use crate::records::job::JobRecord;
 use crate::records::layout::Layout;
+use crate::store::Versioned;
 use crate::store::key::Key;
+use crate::store::own::encode;
 use crate::store::transaction::{Snapshot, Transaction};
-use crate::store::{Versioned, encode};
 
 /// The write that gives the client a definite answer.
 pub(super) enum Settlement {

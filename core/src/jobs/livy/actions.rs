@@ -8,7 +8,7 @@ use super::writer::Writer;
 use crate::planted::planted;
 use crate::records::layout::Layout;
 use crate::records::livy::{End, Kind, NUMBER_MAX, ObjectId, ObjectRecord, Outcome, PlannedJob};
-use crate::store::encode;
+use crate::store::own::encode;
 use crate::store::transaction::{Query, Snapshot};
 use std::ops::Range;
 use std::time::Duration;

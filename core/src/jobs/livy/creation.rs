@@ -13,7 +13,7 @@ use crate::records::layout::Layout;
 use crate::records::livy::{
     CounterRecord, Kind, NUMBER_MAX, NumberRecord, ObjectRecord, PlannedJob, Statements, Timeouts,
 };
-use crate::store::encode;
+use crate::store::own::encode;
 use crate::store::transaction::{Query, Snapshot};
 use crate::time::Stamp;
 

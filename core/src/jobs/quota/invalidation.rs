@@ -3,8 +3,8 @@
 
 use crate::records::layout::Layout;
 use crate::records::quota::{QuotaRecord, Resource};
-use crate::store::encode;
 use crate::store::key::Key;
+use crate::store::own::encode;
 use crate::store::transaction::{Query, Snapshot, Transaction, TransactionId};
 
 /// A record with a full index has tens of kilobytes.

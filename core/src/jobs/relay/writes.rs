@@ -191,7 +191,7 @@ fn status(scope: &Scope, operation: &Operation) -> Result<(), Denial> {
         DriverPhase::Ended { error, .. } => error.as_ref(),
         DriverPhase::Silent | DriverPhase::Starting | DriverPhase::Ready { .. } => None,
     };
-    let error_bytes = error.map_or(0, |error| Content::of(error).len());
+    let error_bytes = error.map_or(0, |error| Content::of_own(error).len());
     let is_small = value.len() <= STATUS_BYTES_MAX + error_bytes && error.is_none_or(is_cut);
     require(is_small, key, "it is too large")?;
     let lease = life.lease().map(|lease| lease.duration());

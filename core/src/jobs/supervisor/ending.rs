@@ -16,8 +16,9 @@ use crate::records::layout::Layout;
 use crate::records::long_lived::create_final;
 use crate::store::key::Key;
 use crate::store::model::over_bounds;
+use crate::store::own::encode;
 use crate::store::transaction::{Operation, Query, ReadOutcome, Snapshot, Transaction, Version};
-use crate::store::{RecordError, Versioned, decode, encode};
+use crate::store::{RecordError, Versioned, decode};
 use std::sync::Arc;
 
 /// The most jobs that one transaction ends, if they fit into it (W6).

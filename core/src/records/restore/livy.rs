@@ -6,8 +6,8 @@ use crate::identity::ContextId;
 use crate::records::layout::Layout;
 use crate::records::livy::{CounterRecord, End, Kind, NumberRecord, ObjectRecord, Outcome};
 use crate::store::content::Content;
-use crate::store::encode;
 use crate::store::key::Key;
+use crate::store::own::encode;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The numbers that a restore skips.

@@ -20,8 +20,8 @@ use crate::records::singleton::{
     ChallengeRecord, Epoch, PulseRecord, SingletonRecord, SplitRecord,
 };
 use crate::store::content::{Content, Record};
-use crate::store::encode;
 use crate::store::key::Key;
+use crate::store::own::encode;
 use crate::store::transaction::{Operation, TRANSACTION_BYTES_MAX, Transaction, TransactionId};
 use crate::time::Stamp;
 use serde_json::Value;

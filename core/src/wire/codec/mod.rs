@@ -154,7 +154,9 @@ pub fn encode_message(message: &Message) -> Vec<u8> {
         .encode_to_vec(),
         Message::DriverHeard { sequence, servers } => encode_driver_heard(*sequence, servers),
         Message::DriverSeen { driver } => frames::DriverSeen { driver: driver.0 }.encode_to_vec(),
-        Message::Placement(placement) => serde_json::to_vec(placement).unwrap_or_default(),
+        Message::Placement(placement) => {
+            serde_json::to_vec(placement).expect("a placement has only texts as keys")
+        }
     };
     let kind = kind_of(message);
     frames::Envelope { kind, body }.encode_to_vec()

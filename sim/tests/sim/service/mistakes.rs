@@ -8,6 +8,7 @@ use doyen_core::store::{encode, key::Key};
 use doyen_core::time::Time;
 use doyen_sim::schedule::generate::profile::Profile;
 use doyen_sim::service::{Commit, Failure, Oracle, Simulation};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const ALONE: &str = "servers = [{ name = \"s1\" }]\nphases = { heal = \"2s\", end = \"120s\" }\n";
@@ -20,6 +21,8 @@ enum Mistake {
     PanicsAsHolder,
     SharesState,
     Writes(&'static str),
+    StoresTuples,
+    StoresNan,
     Spins,
     Floods,
     OraclePanicsAtCommit,
@@ -40,7 +43,12 @@ impl Service for Mistake {
             Self::Writes(key) => (*key).to_owned(),
             _ => "own/key".to_owned(),
         };
-        let write = node.transaction().create(Key::new(key), encode(&1));
+        let value = match self {
+            Self::StoresTuples => encode(&BTreeMap::from([((1_u32, 2_u32), 3_u64)])),
+            Self::StoresNan => encode(&f64::NAN),
+            _ => encode(&1),
+        };
+        let write = node.transaction().create(Key::new(key), value);
         node.commit(write, ());
     }
 
@@ -103,6 +111,7 @@ fn panics_name_their_place() {
         ),
         (with(Mistake::PanicsAtStart), "the starting service"),
         (with(Mistake::PanicsAsHolder), "s1"),
+        (with(Mistake::StoresTuples), "s1"),
         (with(Mistake::OraclePanicsAtCommit), "the oracle check"),
         (with(Mistake::OraclePanicsAtStep), "the oracle check"),
         (with(Mistake::OraclePanicsAtEnd), "the oracle check"),
@@ -133,6 +142,8 @@ fn misbehaving_services() {
             "reserved_keys",
             "wrote `cluster`",
         ),
+        (Mistake::StoresTuples, "no_panic", "key must be a string"),
+        (Mistake::StoresNan, "no_panic", "does not read back"),
         (Mistake::Spins, "no_panic", "must be in the future"),
         (Mistake::Floods, "no_panic", "wait for an operation"),
         (
