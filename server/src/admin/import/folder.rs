@@ -52,10 +52,13 @@ pub(super) async fn cached(
     name: &str,
     binary: &OldBinary,
 ) -> Result<Option<Content>> {
-    let Ok(entries) = std::fs::read_dir(cache) else {
-        return Ok(None);
+    let names: std::io::Result<Vec<_>> = std::fs::read_dir(cache)
+        .and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
+    let names = match names {
+        Ok(names) => names.into_iter(),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(Error::Record(format!("{}: {error}", cache.display()))),
     };
-    let names = entries.flatten().map(|entry| entry.file_name());
     let mut copies = names.filter(|file| is_copy(&file.to_string_lossy(), name, binary));
     match (copies.next(), copies.next()) {
         (Some(file), None) => read_file(&cache.join(file)).await,
@@ -91,5 +94,26 @@ async fn read_file(path: &Path) -> Result<Option<Content>> {
         }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(Error::Record(format!("{}: {error}", path.display()))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use doyen_core::time::Stamp;
+
+    #[tokio::test]
+    async fn an_unreadable_cache_is_not_empty() {
+        let folder = tempfile::tempdir().unwrap();
+        let cache = folder.path().join("cache");
+        let binary = OldBinary {
+            binary_type: BinaryType::Jar,
+            uploaded: Stamp(1),
+            hash: None,
+        };
+        assert!(matches!(cached(&cache, "a", &binary).await, Ok(None)));
+        std::fs::write(&cache, "").unwrap();
+        let found = cached(&cache, "a", &binary).await;
+        assert!(matches!(found, Err(Error::Record(why)) if why.contains("cache")));
     }
 }

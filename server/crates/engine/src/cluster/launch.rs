@@ -286,7 +286,7 @@ impl Launch {
         let (part, has_connect) = (&prepared.part, self.mode.setup.has_connect);
         let connect_jar = part.connect_jar.iter().filter(|_| has_connect);
         let mut files = by_name(part.libraries.iter().chain(connect_jar).cloned());
-        let pyspark = files_of(&prepared.spark.home.join("python/lib"), "zip");
+        let pyspark = files_of(&prepared.spark.home.join("python/lib"), "zip")?;
         let package = Package {
             libraries: checksums(&files)?,
             pyspark: checksums(&pyspark)?,
@@ -347,7 +347,7 @@ impl Launch {
             let folder = |name| std::env::var_os(name).map(PathBuf::from);
             let home = || Some(folder("HADOOP_HOME")?.join("etc/hadoop"));
             if let Some(folder) = folder("HADOOP_CONF_DIR").or_else(home) {
-                hadoop = files_of(&folder, "xml");
+                hadoop = files_of(&folder, "xml")?;
             }
             // The objects belong to the server's user, whoever runs the worker.
             let user = std::env::var("HADOOP_USER_NAME").ok();
@@ -394,13 +394,39 @@ pub(super) fn describe(application: &Application) -> String {
     }
 }
 
-fn files_of(folder: &Path, extension: &str) -> BTreeMap<String, PathBuf> {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let paths = entries.map(|entry| entry.path());
-    by_name(paths.filter(|path| path.extension().is_some_and(|found| found == extension)))
+/// A missing folder has none.
+fn files_of(folder: &Path, extension: &str) -> io::Result<BTreeMap<String, PathBuf>> {
+    let paths: io::Result<Vec<PathBuf>> = std::fs::read_dir(folder)
+        .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    let mut paths = match paths {
+        Ok(paths) => paths,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        Err(error) => {
+            let text = format!("cannot list {}: {error}", folder.display());
+            return Err(io::Error::new(error.kind(), text));
+        }
+    };
+    paths.retain(|path| path.extension().is_some_and(|found| found == extension));
+    Ok(by_name(paths.into_iter()))
 }
 
 fn by_name(paths: impl Iterator<Item = PathBuf>) -> BTreeMap<String, PathBuf> {
     let named = |path: PathBuf| Some((path.file_name()?.to_str()?.to_owned(), path));
     paths.filter_map(named).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_folder_is_not_empty() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("core-site.xml");
+        assert!(files_of(&file, "xml").unwrap().is_empty());
+        std::fs::write(&file, "").unwrap();
+        assert_eq!(files_of(folder.path(), "xml").unwrap().len(), 1);
+        let error = files_of(&file, "xml").unwrap_err().to_string();
+        assert!(error.contains("core-site.xml"), "{error}");
+    }
 }
