@@ -6,6 +6,10 @@ use serde_json::{Map, Value};
 pub const MASK: &str = "*********(redacted)";
 /// Everything below a longer path is masked.
 const MASKED_PATH_BYTES_MAX: usize = 1024;
+/// Short names of secrets that also occur inside harmless words.
+const SECRET_WORDS: [&str; 4] = ["pwd", "pass", "authorization", "cookie"];
+/// The paths of code and titles in a job's configuration, where a word such as `token` is ordinary.
+const PROSE_PATHS: [&str; 3] = [".code", ".doyen.sql", ".doyen.statements"];
 
 /// Short names of Spark's settings. `mem-per-node` is how spark-jobserver's README spells it.
 const SHORT_NAMES: [(&str, &str); 3] = [
@@ -112,27 +116,80 @@ pub fn masked(path: &str, value: &Value) -> Value {
             Value::Object(map.iter().map(entry).collect::<Map<_, _>>())
         }
         Value::Array(items) => {
-            // As in `["--password", "…"]`.
-            let flag_before = |index: usize| {
-                let before = items.get(index.checked_sub(1)?)?.as_str()?;
-                (before.starts_with('-') && !before.contains('=')).then_some(before)
-            };
-            let item = |(index, item)| match flag_before(index) {
-                Some(flag) => masked(&format!("{path}.{}", flag.trim_start_matches('-')), item),
-                None => masked(path, item),
+            let item = |(index, item): (usize, &Value)| {
+                let before = items[..index].last().and_then(Value::as_str);
+                let is_hidden = before.is_some_and(announces_secret)
+                    || item.as_str().is_some_and(is_secret_argument);
+                match is_hidden {
+                    true => Value::from(MASK),
+                    false => masked(path, item),
+                }
             };
             items.iter().enumerate().map(item).collect()
         }
         _ if is_secret(path) || ends_like_a_secret(path) => MASK.into(),
         Value::String(text) if holds_secret(text) => MASK.into(),
+        Value::String(text) if !is_prose(path) && may_hold_secret(text) => MASK.into(),
         other => other.clone(),
     }
 }
 
-/// Short names that also occur inside harmless ones.
+/// The same for one text.
+pub fn masked_text(path: &str, text: String) -> String {
+    match masked(path, &Value::String(text)) {
+        Value::String(shown) => shown,
+        _ => MASK.to_owned(),
+    }
+}
+
+fn is_prose(path: &str) -> bool {
+    PROSE_PATHS.contains(&path) || path.ends_with(".spark.app.name")
+}
+
+/// Arguments have no common syntax, so any mention counts. The bare name of a long option has no
+/// room for a value.
+fn is_secret_argument(argument: &str) -> bool {
+    let is_option = argument
+        .strip_prefix("--")
+        .is_some_and(|name| name.chars().all(is_in_name));
+    !is_option && mentions_secret(argument)
+}
+
+/// Whether the next argument is the value of a secret, as after `--password` or `token:`.
+fn announces_secret(argument: &str) -> bool {
+    let name = argument.trim_end_matches(['=', ':', ' ']);
+    let is_option = name.starts_with('-') && !name.contains('=');
+    (is_option || name.chars().all(is_in_name)) && mentions_secret(name)
+}
+
+fn is_in_name(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-')
+}
+
+/// Whether any part of a text looks like the name of a secret.
+fn mentions_secret(text: &str) -> bool {
+    let is_name = |word: &str| {
+        let mut names = SECRET_WORDS.into_iter().chain(["sas"]);
+        names.any(|name| word.eq_ignore_ascii_case(name))
+            || word.ends_with("Pass")
+            || word.ends_with("Pwd")
+    };
+    let mut words = text.split(|c: char| !c.is_ascii_alphanumeric());
+    is_secret(text) || words.any(is_name)
+}
+
+/// Whether a text mentions a secret and goes on, in any syntax: JSON, YAML, a header or a command
+/// line. Names of classes and files do not count, nor lists of them.
+///
+/// It often errs, so it may hide a value but never causes a refusal or a warning.
+pub fn may_hold_secret(text: &str) -> bool {
+    let separator = text.rfind(|c: char| !is_in_name(c) && !matches!(c, '/' | ','));
+    separator.is_some_and(|at| mentions_secret(&text[..at]))
+}
+
 fn ends_like_a_secret(path: &str) -> bool {
     let last = path.rsplit(['.', '_', '-']).next().unwrap_or(path);
-    let mut names = ["pwd", "pass", "authorization", "cookie"].into_iter();
+    let mut names = SECRET_WORDS.into_iter();
     names.any(|name| last.eq_ignore_ascii_case(name))
 }
 
@@ -218,5 +275,73 @@ mod tests {
             "oracle": [MASK, "jdbc:oracle:thin:@//h/x"],
         });
         assert_eq!(masked("", &settings), expected);
+    }
+
+    /// Which of the arguments are shown, with `*` for a hidden one.
+    fn shown(arguments: &[&str]) -> String {
+        let shown = masked("", &json!({ "args": arguments }));
+        let shown = shown["args"].as_array().unwrap().iter();
+        let shown = shown.map(|argument| argument.as_str().unwrap().replace(MASK, "*"));
+        shown.collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn an_argument_that_mentions_a_secret_is_hidden() {
+        for argument in [
+            r#"{"password": "x"}"#,
+            r#"{"value": "x", "name": "dbPwd"}"#,
+            "db:\n  secret: x",
+            "<password>x</password>",
+            "Authorization: Bearer x",
+            "Server=h;Uid=a;Pwd=x",
+            "--api-key x",
+            "--token:x",
+            "-Ddb.pass=x",
+            "password,x",
+            "secret/x",
+        ] {
+            let shown = shown(&["--config", argument]);
+            assert_eq!(shown, "--config *", "{argument}");
+        }
+    }
+
+    #[test]
+    fn the_argument_after_a_secrets_name_is_hidden() {
+        for (arguments, expected) in [
+            ("--password x --day 2", "--password * --day 2"),
+            ("--dbPass -x y", "--dbPass * y"),
+            ("-password x y", "* * y"),
+            ("--password= x y", "* * y"),
+            ("--set db.password x y", "--set * * y"),
+            ("-H Authorization: x y", "-H * * y"),
+            ("--use-token --password x y", "--use-token * * y"),
+            ("--password=x y", "* y"),
+            ("/in/tokens /out", "* /out"),
+            ("--bypass 1 --key id", "--bypass 1 --key id"),
+        ] {
+            assert_eq!(shown(&Vec::from_iter(arguments.split(' '))), expected);
+        }
+    }
+
+    #[test]
+    fn a_document_with_a_secret_is_masked() {
+        for text in [r#"{"password": "x"}"#, "--token x", "Uid=a;Pwd=x"] {
+            let settings = json!({"spark.etl.config": text, "job": {"code": text}});
+            let expected = json!({"spark.etl.config": MASK, "job": {"code": MASK}});
+            assert_eq!(masked("", &settings), expected);
+        }
+    }
+
+    #[test]
+    fn names_and_code_are_not_masked() {
+        let config = json!({
+            "class": "com.acme.TokenCount",
+            "file": "upload:tokenize.py",
+            "files": "s3a://b/tokens/a.csv,b.csv",
+            "conf": {"spark.app.name": "token count"},
+            "doyen": {"sql": "SELECT token FROM t", "statements": "SELECT token FROM t"},
+            "code": "def f(): pass\nf()",
+        });
+        assert_eq!(masked("", &config), config);
     }
 }

@@ -2,7 +2,7 @@
 //! objects that a cluster manager shows.
 
 use anyhow::anyhow;
-use doyen_config::spark_settings::{holds_secret, is_secret};
+use doyen_config::spark_settings::{holds_secret, is_secret, may_hold_secret};
 use std::collections::BTreeMap;
 
 /// Makes Spark's UI and event log mask what Doyen masks. Spark's default knows four words.
@@ -87,7 +87,18 @@ impl Split {
 /// Whether a setting goes to the JVM over its connection, and not on the command line.
 pub(super) fn is_late(key: &str, value: &str) -> bool {
     let is_hidden = is_secret(key) || holds_secret(value) && !is_needed_early(key);
-    is_hidden || !key.starts_with("spark.")
+    is_hidden || is_secret_json(key, value) || !key.starts_with("spark.")
+}
+
+/// JSON that may hold a secret. That is a guess, so it counts only where a setting has the same effect
+/// when it reaches the JVM later.
+fn is_secret_json(key: &str, value: &str) -> bool {
+    let mut of_manager = [KUBERNETES, "spark.yarn.", EXECUTOR_VARIABLE].into_iter();
+    value.trim_start().starts_with(['{', '['])
+        && value.contains('"')
+        && may_hold_secret(value)
+        && !is_needed_early(key)
+        && !of_manager.any(|prefix| key.starts_with(prefix))
 }
 
 /// Whether `spark-submit` may need a late setting all the same: in client mode it opens the URIs of
@@ -160,6 +171,7 @@ fn is_submitted(key: &str, value: &str) -> bool {
             let names_secret = key.to_lowercase().contains("secret") && !holds_secret(value);
             names_secret || is_harmless(key, value)
         }
+        _ if is_secret_json(key, value) => false,
         _ => key.starts_with("spark.") && (is_needed_early(key) || is_harmless(key, value)),
     }
 }
@@ -269,5 +281,28 @@ mod tests {
         assert!(refusal.contains("secretKeyRef.DB_PASSWORD") && !refusal.contains("hunter2"));
         check("DB_PASSWORD", "hunter2", "yarn").unwrap();
         check("GOOGLE_APPLICATION_CREDENTIALS", "/k", K8S).unwrap();
+    }
+
+    #[test]
+    fn json_is_withheld_without_warning_or_refusal() {
+        let json = r#"{"max_tokens": 5, "password": "x"}"#;
+        assert!(is_late("spark.etl.config", json));
+        assert!(!is_late("spark.etl.config", r#"{"day": 2}"#));
+        assert_eq!(way(K8S, "spark.etl.config", json), "withheld");
+        for key in [
+            "spark.executorEnv.MODEL",
+            "spark.yarn.tags",
+            "spark.kubernetes.driver.annotation.model",
+            "spark.driver.extraJavaOptions",
+        ] {
+            let json = r#"{"max_tokens": 5}"#;
+            assert!(!is_late(key, json), "{key}");
+            assert_eq!(exposure(key, json), None);
+            for master in [K8S, "yarn"] {
+                assert_eq!(way(master, key, json), "submitted", "{key}");
+                assert_eq!(variable_exposure(key, json, master), None);
+                check_in_client_mode(key, json, master).unwrap();
+            }
+        }
     }
 }
