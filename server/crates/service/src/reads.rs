@@ -7,9 +7,11 @@ use doyen_core::records::layout::Layout;
 use doyen_core::store::content::Record;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{Query, Snapshot};
+use doyen_core::store::{RecordError, Versioned, decode};
 use doyen_core::time::Stamp;
 use doyen_stores::records::records;
 use doyen_support::retry::RetryPolicy;
+use std::borrow::Borrow;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -201,4 +203,25 @@ impl Service {
         }
         Ok((found, stamp.unwrap_or_default()))
     }
+}
+
+/// The record that a request names, under the first of these keys that has one. A list leaves a
+/// damaged record out; here that would pass for its absence.
+pub(crate) fn first_record<T: Record>(
+    found: &Snapshot,
+    keys: &[impl Borrow<Key>],
+    what: &'static str,
+) -> Result<Option<Versioned<T>>, Error> {
+    let mut keys = keys.iter().map(Borrow::<Key>::borrow);
+    let record = keys.find_map(|key| Some(decode(key, what, found.records.get(key)?)));
+    record.transpose().map_err(|error| damaged(&error))
+}
+
+/// The parser's reason may quote the record, whose owner is unknown, so only the log has it.
+pub(crate) fn damaged(error: &RecordError) -> Error {
+    tracing::error!(%error, "a record is damaged");
+    Error::Internal(format!(
+        "the stored record of {} is damaged; the server's log has its key and the cause",
+        error.what
+    ))
 }

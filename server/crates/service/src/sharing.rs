@@ -5,6 +5,7 @@ use super::contexts::names::{self, Usage};
 use super::grants::Kind;
 use super::owners::is_site;
 use super::{Error, NAME_BYTES_MAX, Service, binaries, data, livy};
+use crate::reads::first_record;
 use doyen_auth::caller::Caller;
 use doyen_auth::{ANONYMOUS, Permission};
 use doyen_core::jobs::catalog::{ChangeError, Edit, GrantChange, Shareable};
@@ -13,7 +14,6 @@ use doyen_core::records::grants::{ContextGrants, GRANTS_MAX, GrantError, Grantee
 use doyen_core::records::ownership::UploadPolicy;
 use doyen_core::store::transaction::Query;
 use doyen_jobs::warehouse;
-use doyen_stores::records::record;
 
 /// The owner of an object, and its grants: all for the owner, and for others those that apply to them.
 pub struct GrantList {
@@ -180,7 +180,7 @@ async fn find(service: &Service, caller: &Caller, kind: Kind, name: &str) -> Res
             }
             let key = service.layout()?.context_grants(&context.id);
             let found = service.read(Query::keys([key.clone()])).await?;
-            let shared = record::<ContextGrants>(&found, &key, "a context's grants");
+            let shared = first_record::<ContextGrants>(&found, &[key], "a context's grants")?;
             let grants = shared.map(|shared| shared.value.grants).unwrap_or_default();
             (Shareable::Context(context.id), Some(context.user), grants)
         }

@@ -125,6 +125,10 @@ async fn results_are_inserted_or_streamed_or_left_out() {
         one.result = result;
         world.put_job(&one);
         let seen = world.get(&format!("/jobs/{}", one.id)).await;
+        let is_warned = seen
+            .header("warning")
+            .is_some_and(|it| it.contains("is lost"));
+        assert_eq!(is_warned, one.result.is_some() && more.is_empty());
         seen.is("6.3", 200, &report(&one, "6.341 secs", "FINISHED", more));
         assert_eq!(seen.header("content-type"), Some("application/json"));
     }

@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+const DAMAGED_REPORT: &str =
+    "the driver's report is damaged, so Spark's settings and the driver's warnings are not shown";
 
 /// Secrets are masked.
 pub struct Config {
@@ -44,7 +46,8 @@ pub async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Confi
     caller.require(Permission::ContextsRead)?;
     let (context, _) = lookup::by_name_or_id(service, caller, name).await?;
     let mut reported = reported(service, &context.id).await?;
-    let mut settings: Value = serde_json::from_str(&context.settings).unwrap_or_default();
+    let mut settings: Value = serde_json::from_str(&context.settings)
+        .map_err(|error| Error::Internal(format!("a context's settings are damaged: {error}")))?;
     let mut own = Vec::new();
     if let Some(settings) = settings.as_object_mut() {
         own = ServerState::of(settings).warnings;
@@ -75,7 +78,12 @@ pub(super) async fn table_warnings(service: &Service, id: &ContextId) -> Vec<Str
 
 async fn reported(service: &Service, id: &ContextId) -> Result<Reported, Error> {
     let text = payload::load(service, &Payload::Object(settings_object(id))).await?;
-    Ok(text
-        .and_then(|text| serde_json::from_str(&text).ok())
-        .unwrap_or_default())
+    let Some(text) = text else {
+        return Ok(Reported::default());
+    };
+    // The error may quote a secret.
+    Ok(serde_json::from_str(&text).unwrap_or_else(|_| Reported {
+        warnings: vec![DAMAGED_REPORT.to_owned()],
+        ..Reported::default()
+    }))
 }

@@ -2,12 +2,12 @@
 
 use super::names::{self, Usage};
 use super::{Listed, history};
+use crate::reads::first_record;
 use crate::{Error, Service};
 use doyen_auth::caller::Caller;
 use doyen_core::identity::ContextId;
 use doyen_core::records::context::{ContextRecord, LifeRecord};
 use doyen_core::store::transaction::Query;
-use doyen_stores::records::record;
 use uuid::Uuid;
 
 /// A context, with the status of its driver.
@@ -53,7 +53,7 @@ pub(crate) async fn read(
     // A read is no snapshot, and a record moves from the first key to the second.
     for key in [layout.context(id), layout.ended(id)] {
         let found = service.read(Query::keys([key.clone()])).await?;
-        if let Some(context) = record::<ContextRecord>(&found, &key, "a context") {
+        if let Some(context) = first_record::<ContextRecord>(&found, &[key], "a context")? {
             return Ok(Some(context.value));
         }
     }

@@ -21,6 +21,7 @@ use super::grants::SharedContexts;
 use super::limits::deadline;
 use super::owners::Owners;
 use super::{Error, GatewayRequest, NAME_BYTES_MAX, Service, idempotency, quotas};
+use crate::reads::first_record;
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::identity::{CallId, ContextId};
@@ -191,8 +192,14 @@ async fn find(
     let names = service
         .read(Query::keys([live.clone(), last.clone()]))
         .await?;
-    let named = |key| record::<NameRecord>(&names, key, "a context's name");
-    let ids: Vec<ContextId> = [named(&live), named(&last)]
+    let what = "a context's name";
+    let live = first_record::<NameRecord>(&names, &[live], what)?;
+    // A damaged record of the past must not hide a live context.
+    let last = match live {
+        Some(_) => record::<NameRecord>(&names, &last, what),
+        None => first_record::<NameRecord>(&names, &[last], what)?,
+    };
+    let ids: Vec<ContextId> = [live, last]
         .into_iter()
         .flatten()
         .map(|found| found.value.context)
@@ -205,15 +212,14 @@ async fn find(
         return Ok(None);
     }
     let found = service.read(Query::keys(keys)).await?;
-    Ok(ids.iter().find_map(|id| {
-        let ended = record::<ContextRecord>(&found, &layout.ended(id), "a context");
-        let context = match ended {
-            Some(ended) => ended,
-            None => record(&found, &layout.context(id), "a context")?,
-        };
-        let life = record::<LifeRecord>(&found, &layout.life(id), "a driver's status");
-        Some((context.value, life.map(|life| life.value)))
-    }))
+    for id in &ids {
+        let places = [layout.ended(id), layout.context(id)];
+        if let Some(context) = first_record::<ContextRecord>(&found, &places, "a context")? {
+            let life = record::<LifeRecord>(&found, &layout.life(id), "a driver's status");
+            return Ok(Some((context.value, life.map(|life| life.value))));
+        }
+    }
+    Ok(None)
 }
 
 /// The stored name for a new context. A door may call this before it reads the settings.

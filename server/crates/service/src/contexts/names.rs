@@ -3,6 +3,7 @@
 
 use super::history::describe_end;
 use crate::grants::Kind;
+use crate::reads::first_record;
 use crate::{Error, Name, Service, idempotency};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
@@ -283,9 +284,7 @@ async fn access_to(service: &Service, name: &str, usage: Usage) -> Result<Option
     let query = Query::keys(keys.iter().cloned().chain(cached_grants));
     let mut found = service.read(query).await?;
     let is_live = found.records.contains_key(&live);
-    let named = keys
-        .iter()
-        .find_map(|key| record::<NameRecord>(&found, key, "a context's name"));
+    let named = first_record::<NameRecord>(&found, &keys, "a context's name")?;
     let Some(id) = named.map(|name| name.value.context) else {
         return Ok(None);
     };
@@ -296,9 +295,7 @@ async fn access_to(service: &Service, name: &str, usage: Usage) -> Result<Option
         let keys = [layout.context(&id), layout.ended(&id)];
         let query = Query::keys(keys.iter().cloned().chain([grants.clone()]));
         found = service.read(query).await?;
-        let context = keys
-            .iter()
-            .find_map(|key| record::<ContextRecord>(&found, key, "a context"));
+        let context = first_record::<ContextRecord>(&found, &keys, "a context")?;
         match context.filter(|context| !context.value.is_spare()) {
             Some(context) => cache.insert(name, &id, &context.value.user),
             None => return Ok(None),

@@ -1,6 +1,7 @@
 //! The named objects that a context's driver has published.
 
 use super::names::{self, Usage};
+use crate::reads::first_record;
 use crate::{Error, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
@@ -10,7 +11,6 @@ use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Query;
 use doyen_stores::logs::SharedStores;
 use doyen_stores::logs::status::{ObjectList, ObjectsRecord, objects_key};
-use doyen_stores::records::record;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -125,5 +125,5 @@ async fn find(
 
 async fn read(service: &Service, key: &Key) -> Result<Option<Versioned<ObjectsRecord>>, Error> {
     let found = service.read(Query::keys([key.clone()])).await?;
-    Ok(record(&found, key, "named objects"))
+    first_record(&found, &[key], "named objects")
 }

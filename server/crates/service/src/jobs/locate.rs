@@ -1,5 +1,6 @@
 //! Finds the record of a job, which moves when the job ends.
 
+use crate::reads::{damaged, first_record};
 use crate::{Error, Service};
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::records::imported::ImportedRecord;
@@ -9,7 +10,6 @@ use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{Query, Snapshot, Stored};
 use doyen_core::store::{Versioned, decode};
 use doyen_stores::logs::status::progress_key;
-use doyen_stores::records::record;
 use doyen_support::lock::lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -91,13 +91,11 @@ impl Found {
         }
     }
 
-    /// `None` if the job has expired, or its record is damaged.
-    pub(super) fn decode(&self) -> Option<JobRecord> {
+    /// `None` if the job has expired.
+    pub(super) fn decode(&self) -> Result<Option<JobRecord>, Error> {
         let job = decode::<JobRecord>(&self.key, "a job", &self.stored);
-        let job = job.inspect_err(|error| tracing::error!(%error, "skipping a record"));
-        job.ok()
-            .map(|job| job.value)
-            .filter(|job| !job.is_expired())
+        let job = job.map_err(|error| damaged(&error))?.value;
+        Ok(Some(job).filter(|job| !job.is_expired()))
     }
 }
 
@@ -114,7 +112,7 @@ pub(super) async fn locate(service: &Service, id: &str) -> Result<Option<Found>,
             found.read = Some(first);
             return Ok(Some(found));
         }
-        let found = record::<JobContextRecord>(&first, &context_key, "a job's context");
+        let found = first_record::<JobContextRecord>(&first, &[context_key], "a job's context")?;
         place = found.map(|found| Arc::new(JobPlace::new(&layout, &found.value.context, &job)));
         read = Some(first);
     }
@@ -139,7 +137,7 @@ pub(super) async fn locate(service: &Service, id: &str) -> Result<Option<Found>,
     let mut last = service
         .read(Query::keys([done.clone(), imported.clone()]))
         .await?;
-    if let Some(pointer) = record::<ImportedRecord>(&last, &imported, "an imported job") {
+    if let Some(pointer) = first_record::<ImportedRecord>(&last, &[imported], "an imported job")? {
         done = pointer.value.record;
         last = service.read(Query::keys([done.clone()])).await?;
     }

@@ -17,7 +17,7 @@ use super::limits::Parsed;
 use super::{Error, GatewayRequest, Service, TextStream, grants, payload};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
-use doyen_config::spark_settings::masked;
+use doyen_config::spark_settings::{masked, masked_text};
 use doyen_core::identity::JobId;
 use doyen_core::output::Answer;
 use doyen_core::records::callback::CallbackReport;
@@ -79,7 +79,7 @@ pub async fn get(
     let job = match place.and_then(|place| place.cached(&found.stored)) {
         Some(job) => job,
         None => {
-            let mut record = found.decode().ok_or_else(|| not_found(id))?;
+            let mut record = found.decode()?.ok_or_else(|| not_found(id))?;
             record.config = Payload::Inline(String::new());
             let callback = callback::state(service, &record, found.read.clone()).await?;
             let job = Arc::new(Job { record, callback });
@@ -127,10 +127,8 @@ pub async fn record(service: &Service, caller: &Caller, id: &str) -> Result<JobR
 
 /// A URI may hold a login or a token.
 fn mask_uri(entry: &mut ClassPathEntry) {
-    if entry.hash.is_none()
-        && let Value::String(shown) = masked("", &Value::from(entry.name.as_str()))
-    {
-        entry.name = shown;
+    if entry.hash.is_none() {
+        entry.name = masked_text("", std::mem::take(&mut entry.name));
     }
 }
 
@@ -171,23 +169,26 @@ fn shown_to(caller: &Caller, job: &JobRecord, config: String) -> Result<String, 
     Ok(masked("", &config).to_string())
 }
 
-/// The return value of a job that the caller has got from this service.
+/// The return value of a job that the caller has got from this service. The error is
+/// [`Error::Internal`] if the job had one that is lost for good.
 pub async fn result<'a>(
     service: &Service,
     job: &'a JobRecord,
 ) -> Result<Option<JobResult<'a>>, Error> {
+    let lost = |why: &str| {
+        let text = format!("the result of job {} is lost: {why}", job.id);
+        tracing::error!("{text}");
+        Error::Internal(text)
+    };
     match &job.result {
         None => Ok(None),
         Some(Payload::Inline(text)) if serde_json::from_str::<IgnoredAny>(text).is_ok() => {
             Ok(Some(JobResult::Small(text)))
         }
-        Some(Payload::Inline(_)) => {
-            tracing::error!("a stored result is not JSON; it is left out");
-            Ok(None)
-        }
+        Some(Payload::Inline(_)) => Err(lost("what is stored is not JSON")),
         Some(Payload::Object(name)) => match service.binaries.get(name).await {
             Ok(content) => Ok(Some(JobResult::Large(content))),
-            Err(BinaryError::NotFound(_)) => Ok(None),
+            Err(BinaryError::NotFound(_)) => Err(lost("the binary store lacks it")),
             Err(error) => {
                 tracing::error!(name, %error, "a result cannot be read");
                 Err(Error::StoreUnavailable(error.to_string()))
@@ -284,7 +285,7 @@ pub async fn kill(service: &Service, caller: &Caller, id: &str) -> Result<Killed
 
 /// The job of any user.
 pub(super) async fn find(service: &Service, id: &str) -> Result<Option<JobRecord>, Error> {
-    Ok(locate(service, id).await?.and_then(|found| found.decode()))
+    Ok(find_stamped(service, id).await?.map(|(job, _)| job))
 }
 
 /// The same, with the store's time of its last write.
@@ -292,8 +293,12 @@ pub(super) async fn find_stamped(
     service: &Service,
     id: &str,
 ) -> Result<Option<(JobRecord, Stamp)>, Error> {
-    let found = locate(service, id).await?;
-    Ok(found.and_then(|found| Some((found.decode()?, last_written(&found.stored)))))
+    let Some(found) = locate(service, id).await? else {
+        return Ok(None);
+    };
+    Ok(found
+        .decode()?
+        .map(|job| (job, last_written(&found.stored))))
 }
 
 /// A job that the caller may kill: their own, or one in a context that they have shared.

@@ -6,6 +6,7 @@
 use super::submit::{self, Callback, Checked, Submitted};
 use crate::contexts::{lookup, names, settings};
 use crate::limits::Share;
+use crate::reads::first_record;
 use crate::{Error, Service, class_path, grants, idempotency, payload, private_uploads, quotas};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
@@ -17,7 +18,6 @@ use doyen_core::records::job_kind::JobKind;
 use doyen_core::store::transaction::Query;
 use doyen_jobs::application::Spec;
 use doyen_runtime::store::BinaryError;
-use doyen_stores::records::record;
 use std::time::Duration;
 
 /// How much of a checksum a message shows.
@@ -281,7 +281,8 @@ async fn check_entry(
     }
     let key = service.layout()?.binary(name);
     let found = service.read(Query::keys([key.clone()])).await?;
-    let versions = record::<BinaryRecord>(&found, &key, "a binary").map(|b| b.value.versions);
+    let versions =
+        first_record::<BinaryRecord>(&found, &[key], "a binary")?.map(|b| b.value.versions);
     if !versions
         .iter()
         .flatten()

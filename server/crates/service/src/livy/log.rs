@@ -100,7 +100,10 @@ pub(super) fn note(text: &str) -> String {
 
 impl Log {
     pub(crate) async fn open(service: &Service, report: &Report) -> Result<Self, Error> {
-        let Notes { notes } = Notes::deserialize(&report.object.details).unwrap_or_default();
+        let Notes { notes } =
+            Notes::deserialize(&report.object.details).unwrap_or_else(|_| Notes {
+                notes: vec!["the notes of this log are damaged".to_owned()],
+            });
         let stored = match owner(report) {
             Some(owner) => Some(Lines::open(service, owner).await?),
             None => None,

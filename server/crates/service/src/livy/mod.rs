@@ -22,6 +22,7 @@ use super::catalog::transaction_id;
 use super::limits::deadline;
 use super::turns::Turns;
 use super::{Error, IN_PROGRESS_RETRY, NAME_BYTES_MAX, Service, quotas};
+use crate::reads::first_record;
 use doyen_auth::caller::Caller;
 use doyen_config::features::livy::RETENTION;
 use doyen_core::identity::ContextId;
@@ -31,7 +32,6 @@ use doyen_core::jobs::livy::{
 use doyen_core::records::grants::{ContextGrants, Right};
 use doyen_core::records::livy::{Kind, NumberRecord, ObjectId, ObjectRecord, Outcome};
 use doyen_core::store::transaction::Query;
-use doyen_stores::records::record;
 use doyen_support::lock::lock;
 use doyen_support::retry::RetryPolicy;
 use std::collections::BTreeMap;
@@ -286,9 +286,7 @@ pub(crate) async fn find(
                 let private = private.map(|name| layout.livy_name(kind, &name));
                 let keys = Vec::from_iter(private.into_iter().chain([layout.livy_name(kind, id)]));
                 let found = service.read(Query::keys(keys.clone())).await?;
-                keys.iter()
-                    .find_map(|key| record::<NumberRecord>(&found, key, "a name"))
-                    .map(|name| name.value.number)
+                first_record::<NumberRecord>(&found, &keys, "a name")?.map(|name| name.value.number)
             }
         };
         let Some(id) = number.map(|number| kind.id(number)) else {
@@ -299,7 +297,7 @@ pub(crate) async fn find(
         }
         let key = layout.livy_object(id);
         let found = read(key.clone()).await?;
-        let object = record::<ObjectRecord>(&found, &key, "a batch or session");
+        let object = first_record::<ObjectRecord>(&found, &[key], "a batch or session")?;
         Ok(object.map(|object| object.value))
     };
     match client.patiently(look_up).await? {

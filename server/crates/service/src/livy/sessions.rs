@@ -6,7 +6,7 @@ use super::{Client, session_context};
 use crate::jobs::application::SparkApplication;
 use crate::{Error, Service};
 use doyen_auth::Permission;
-use doyen_config::spark_settings::masked;
+use doyen_config::spark_settings::masked_text;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::jobs::livy::{Action, NewContext, NewObject, Report, SessionLogin, State};
 use doyen_core::records::context::ContextState;
@@ -81,8 +81,19 @@ pub enum SessionState {
 }
 
 impl Details {
+    /// For display: a session with damaged details can still be listed and ended.
     pub fn of(record: &ObjectRecord) -> Self {
-        Self::deserialize(&record.details).unwrap_or_default()
+        Self::read(record).unwrap_or_default()
+    }
+
+    pub(super) fn read(record: &ObjectRecord) -> Result<Self, Error> {
+        Self::deserialize(&record.details).map_err(|error| {
+            let number = record.id.number;
+            tracing::error!(%error, number, "the details of a session cannot be read");
+            Error::Internal(format!(
+                "the record of session {number} is damaged: end it, and start another"
+            ))
+        })
     }
 
     /// Livy's word for its language.
@@ -207,7 +218,10 @@ fn timeouts(service: &Service, session: &NewSession) -> Result<Timeouts, Error> 
 /// Also takes the keys out of `conf` that are no settings of a context.
 fn details(session: &mut NewSession) -> Result<Details, Error> {
     let launch = session.launch.clone();
-    let conf = masked("", &json!(launch.conf));
+    let conf = launch.conf.iter();
+    let conf =
+        conf.map(|(key, value)| (key.clone(), masked_text(&format!(".{key}"), value.clone())));
+    let uris = |uris: Vec<String>| Vec::from_iter(uris.into_iter().map(|uri| masked_text("", uri)));
     let mut request = LivySessionRequest {
         heartbeat_timeout_in_second: session.heartbeat_seconds,
         ttl: session.ttl.clone(),
@@ -218,11 +232,11 @@ fn details(session: &mut NewSession) -> Result<Details, Error> {
         executor_memory: launch.executor_memory,
         executor_cores: launch.executor_cores.unwrap_or(0),
         num_executors: launch.num_executors.unwrap_or(0),
-        jars: launch.jars,
-        py_files: launch.py_files,
-        files: launch.files,
-        archives: launch.archives,
-        conf: serde_json::from_value(conf).unwrap_or_default(),
+        jars: uris(launch.jars),
+        py_files: uris(launch.py_files),
+        files: uris(launch.files),
+        archives: uris(launch.archives),
+        conf: conf.collect(),
     };
     let rows = session.launch.conf.remove(ROWS).map(|rows| {
         let rows = rows.parse().ok().filter(|rows| *rows <= ROWS_MAX);

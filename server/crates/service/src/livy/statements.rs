@@ -83,10 +83,10 @@ pub async fn post(
 ) -> Result<(ObjectRecord, Statement), Error> {
     client.caller.require(Permission::JobsStart)?;
     let mut session = super::find(service, client, Kind::Session, id).await?;
+    let details = Details::read(&session)?;
     if session.driver.is_none() {
         session = ready(service, client, session).await?;
     }
-    let details = Details::of(&session);
     let (kind, rows) = (language(&details, kind)?, details.rows);
     let action = statement::Action::Run {
         kind,
@@ -230,7 +230,7 @@ pub async fn complete(
     client.caller.require(Permission::JobsStart)?;
     let session = super::find(service, client, Kind::Session, id).await?;
     let session = ready(service, client, session).await?;
-    let kind = language(&Details::of(&session), kind)?;
+    let kind = language(&Details::read(&session)?, kind)?;
     let action = statement::Action::Complete { kind, code };
     let (config, _) = checked_config(service, client, &session, action).await?;
     let job = Checked {
@@ -493,7 +493,11 @@ async fn output_of(
     session: &State,
 ) -> Result<String, Error> {
     let result = match job {
-        Some(job) if job.state == JobState::Finished => result_of(service, job).await?,
+        Some(job) if job.state == JobState::Finished => match result_of(service, job).await {
+            // The session's other statements can still be listed.
+            Err(Error::Internal(lost)) => return Ok(failed(&JobError::new("", lost))),
+            result => result?,
+        },
         _ => None,
     };
     Ok(match (result, job.and_then(error_of), session) {
@@ -510,7 +514,9 @@ async fn result_of(service: &Service, job: &JobRecord) -> Result<Option<String>,
         None => None,
         Some(JobResult::Small(text)) => Some(text.to_owned()),
         Some(JobResult::Large(content)) => match gather(content, COMPLETION_BYTES_MAX).await {
-            Ok(Gathered::Short(bytes)) => String::from_utf8(bytes).ok(),
+            Ok(Gathered::Short(bytes)) => Some(String::from_utf8(bytes).map_err(|error| {
+                Error::Internal(format!("the result of job {} is damaged: {error}", job.id))
+            })?),
             Ok(Gathered::Long(_)) => {
                 return Err(Error::Invalid(
                     "there are too many candidates: type more of the name".to_owned(),

@@ -13,6 +13,7 @@ use crate::http::reply::{self, Exception, Outcome};
 use crate::http::request::ApiRequest;
 use axum::body::Bytes;
 use axum::http::StatusCode;
+use axum::http::header::WARNING;
 use doyen_core::records::job::JobState;
 use doyen_service::Error;
 use doyen_service::jobs::application::spark_application;
@@ -46,6 +47,11 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
     let result = match job.record.state {
         JobState::Finished => jobs::result(&app.service, &job.record).await,
         _ => Ok(None),
+    };
+    // As in spark-jobserver, a job whose result is lost still has its status.
+    let (result, loss) = match result {
+        Err(Error::Internal(loss)) => (Ok(None), submit::warning(&loss)),
+        result => (result, None),
     };
     let spark = match job.record.kind().is_application() {
         // The job's state must not depend on the binary store.
@@ -81,7 +87,11 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
                 code: description.code.map(|code| code.text.into()),
                 raised: None,
             });
-            with_result(&report, result)
+            let mut response = with_result(&report, result);
+            if let Some(loss) = loss {
+                response.headers_mut().append(WARNING, loss);
+            }
+            response
         }
         // A stale response would show the job as running.
         (Err(error), _) | (_, Err(error)) => reply::of_error(error),

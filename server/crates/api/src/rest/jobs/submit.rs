@@ -13,10 +13,10 @@ use axum::http::StatusCode;
 use axum::http::header::{HeaderValue, WARNING};
 use axum::response::Response;
 use doyen_core::records::job::{JobRecord, JobState};
-use doyen_service::class_path;
 use doyen_service::contexts::settings::{Layer, has_block, is_context_setting};
 use doyen_service::jobs::submit::{self, Callback, Submission, Taken, Target};
 use doyen_service::jobs::{self, JobResult};
+use doyen_service::{Error, class_path};
 use doyen_stores::records::error_of;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -109,7 +109,7 @@ pub(super) async fn respond(app: &App, submitted: submit::Submitted) -> Response
 }
 
 /// The text names settings, which may have any characters.
-fn warning(text: &str) -> Option<HeaderValue> {
+pub(super) fn warning(text: &str) -> Option<HeaderValue> {
     let text = text.replace(|c| !matches!(c, ' '..='~') || matches!(c, '"' | '\\'), "?");
     HeaderValue::from_str(&format!("299 doyen \"{text}\"")).ok()
 }
@@ -127,6 +127,7 @@ async fn ended(app: &App, job: &JobRecord) -> Response {
     }
     match jobs::result(&app.service, job).await {
         Ok(result) => with_result(&outcome, result.or(Some(JobResult::Small("[]")))),
+        Err(lost @ Error::Internal(_)) => reply::of_error(lost),
         // After a 503 the client would repeat the request, and run the job again.
         Err(_) => {
             let text = format!(

@@ -1,0 +1,122 @@
+//! Damaged data is reported, and never passes for something that is missing or empty.
+
+use super::support::{Seen, THEN, World, context, job};
+use axum::body::{Body, Bytes};
+use doyen_core::identity::JobId;
+use doyen_core::output::Answer;
+use doyen_core::records::context::ContextState;
+use doyen_core::records::job::{JobState, Payload};
+use doyen_core::records::livy::{Kind, ObjectRecord};
+use doyen_core::records::orphans::settings_object;
+use doyen_core::store::encode;
+use doyen_core::store::transaction::{Transaction, TransactionId};
+use doyen_core::time::Stamp;
+use doyen_stores::logs::status::objects_key;
+use serde_json::json;
+
+const DAMAGED: &str = r#""sesame""#;
+
+#[track_caller]
+fn assert_damaged(seen: &Seen, path: &str) {
+    assert_eq!(seen.status, 500, "{path}: {seen:?}");
+    assert!(seen.body.contains("damaged"), "{path}: {seen:?}");
+    assert!(!seen.body.contains("sesame"), "{path}: {seen:?}");
+}
+
+#[tokio::test]
+async fn a_damaged_record_is_not_missing() {
+    let world = World::new();
+    let layout = &world.layout;
+    let [etl, other] = ["etl", "other"].map(|name| context(name, ContextState::Running));
+    world.put_context(&etl);
+    world.put(
+        layout.context_name("other"),
+        encode(&json!({"context": other.id})),
+    );
+    let by_id = format!("/contexts/{}/config", other.id);
+    for (key, path) in [
+        (layout.done(&JobId::new("a")), "/jobs/a"),
+        (layout.done(&JobId::new("b")), "/jobs/b/config"),
+        (layout.job_context(&JobId::new("c")), "/jobs/c"),
+        (layout.imported(&JobId::new("d")), "/jobs/d"),
+        (layout.context_name("live"), "/contexts/live"),
+        (layout.last_context("past"), "/contexts/past"),
+        (layout.context(&other.id), "/contexts/other"),
+        (layout.ended(&other.id), by_id.as_str()),
+        (objects_key(layout, &etl.id), "/contexts/etl/objects"),
+        (layout.context_grants(&etl.id), "/contexts/etl/grants"),
+        (layout.livy_object(Kind::Batch.id(7)), "/batches/7"),
+        (layout.livy_name(Kind::Session, "own"), "/sessions/own"),
+    ] {
+        world.put(key, DAMAGED.into());
+        assert_damaged(&world.get(path).await, path);
+    }
+    world.put(layout.last_context("etl"), DAMAGED.into());
+    assert_eq!(world.get("/contexts/etl").await.status, 200);
+}
+
+#[tokio::test]
+async fn damaged_settings_are_not_empty() {
+    let world = World::new();
+    let [etl, mut cut] = ["etl", "cut"].map(|name| context(name, ContextState::Running));
+    cut.settings = "{".to_owned();
+    world.put_context(&etl);
+    world.put_context(&cut);
+    assert_damaged(&world.get("/contexts/cut/config").await, "cut");
+    let (name, report) = (settings_object(&etl.id), Bytes::from(DAMAGED));
+    world.objects.objects.lock().unwrap().insert(name, report);
+    let config = world.get("/contexts/etl/config").await.json();
+    assert!(config["warnings"].to_string().contains("report is damaged"));
+}
+
+#[tokio::test]
+async fn a_lost_result_is_not_empty() {
+    let world = World::new();
+    let etl = context("etl", ContextState::Running);
+    let mut finished = job(&etl, JobState::Finished);
+    finished.result = Some(Payload::Object("gone".into()));
+    world.put_context(&etl);
+    world.will_answer(Answer::JobDone(Box::new(finished)));
+    let submission = "POST /jobs?context=etl&cp=hdfs://host/a.jar&mainClass=M&sync=true";
+    let seen = world.send(submission, &[], Body::empty()).await;
+    assert_eq!(seen.status, 500, "{seen:?}");
+    assert!(seen.body.contains("is lost"), "{seen:?}");
+}
+
+#[tokio::test]
+async fn a_session_with_damaged_details_takes_no_statement() {
+    let world = World::new();
+    let created = world.send("POST /sessions", &[], "{}").await;
+    assert_eq!(created.status, 201, "{created:?}");
+    let key = world.layout.livy_object(Kind::Session.id(0));
+    let stored = world
+        .store
+        .model
+        .lock()
+        .unwrap()
+        .get(&key)
+        .cloned()
+        .unwrap();
+    let mut session: ObjectRecord = stored.value.read().unwrap();
+    session.details = json!({"rows": "many"});
+    let write = Transaction::new(TransactionId("damage".into())).put_any(key, encode(&session));
+    world
+        .store
+        .model
+        .lock()
+        .unwrap()
+        .commit(&write, Stamp(THEN));
+    // The first server remembers the details that it wrote.
+    let other = World::new();
+    other.put(other.layout.livy_object(session.id), encode(&session));
+    let statement = r#"{"kind": "sql", "code": "SELECT 1"}"#;
+    let seen = other
+        .send("POST /sessions/0/statements", &[], statement)
+        .await;
+    assert_damaged(&seen, "statement");
+    let log = world.get("/sessions/0/log").await;
+    assert!(
+        log.body.contains("notes of this log are damaged"),
+        "{log:?}"
+    );
+}
