@@ -33,6 +33,8 @@ private[doyen] object Errors {
   private val TopFrames = 6
   private val OwnFramesMax = 20
 
+  private val PythonRaised = """(?s)Traceback \(most recent call last\):.*?\n(\S[^\n]*)""".r
+
   def plain(errorClass: String, message: String): Map[String, String] =
     Map("message" -> message.take(MessageCharsMax), "errorClass" -> errorClass, "stack" -> "")
 
@@ -50,7 +52,10 @@ private[doyen] object Errors {
     val (error, root) = (chain.head, chain.last)
     // Spark wraps what a task threw in text about stages and attempts.
     val isWrapper = (error ne root) && error.getClass.getName.startsWith("org.apache.spark.")
-    val message = if (isWrapper) s"${title(root)}\n${messageOf(error)}" else messageOf(error)
+    val text = if (isWrapper) s"${title(root)}\n${messageOf(error)}" else messageOf(error)
+    // A Python task's traceback ends with its cause, which the limit would cut off.
+    val raised = PythonRaised.findAllMatchIn(messageOf(root)).toList.lastOption.map(_.group(1))
+    val message = raised.fold(text)(line => s"$line\n$text")
     val shown = if (chain.size > CausesMax) chain.take(CausesMax - 1) :+ root else chain
     val stack = shown.map(trace(_, isOwn).take(StackCharsMax / shown.size))
     plain(error.getClass.getName, message) + ("stack" -> stack.mkString("\nCaused by: "))

@@ -67,7 +67,7 @@ pub(super) fn of_result(files: &JobFiles) -> JobEnd {
             exit_code,
             error: Some(error),
         }) => {
-            let cause = with_python_remedy(format!("{}: {}", error.error_class, error.message));
+            let cause = thrown(&error);
             failure(
                 exit_code,
                 Some(&cut(&cause, CAUSE_CHARACTERS_MAX)),
@@ -78,6 +78,17 @@ pub(super) fn of_result(files: &JobFiles) -> JobEnd {
             let message = format!("the application's exit code is not known: {error}");
             JobError::new("doyen.DriverError", message).into()
         }
+    }
+}
+
+/// Where Spark has wrapped a task's exception, that is the message's first line.
+fn thrown(error: &JobError) -> String {
+    let class = &error.error_class;
+    match error.message.split_once('\n') {
+        Some((of_task, rest)) if rest.contains(TRACEBACK) && !of_task.ends_with(TRACEBACK) => {
+            format!("{class}: {}", with_python_remedy(of_task.to_owned()))
+        }
+        _ => with_python_remedy(format!("{class}: {}", error.message)),
     }
 }
 
@@ -178,8 +189,8 @@ fn with_remedy(stack: &str) -> String {
     }
 }
 
-/// The exception at the end of a Python traceback, with the JVM's if it only wraps that. A script
-/// may print one that it has handled, so it is certain only if nothing but Spark's output follows.
+/// The exception at the end of a Python traceback, with the JVM's or a task's if it only wraps that.
+/// A script may print one that it has handled, so it is certain only if just Spark's output follows.
 fn raised(traceback: &str) -> Option<String> {
     let mut lines = traceback
         .lines()
@@ -187,18 +198,31 @@ fn raised(traceback: &str) -> Option<String> {
         .skip_while(|line| line.starts_with(' '));
     let line = lines.next()?;
     let of_jvm = lines.clone().next().filter(|next| next.starts_with(": "));
-    let doubt = match lines.all(is_of_spark) {
+    // Spark quotes the traceback of a task, and repeats it for each cause.
+    let mut quoted = lines.clone().skip(of_jvm.iter().count());
+    let of_task = (of_jvm.unwrap_or(line).ends_with(TRACEBACK))
+        .then(|| quoted.find(|line| !line.starts_with(' ')))
+        .flatten();
+    let is_quoted = |line: &str| {
+        of_task.is_some_and(|raised| {
+            line == raised || line.starts_with(' ') || line == "Driver stacktrace:"
+        })
+    };
+    let doubt = match lines.all(|line| is_of_spark(line) || is_quoted(line)) {
         true => "",
         false => " (the last traceback; more output follows it)",
     };
-    let exception = format!("{line}{}", of_jvm.unwrap_or_default());
+    let exception = match of_task {
+        Some(raised) => raised.to_owned(),
+        None => format!("{line}{}", of_jvm.unwrap_or_default()),
+    };
     Some(with_python_remedy(exception) + doubt)
 }
 
-/// A line of a JVM's trace, or of Spark's log in its default layouts.
+/// A line of a JVM's trace, of Spark's log in its default layouts, or of Doyen.
 fn is_of_spark(line: &str) -> bool {
     let has_date = matches!(line.as_bytes(), [_, _, b'/', _, _, b'/', _, _, b' ', ..]);
-    let starts = [": ", "\t", "Caused by: ", "{\"ts\":"];
+    let starts = [": ", "\t", "Caused by: ", "{\"ts\":", "doyen: "];
     has_date || line.is_empty() || starts.iter().any(|start| line.starts_with(start))
 }
 
@@ -226,6 +250,27 @@ mod tests {
                 with_python_remedy(format!("ModuleNotFoundError: No module named '{module}'"));
             assert!(text.ends_with(remedy), "{text}");
         }
+    }
+
+    #[test]
+    fn the_cause_is_the_tasks_last_line() {
+        let raised = "ModuleNotFoundError: No module named 'lib'";
+        let expected = format!("{raised}. If it lies beside the script, send it with --py-files");
+        let of_task =
+            format!("{TRACEBACK}\n  File \"w.py\"\n    import lib\n{raised}\n\n\tat A.b\n");
+        let script = format!("{TRACEBACK}\n  File \"a.py\"\n");
+        for output in [
+            format!(
+                "{script}Py4JJavaError: An error occurred.\n: SparkException: Job aborted: {of_task}\
+                 Driver stacktrace:\nCaused by: PythonException: {of_task}doyen: it left a file\n"
+            ),
+            format!("{script}PythonException: the worker has raised: {of_task}"),
+            format!("{script}PythonException: \n  See the stack trace below.\n{of_task}"),
+        ] {
+            assert_eq!(cause(1, &output).unwrap().0, expected, "{output}");
+        }
+        let error = JobError::new("Py4JJavaError", format!("{raised}\nJob aborted: {of_task}"));
+        assert_eq!(thrown(&error), format!("Py4JJavaError: {expected}"));
     }
 
     #[test]
