@@ -7,7 +7,7 @@ import java.nio.file.{Files, Paths}
 
 import scala.collection.JavaConverters._
 
-import com.fasterxml.jackson.core.StreamReadConstraints
+import com.fasterxml.jackson.core.{JacksonException, StreamReadConstraints}
 import com.fasterxml.jackson.databind.{JsonNode, ObjectMapper}
 
 /**
@@ -31,7 +31,13 @@ private[doyen] final class Channel(addressFile: String) {
   /** The next command; `None` when the driver is gone. */
   def receive(): Option[Message] =
     try Option(input.readLine()).map(line => new Message(mapper.readTree(line)))
-    catch { case _: IOException => None }
+    catch {
+      // Jackson's message quotes the line, which may hold a secret.
+      case error: JacksonException =>
+        System.err.println(s"doyen: a command of the driver cannot be read: ${error.getClass.getName}")
+        None
+      case _: IOException => None
+    }
 
   /** Values may be strings, numbers, booleans, options, sequences and maps. */
   def send(event: String, fields: (String, Any)*): Unit =
