@@ -25,6 +25,8 @@ FOLDER = Path(sys.argv[1])
 URLS: dict[str, str] = json.loads(sys.argv[2])
 IS_SPARK_3 = pyspark.__version__.startswith("3.")
 ROWS = 10_000_000
+ALLOW_LOSS = "spark.doyen.allowLoss"
+CREATE = "create table daily using parquet as select 1 as day"
 
 
 def connect(name: str, parameters: str = "") -> Any:
@@ -76,6 +78,43 @@ def udfs_get_their_own_artifacts() -> None:
         spark.addArtifact(str(folder / "helper.py"), pyfile=True)
         spark.addArtifact(str(folder / "own.jar"))
         assert spark.range(1).select(udf(owner)("id")).collect()[0][0] == name
+
+
+def a_loss_is_refused_until_allowed() -> None:
+    spark = connect("alice")
+    fails(lambda: spark.sql(CREATE), f"{ALLOW_LOSS}=true")
+    fails(lambda: spark.range(1).write.csv("relative"), f"{ALLOW_LOSS}=true")
+    stream = spark.readStream.format("rate").load().writeStream.format("csv")
+    checkpoint = str(FOLDER / "checkpoint")
+    fails(lambda: stream.start("sink", checkpointLocation=checkpoint), f"{ALLOW_LOSS}=true")
+    spark.conf.set(ALLOW_LOSS, "true")
+    spark.sql(CREATE)
+
+
+def a_cache_belongs_to_its_session(other: Any) -> None:
+    spark, folder = connect("alice"), str(FOLDER / "rows")
+    spark.range(1).write.csv(folder)
+    cached = spark.read.csv(folder).cache()
+    assert cached.count() == 1
+    Path(folder, "more.csv").write_text("1\n")
+    assert other.read.csv(folder).count() == 2
+    assert cached.count() == 1
+    # The client of Spark 3.5 cannot end its session.
+    if not IS_SPARK_3:
+        spark.stop()
+        while other.read.csv(folder).storageLevel.useMemory:
+            time.sleep(0.05)
+
+
+def a_lost_table_keeps_its_files() -> None:
+    """After a restart, dbt finds no table and creates it."""
+    spark = connect("alice")
+    fails(lambda: spark.sql("drop table if exists daily"), f"{ALLOW_LOSS}=true")
+    spark.conf.set(ALLOW_LOSS, "true")
+    for words in ["LOCATION_ALREADY_EXISTS", "create a table with that LOCATION"]:
+        fails(lambda: spark.sql(CREATE), words)
+    spark.sql("drop table if exists daily")
+    spark.sql(CREATE)
 
 
 def a_stream_calls_back(spark: Any) -> None:
@@ -131,6 +170,8 @@ def main() -> None:
     sessions_are_apart(alice)
     udfs_get_their_own_artifacts()
     only_a_server_reaches_the_driver(alice)
+    a_loss_is_refused_until_allowed()
+    a_cache_belongs_to_its_session(alice)
     pause("job")
     if "failover" in sys.argv:
         large = "x" * 3_000_000
@@ -138,6 +179,7 @@ def main() -> None:
         a_stream_calls_back(alice)
         each_row_arrives_once(alice)
         a_restart_ends_the_session()
+        a_lost_table_keeps_its_files()
 
 
 try:

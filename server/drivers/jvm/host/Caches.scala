@@ -7,7 +7,7 @@ import scala.util.control.NonFatal
 
 import org.apache.hadoop.fs.Path
 import org.apache.spark.sql.SparkSession
-import org.apache.spark.sql.doyen.{Lookups, OwnedCache}
+import org.apache.spark.sql.doyen.{ConnectSessions, Lookups, OwnedCache}
 import org.apache.spark.sql.execution.datasources.FileIndex
 
 /**
@@ -59,7 +59,9 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
     for (found <- cache(earlyOwners) if !keepsData) {
       // Forgets the jobs whose last stream has ended.
       Jobs.active
-      found.release(id => Jobs.find(id).exists(!stopped.contains(_)) || shared.sessions.tags(id))
+      found.release { id =>
+        Jobs.find(id).exists(!stopped.contains(_)) || shared.sessions.tags(id) || ConnectSessions.tags(id)
+      }
     }
   }
 
@@ -82,10 +84,11 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
     installed
   }
 
-  /** A statement caches for its session. Spark Connect's threads work for nobody. */
+  /** A statement caches for its session, and so does a client of Spark Connect. */
   private def callers: Set[String] = {
     val sessions = shared.context.getJobTags().filter(_.startsWith(Session.TagPrefix))
-    if (sessions.nonEmpty) sessions else Ownership.current.toList.flatMap(_.candidates).toSet
+    val jobs = Ownership.current.toList.flatMap(_.candidates).toSet
+    if (sessions.nonEmpty) sessions else if (jobs.nonEmpty) jobs else ConnectSessions.currentTag.toSet
   }
 
   /** Spark renews only the list that the writer has looked up. Older data frames have others. */

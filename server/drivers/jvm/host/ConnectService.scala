@@ -14,7 +14,7 @@ import scala.util.control.NonFatal
 import org.apache.commons.lang3.ClassUtils
 import org.apache.spark.{SPARK_VERSION, SparkContext}
 import org.apache.spark.sql.SparkSession
-import org.apache.spark.sql.doyen.ConnectInternals
+import org.apache.spark.sql.doyen.{ConnectInternals, ConnectSessions}
 import org.apache.spark.util.MutableURLClassLoader
 
 /**
@@ -67,6 +67,7 @@ private[doyen] final class ConnectService(shared: Shared) {
     ConnectInternals.separateArtifacts(context)
     if (SPARK_VERSION.startsWith("3.")) ConnectInternals.shareJars(shared.session, jar)
     else initialiseSessions(call(companion, "sessionManager"), context)
+    watchSessions(companion)
 
     val random = new Array[Byte](32)
     new SecureRandom().nextBytes(random)
@@ -89,6 +90,20 @@ private[doyen] final class ConnectService(shared: Shared) {
     for (method <- manager.getClass.getMethods.find(_.getName == "initializeBaseSession")) {
       val takesContext = method.getParameterTypes.head.isInstance(context)
       method.invoke(manager, if (takesContext) context else () => base)
+    }
+  }
+
+  /** Frees the cached data of each session that ends. Spark 3.5 has no event for an idle one. */
+  private def watchSessions(companion: AnyRef): Unit = {
+    val holders =
+      if (SPARK_VERSION.startsWith("3.")) call(ConnectSessions.cacheOfSpark3(companion), "asMap")
+      else ConnectSessions.mapOfSpark4(call(companion, "sessionManager"))
+    ConnectSessions.install(holders.asInstanceOf[java.util.Map[AnyRef, AnyRef]])
+    Jobs.background("watch-connect-sessions") {
+      while (!shared.context.isStopped) {
+        Thread.sleep(LookEveryMs)
+        shared.caches.release()
+      }
     }
   }
 
@@ -161,6 +176,7 @@ private object ConnectService {
   val KeyClass = s"$GrpcPackage.Metadata$$Key"
   val MessageSizeKey = "spark.connect.grpc.maxInboundMessageSize"
   val PingSeconds = 60L
+  val LookEveryMs = 1000L
   val ErrorCharsMax = 500
 
   /** Calls the method that takes these arguments; a static one if `target` is a class. */

@@ -8,15 +8,24 @@ import java.nio.file.{Files, Paths}
 import scala.util.control.NonFatal
 
 import org.apache.hadoop.fs.Path
+import org.apache.spark.SparkThrowable
 import org.apache.spark.sql.{SaveMode, SparkSession}
 import org.apache.spark.sql.catalyst.TableIdentifier
 import org.apache.spark.sql.catalyst.analysis.{PersistedView, ResolvedIdentifier}
 import org.apache.spark.sql.catalyst.catalog.{CatalogStorageFormat, CatalogTable, CatalogTableType}
 import org.apache.spark.sql.catalyst.plans.logical._
+import org.apache.spark.sql.catalyst.streaming.WriteToStream
 import org.apache.spark.sql.execution.command._
+import org.apache.spark.sql.execution.datasources.{InsertIntoHadoopFsRelationCommand, SaveIntoDataSourceCommand}
+import org.apache.spark.sql.types.StructType
 
-/** Warns when a statement puts a table where it can be lost, or meets one that a restart has lost. */
+/**
+ * Warns when a statement puts a table where it can be lost, or meets one that a restart has lost.
+ * Spark Connect cannot show a warning, so there a loss of files is refused until a setting allows it.
+ */
 private final class TableCheck(session: SparkSession, warn: String => Unit) {
+  import TableCheck._
+
   private lazy val warehouse = new Warehouse(session.sharedState.conf, session.sharedState.hadoopConf)
 
   private def catalog = session.sessionState.catalog
@@ -25,16 +34,19 @@ private final class TableCheck(session: SparkSession, warn: String => Unit) {
   def before(plan: LogicalPlan): Unit = forCommands(plan) { command =>
     if (!warehouse.hasHive) checkLeftovers(command)
     checkPlace(command)
+    if (refusesLoss) checkPaths(command)
   }
 
   def after(plan: LogicalPlan): Unit = forCommands(plan)(checkPlace)
 
   private def forCommands(plan: LogicalPlan)(check: LogicalPlan => Unit): Unit = plan match {
-    case _: Command =>
+    case _: Command | _: WriteToStream =>
       try check(plan)
       catch {
+        case Refused(error) => throw error
         case error @ (NonFatal(_) | _: LinkageError) =>
-          warn(s"cannot check whether the table of this statement can be lost: $error")
+          val text = s"cannot check whether the table of this statement can be lost: $error"
+          if (refusesLoss) throw refusal(text) else warn(text)
       }
     // One statement may insert into several tables.
     case _: Union | _: WithCTE => plan.children.foreach(forCommands(_)(check))
@@ -76,38 +88,87 @@ private final class TableCheck(session: SparkSession, warn: String => Unit) {
     }
   }
 
-  private def report(subject: String, catalogRisk: Option[String], location: Option[URI]): Unit =
-    Warehouse.describe(subject, catalogRisk, location.flatMap(warehouse.filesRisk)).foreach(warn)
+  /** A catalog that forgets a table destroys no rows, and plain Spark's does the same. */
+  private def report(subject: String, catalogRisk: Option[String], location: Option[URI]): Unit = {
+    val filesRisk = location.flatMap(warehouse.filesRisk)
+    for (text <- Warehouse.describe(subject, catalogRisk, filesRisk)) {
+      if (filesRisk.isDefined) reportLoss(text) else warn(text)
+    }
+  }
 
-  /** A statement that would have kept the old rows does not get an empty table instead. */
+  /** Other work is told of such files at its end, by `LeftFiles`. */
+  private def checkPaths(command: LogicalPlan): Unit = {
+    val paths = command match {
+      case insert: InsertIntoHadoopFsRelationCommand => List(insert.outputPath.toString)
+      case save: SaveIntoDataSourceCommand => save.options.get("path").toList
+      case stream: WriteToStream =>
+        Some(stream.resolvedCheckpointLocation).filterNot(_ => stream.deleteCheckpointOnStop).toList ++
+          Some(stream.sink.toString).collect { case FileSink(path) => path }
+      case _ => Nil
+    }
+    for (path <- paths; file <- warehouse.localFile(uri(path)) if warehouse.isInDriversFolder(file)) {
+      reportLoss(
+        s"$file is in the driver's folder, which is deleted after the context ends. " +
+          "Write to a path on shared storage")
+    }
+  }
+
+  private def reportLoss(text: String): Unit = if (refusesLoss) throw Refused(refusal(text)) else warn(text)
+
+  private def refusesLoss: Boolean =
+    ConnectSessions.isClient(session) && !isExplained &&
+      !session.conf.get(AllowLoss, "").trim.equalsIgnoreCase("true")
+
+  /** Only a statement that gives up the old rows moves them. Any other gets no empty table instead. */
   private def checkLeftovers(command: LogicalPlan): Unit = {
     def isManaged(table: CatalogTable) = table.tableType == CatalogTableType.MANAGED
     def named(name: LogicalPlan) = resolved(name).flatMap(inSessionCatalog)
-    val (table, keepsRows) = command match {
-      case drop: DropTable => named(drop.child) -> !drop.ifExists
-      case drop: DropTableCommand if !drop.isView => Some(drop.tableName) -> !drop.ifExists
+    def dropping(ifExists: Boolean) = if (ifExists) Drops else Leaves
+    val (table, effect): (Option[TableIdentifier], Effect) = command match {
+      case drop: DropTable => named(drop.child) -> dropping(drop.ifExists)
+      case drop: DropTableCommand if !drop.isView => Some(drop.tableName) -> dropping(drop.ifExists)
       case create: CreateDataSourceTableCommand if isManaged(create.table) =>
-        Some(create.table.identifier) -> create.ignoreIfExists
+        Some(create.table.identifier) -> Creates
       case create: CreateDataSourceTableAsSelectCommand if isManaged(create.table) =>
-        Some(create.table.identifier) -> Set(SaveMode.Append, SaveMode.Ignore)(create.mode)
+        Some(create.table.identifier) -> (if (create.mode == SaveMode.Overwrite) Overwrites else Creates)
       case like: CreateTableLikeCommand if like.fileFormat.locationUri.isEmpty =>
-        Some(like.targetTable) -> like.ifNotExists
+        Some(like.targetTable) -> Creates
       // The format decides whether it takes over the files, as Delta can.
-      case create: V2CreateTablePlan if locationOf(create).isEmpty => named(create.name) -> true
-      case _ => None -> true
+      case create: V2CreateTablePlan if locationOf(create).isEmpty => named(create.name) -> Leaves
+      case _ => None -> Leaves
     }
     for (name <- table; folder <- leftovers(name)) {
       val found = s"the catalog has no table ${title(name)}, but $folder has the files of an earlier one"
-      val reuse = "To use them, create a table with that LOCATION"
       // Elsewhere they may be those of another context's table.
-      if (!warehouse.isInDriversFolder(folder)) warn(s"$found. $reuse; to start again, remove them")
-      else if (keepsRows || isExplained) warn(s"$found. $reuse; to start again, DROP TABLE IF EXISTS")
-      else {
-        val kept = Files.createDirectories(Paths.get("dropped-tables").toAbsolutePath)
-        val target = Files.createTempDirectory(kept, "").resolve(title(name))
-        Files.move(folder.toPath, target)
-        warn(s"$found. They were moved to $target, which is deleted after the context ends")
+      val isOwn = warehouse.isInDriversFolder(folder)
+      val remedy = s"$found. To use them, create a table with that LOCATION; to start again, " +
+        (if (isOwn) "DROP TABLE IF EXISTS" else "remove them")
+      effect match {
+        case _ if isExplained => warn(remedy)
+        case Drops | Overwrites if isOwn => moveAside(name, folder, found)
+        case Creates | Overwrites => failAsSpark(name, remedy)
+        case Drops | Leaves => warn(remedy)
       }
+    }
+  }
+
+  private def moveAside(table: TableIdentifier, folder: File, found: String): Unit = {
+    if (refusesLoss) reportLoss(s"$found. This would move them to a folder that is deleted after the context ends")
+    val kept = Files.createDirectories(Paths.get(DroppedTables).toAbsolutePath)
+    val target = Files.createTempDirectory(kept, "").resolve(title(table))
+    Files.move(folder.toPath, target)
+    warn(s"$found. They were moved to $target, which is deleted after the context ends")
+  }
+
+  /** Throws the `LOCATION_ALREADY_EXISTS` that the statement would get, with the remedy in its text. */
+  private def failAsSpark(table: TableIdentifier, remedy: String): Unit = {
+    val managed = CatalogTable(table, CatalogTableType.MANAGED, CatalogStorageFormat.empty, new StructType)
+    try catalog.validateTableLocation(managed)
+    catch {
+      case error: Throwable with SparkThrowable =>
+        // Spark makes its errors only from its own templates.
+        Internals.field(error, "detailMessage").set(error, s"${error.getMessage}\nDoyen: $remedy")
+        throw Refused(error)
     }
   }
 
@@ -155,4 +216,27 @@ private final class TableCheck(session: SparkSession, warn: String => Unit) {
   private def title(table: TableIdentifier) = s"${databaseOf(table)}.${table.table}"
 
   private def uri(location: String): URI = new Path(location).toUri
+}
+
+object TableCheck {
+
+  /** In the working folder: where the files of lost tables are moved. */
+  val DroppedTables = "dropped-tables"
+
+  private val AllowLoss = "spark.doyen.allowLoss"
+  private val FileSink = """(?s)FileSink\[(.+)\]""".r
+
+  /** What a statement does to the files of a table that the catalog has forgotten. */
+  private sealed trait Effect
+  private case object Leaves extends Effect
+  private case object Creates extends Effect
+  private case object Overwrites extends Effect
+  private case object Drops extends Effect
+
+  /** Ends the statement with this error. Any other exception is a failure of the check itself. */
+  private final case class Refused(error: Throwable) extends Exception(error)
+
+  private def refusal(loss: String) = new IllegalStateException(
+    s"$loss. Spark Connect cannot show a warning, so this is refused: to accept the loss, set " +
+      s"$AllowLoss=true in the session or the context")
 }

@@ -64,6 +64,7 @@ const SOURCES: &[Source] = sources![
     "host/Conflicts.scala",
     "host/ConnectInternals.scala",
     "host/ConnectService.scala",
+    "host/ConnectSessions.scala",
     "host/ContextFiles.scala",
     "host/Errors.scala",
     "host/FileLayout.scala",
