@@ -66,4 +66,13 @@ object Throws {
   def main(args: Array[String]): Unit = throw new IllegalStateException("no input")
 }
 
+/** A shared context does not wait for an idle pool, so one thread is busy. */
+object LeavesThreads {
+  def main(args: Array[String]): Unit = {
+    java.util.concurrent.Executors.newFixedThreadPool(1).execute(() => ())
+    new Thread(() => Thread.sleep(3600000), "sleeper").start()
+    throw new IllegalStateException("no input")
+  }
+}
+
 class NoMain

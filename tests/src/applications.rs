@@ -148,6 +148,7 @@ pub async fn check_script(api: &Api, context: Option<&str>) -> Result<()> {
         3,
         &[driver, "executor imported read packed", "partitions 7", &id],
     );
+    assert!(!ended.log.contains("application left"), "{}", ended.log);
     Ok(())
 }
 

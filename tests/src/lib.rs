@@ -7,6 +7,7 @@ extern crate self as doyen_tests;
 
 pub mod api;
 pub mod application_control;
+pub mod application_losses;
 pub mod applications;
 pub mod browser;
 pub mod built;

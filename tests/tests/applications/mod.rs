@@ -1,6 +1,7 @@
 //! Applications in client mode, on real Spark, and `doyen run`.
 
 mod command;
+mod losses;
 pub(crate) mod output;
 mod refusals;
 mod stops;

@@ -5,6 +5,7 @@ use crate::applications::output::Shell;
 use doyen_tests::application_control::{
     check_class_stop, check_script_stop, check_supervision, logged,
 };
+use doyen_tests::application_losses::{check_left_files, check_remaining_threads};
 use doyen_tests::applications::{check_class, check_script, end, run, submit, upload, upload_jar};
 use doyen_tests::http::Call;
 use doyen_tests::jvm::JobApi;
@@ -70,6 +71,17 @@ async fn standard_output_is_exact_on_a_worker() {
     let site = Site::start(&Need::Spark.python(), 1, "").await;
     let shell = Shell::of(&site.cluster, &[site.server]);
     shell.exports_are_exact(&job_api, "", 120_000).await;
+    site.no_driver_is_left().await;
+    site.stop().await;
+}
+
+#[needs(Heavy, Spark)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_script_on_a_worker_is_told_of_losses() {
+    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let api = site.api();
+    check_left_files(&api, None).await.unwrap();
+    check_remaining_threads(&api, None, None).await.unwrap();
     site.no_driver_is_left().await;
     site.stop().await;
 }

@@ -2,18 +2,21 @@ package doyen.host
 
 import java.io.File
 import java.lang.instrument.Instrumentation
+import java.nio.file.Paths
 
 import scala.collection.JavaConverters._
 import scala.util.Try
 import scala.util.control.NonFatal
 
 import com.fasterxml.jackson.databind.ObjectMapper
-import org.apache.spark.{SparkConf, SparkContext}
+import org.apache.spark.{SparkConf, SparkContext, SparkFiles}
 import org.apache.spark.scheduler.{SparkListener, SparkListenerApplicationEnd}
 import org.apache.spark.sql.doyen.{Internals, SessionInternals, SqlChecks, SubmitInternals}
 
 /** A Java agent in the `spark-submit` of an application. */
 object Agent {
+  private val LookEveryMs = 100L
+
   def premain(options: String, instrumentation: Instrumentation): Unit = {
     for (file <- sys.props.remove("doyen.agent")) prepare(read(file), _ => ())
     if (sys.props.contains(WarmJvm.AddressProperty)) WarmJvm.install(instrumentation)
@@ -31,7 +34,7 @@ object Agent {
     if (lost.nonEmpty) OwnJvm.addVariables(lost)
     for (site <- task.optional("python_site")) {
       val path = site +: sys.env.get("PYTHONPATH").toSeq
-      OwnJvm.addVariables(Map("PYTHONPATH" -> path.mkString(":")))
+      OwnJvm.addVariables(ThrownMain.variables(task) + ("PYTHONPATH" -> path.mkString(":")))
     }
     // The application's builder may turn the UI on, so it cannot be turned off instead.
     SparkSettings.confineUi(
@@ -44,22 +47,39 @@ object Agent {
     try {
       val file = (uri: String) => new File(SessionInternals.uriOf(uri).getPath)
       // Spark reports a missing one, unless only executors need it.
-      OwnJvm.unpack(task.texts("archives"), uri => Some(file(uri)).filter(_.isFile))
+      for (left <- OwnJvm.unpack(task.texts("archives"), uri => Some(file(uri)).filter(_.isFile))) {
+        SubmitInternals.beforeUnpackedAreDeleted(() => left.report(output.warn(_)))
+      }
     } catch {
       case NonFatal(error) =>
         System.err.println(s"Error: an archive of the application cannot be unpacked: $error")
         sys.exit(1)
     }
     SparkWatch.start(new File(task.text("report")), output, onContext)
-    val left = new LeftFiles(
-      "That folder is deleted after spark.jobserver.dao-cleanup-after, by default 72 hours")
+    val left = OwnJvm.leftIn(LeftFiles.workingFolder, LeftFiles.WithHistory)
     sys.addShutdownHook {
       ScriptOutput.await()
-      left.report(output.warn(_))
+      left.foreach(_.report(output.warn(_)))
     }
-    new Termination(task.flag("is_python"), task.number("grace_ms"), output)
-      .onSignals(() => new File(task.text("terminated")).createNewFile())
+    val termination = new Termination(task.flag("is_python"), task.number("grace_ms"), output)
+    termination.onSignals(() => new File(task.text("terminated")).createNewFile())
+    Thread.currentThread.setUncaughtExceptionHandler { (main: Thread, error: Throwable) =>
+      // This prints the trace, or calls the application's default handler.
+      try main.getThreadGroup.uncaughtException(main, error)
+      finally awaitThreads(main, new ThrownMain(task, output.warn(_)), termination)
+    }
   }
+
+  private def awaitThreads(main: Thread, thrown: ThrownMain, termination: Termination): Unit =
+    Jobs.background("await-threads") {
+      def remaining = Internals.threads.toList.filter { thread =>
+        !thread.isDaemon && (thread ne main) && thread.getName != "DestroyJavaVM"
+      }
+      while (!termination.isEnding) {
+        if (thrown.isOverdue(remaining)) System.exit(1)
+        Thread.sleep(LookEveryMs)
+      }
+    }
 }
 
 /** `PythonRunner` returns when the script has ended, and not when its output is copied. */
@@ -85,6 +105,9 @@ private[doyen] object ScriptOutput {
 private[doyen] object SparkWatch {
   private val LookEveryMs = 20L
 
+  /** Spark 4 fetches the files of each session into a folder that has its id. */
+  private val OfSession = """\p{XDigit}{8}(-\p{XDigit}+){4}"""
+
   def start(
       report: File,
       output: RunOutput,
@@ -97,7 +120,10 @@ private[doyen] object SparkWatch {
     for (context <- found) {
       onContext(context)
       val status = Try(new ApplicationStatus(context, new File(s"$report.status")))
-      if (status.isSuccess) SqlChecks.observe(context, SqlWarnings.to(output))
+      if (status.isSuccess) {
+        SqlChecks.observe(context, SqlWarnings.to(output))
+        watchSparkFiles(context, output)
+      }
       val login = new HadoopLogin(context)
       login.describeExpiry.foreach(output.warn)
       val fields = Map[String, AnyRef](
@@ -108,6 +134,22 @@ private[doyen] object SparkWatch {
       new ObjectMapper().writeValue(report, fields.asJava)
       status.foreach(_.follow())
     }
+  }
+
+  /** Spark waits for its listeners before it deletes that folder. */
+  private def watchSparkFiles(context: SparkContext, output: RunOutput): Unit = {
+    val root = Paths.get(SparkFiles.getRootDirectory())
+    context.addSparkListener(new SparkListener {
+      override def onApplicationEnd(event: SparkListenerApplicationEnd): Unit = {
+        val fetched = SubmitInternals.fetchedNames(context)
+        val fate = "That folder is SparkFiles' root, and is deleted when Spark stops"
+        LeftFiles
+          .written(root, fate, SubmitInternals.fetchedAt(context)) { name =>
+            !fetched(name) && !name.matches(OfSession)
+          }
+          .report(output.warn(_))
+      }
+    })
   }
 }
 

@@ -1,7 +1,8 @@
 package doyen.host
 
 import java.lang.reflect.Proxy
-import java.util.concurrent.{ConcurrentHashMap, CountDownLatch, TimeUnit}
+import java.nio.file.Paths
+import java.util.concurrent.{ConcurrentHashMap, ConcurrentLinkedQueue, CountDownLatch, TimeUnit}
 import java.util.concurrent.atomic.AtomicLong
 
 import scala.collection.JavaConverters._
@@ -39,6 +40,7 @@ final class Guest private[host] (
   private val reported = ConcurrentHashMap.newKeySet[String]
   private val kept = TrieMap.empty[String, () => Boolean]
   private val ended = new CountDownLatch(1)
+  private val left = new ConcurrentLinkedQueue[LeftFiles]
 
   @volatile private var exact = submitted.get(RunSettings.Exact).exists(RunSettings.isExact)
   @volatile private var violation = Option.empty[String]
@@ -79,7 +81,20 @@ final class Guest private[host] (
     addFiles()
     val files = scope.targets.map { case (name, target) => name -> FileLayout.root.resolve(target) }
     folder.foreach(_.open(files.toMap))
+    job.leftFiles = Nil
+    folder.fold(shared.watchWorkingFolders(job))(own => watch(own.leftFiles(shared.workFate)))
   }
+
+  /** For the folder that has a script's copy. */
+  def watchScriptFolder(path: String): Unit =
+    watch(LeftFiles.added(Paths.get(path), "That folder has the script, and is deleted after the run"))
+
+  /** For the folder of an unpacked package. */
+  def watchPackage(path: String, name: String): Unit =
+    watch(LeftFiles.inArchive(Paths.get(path), name, "when no job uses it"))
+
+  /** Its end reports these. */
+  private[host] def watch(files: LeftFiles): Unit = left.add(files)
 
   /** Makes the calling thread use this run's session. */
   def activate(): Unit = {
@@ -223,6 +238,8 @@ final class Guest private[host] (
         s"this run's end replaces $name in the context's working folder. What another job had " +
           s"there is set aside in ${own.aside}: to keep output, write it to an absolute path")
     }
+    left.forEach(_.report(job.warn))
+    if (isPython) job.reportLeftFiles()
     violation.map(failure).orNull
   }
 

@@ -33,6 +33,7 @@ private[doyen] final class GuestScope(shared: Shared, guest: Guest, val name: St
   private val viewsBefore = RunInternals.globalViews(session)
 
   shared.files.open(name)
+  guest.watch(LeftFiles.added(root, "That folder is SparkFiles' root, and is deleted after the run"))
   // A cached local file system would resolve relative paths in the context's working folder.
   if (guest.folder.isDefined) hadoop.setBoolean("fs.file.impl.disable.cache", true)
 
@@ -78,7 +79,8 @@ private[doyen] final class GuestScope(shared: Shared, guest: Guest, val name: St
   /** Other runs must not import it, so it is not published. */
   def addModule(file: Message): Unit = {
     val fileName = file.text("name")
-    shared.files.add(name, new File(file.text("path")), fileName, List(fileName), Plain)
+    val target = shared.files.add(name, new File(file.text("path")), fileName, List(fileName), Plain)
+    targets(fileName) = target
     listed(fileName) = Plain
   }
 
@@ -136,8 +138,18 @@ private[doyen] final class GuestScope(shared: Shared, guest: Guest, val name: St
       val target = shared.files.add(name, source, fileName, names.filterNot(listed.contains), kind)
       listed(seen) = kind
       targets(seen) = target
+      watch(seen, FileLayout.root.resolve(target))
       publish(seen, target)
     }
+  }
+
+  private def watch(file: String, fetched: Path): Unit = {
+    val when = "when another of that name replaces it, or the context ends"
+    guest.watch(
+      if (Folders.isFolder(fetched)) LeftFiles.inArchive(fetched, file, when)
+      else LeftFiles.written(fetched.getParent, s"That is the shipped file $file, which is deleted $when") {
+        _ == fetched.getFileName.toString
+      })
   }
 
   /** A class shares the JVM's working folder, so it keeps its names there while it runs. */

@@ -42,6 +42,9 @@ private[doyen] final class Job(val id: String, val mainClass: Option[String], ja
   /** The same, and adds the text to the warnings in an application's report. */
   @volatile var warn: String => Unit = (text: String) => report(text)
 
+  /** What appears in the context's working folder. Jobs that overlap cannot be told apart there. */
+  @volatile var leftFiles = List.empty[LeftFiles]
+
   /** The resources of which its log says that their reader's job is in doubt. */
   val doubts: java.util.Set[String] = ConcurrentHashMap.newKeySet[String]
 
@@ -59,6 +62,9 @@ private[doyen] final class Job(val id: String, val mainClass: Option[String], ja
       else 2
     segments.take(count).mkString("", ".", ".")
   }
+
+  /** Its code has returned. */
+  def reportLeftFiles(): Unit = leftFiles.foreach(_.report(warn, "this job, or one beside it, left"))
 
   /** @param stopper how to stop the stream, or `None` once it has ended */
   def addStream(

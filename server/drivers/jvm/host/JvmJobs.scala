@@ -100,6 +100,7 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
     private def outcome(): (String, Seq[(String, Any)]) =
       try {
         results.write(new AtomicReference[Any](prepare()()), request.text("result"))
+        job.reportLeftFiles()
         "finished" -> Nil
       } catch {
         case refusal: Refusal =>
@@ -140,6 +141,7 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
       shared.jobJars.use(job, uploads, Some(mainClass), line => System.err.println(s"doyen: $line"))
       shared.jobJars.enter(job)
       shared.caches.beforeJob()
+      shared.watchWorkingFolders(job)
       shared.application.prepare(job, uploads.map(_.path), mainClass, request.text("config"))
     }
   }

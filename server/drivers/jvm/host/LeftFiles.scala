@@ -1,44 +1,99 @@
 package doyen.host
 
-import java.io.File
-import java.nio.file.{Files, LinkOption, Path, Paths}
+import java.io.IOException
+import java.nio.file.{Files, LinkOption, NoSuchFileException, Path, Paths}
+import java.nio.file.attribute.FileTime
 
 import scala.util.Try
 
+import org.apache.spark.sql.doyen.TableCheck
+
 /**
- * What an application writes to relative paths after this was made. Under `spark-submit` that would
- * lie in its user's folder.
+ * What a user's code has written into a folder that is deleted later. Under `spark-submit` that
+ * would lie in its user's folder.
  *
  * @param fate
- *   says when the working folder is deleted
+ *   says when the folder is deleted
+ * @param find
+ *   gives the paths within the folder
  */
-private[doyen] final class LeftFiles(fate: String) {
+private[doyen] final class LeftFiles private (folder: Path, fate: String, find: () => List[String]) {
   private val ShownMax = 10
 
-  /** Python, Hive and Spark 4 make these for themselves. */
-  private val Ignored = Set("__pycache__", "artifacts", "derby.log", "metastore_db")
+  /** @param subject begins the sentence, which goes on with the files */
+  def report(warn: String => Unit, subject: String = "the application left"): Unit =
+    try {
+      val (shown, more) = find().sorted.splitAt(ShownMax)
+      if (shown.nonEmpty) {
+        val rest = if (more.isEmpty) "" else s" and ${more.size} more"
+        val host = Try(Files.readAllLines(Paths.get("/proc/sys/kernel/hostname")).get(0))
+        warn(
+          s"$subject ${shown.mkString(", ")}$rest in $folder on " +
+            s"${host.getOrElse("its driver's host")}. $fate: to keep output, write it to an " +
+            "absolute path or a URI")
+      }
+    } catch { case error: IOException => warn(s"cannot look for output in $folder ($error). $fate") }
+}
 
-  private val folder = new File("").getAbsoluteFile
-  private val before = names
+private[doyen] object LeftFiles {
+  val WithHistory = "That folder is deleted after spark.jobserver.dao-cleanup-after, by default 72 hours"
+  val WithCluster = "The cluster manager deletes that folder, at once or after its own time"
 
-  def report(warn: String => Unit): Unit = {
-    val (shown, more) = (names -- before -- Ignored).toList.sorted.filter(hasFile).splitAt(ShownMax)
-    if (shown.nonEmpty) {
-      val rest = if (more.isEmpty) "" else s" and ${more.size} more"
-      val host = Try(Files.readAllLines(Paths.get("/proc/sys/kernel/hostname")).get(0))
-      warn(
-        s"the application left ${shown.mkString(", ")}$rest in $folder on " +
-          s"${host.getOrElse("its driver's host")}. $fate: to keep output, write it to an " +
-          "absolute path or a URI")
-    }
+  /** In a context's working folder. `TableCheck` warns of what goes there. */
+  val OfTables: Set[String] = Set("spark-warehouse", TableCheck.DroppedTables)
+
+  /** Python, Hive, Hadoop, Spark 4 (in `artifacts`) and Doyen make these for themselves. */
+  private val Ignored =
+    """__pycache__|derby\.log|metastore_db|\..*\.crc|spark-\p{XDigit}{8}(-\p{XDigit}+){4}|\.doyen-.*""".r
+
+  def workingFolder: Path = Paths.get("").toAbsolutePath
+
+  /** These entries of the folder, if they have a file. */
+  def among(folder: Path, fate: String, shownAs: Path)(entries: => List[String]): LeftFiles =
+    new LeftFiles(shownAs, fate, () => entries.filter(name => hasFile(folder.resolve(name))))
+
+  /** The entries that the folder gets from now on. */
+  def added(folder: Path, fate: String, except: Set[String] = Set.empty): LeftFiles = {
+    val before = Try(names(folder).toSet ++ except)
+    among(folder, fate, folder)(names(folder).filterNot(before.get))
   }
 
-  private def names: Set[String] = Option(folder.list()).fold(Set.empty[String])(_.toSet)
+  /** The files that are written after `since`, at any depth of the entries that are watched. */
+  def written(folder: Path, fate: String, since: Long = System.currentTimeMillis)(
+      isWatched: String => Boolean): LeftFiles = {
+    def isLater(path: Path, time: String) =
+      Files.getAttribute(path, time, LinkOption.NOFOLLOW_LINKS).asInstanceOf[FileTime].toMillis > since
+    // An archive may date its files in the future, and a copy or a move may keep an old date.
+    def below(path: Path, parentIsNew: Boolean): List[Path] = unlessGone(List.empty[Path]) {
+      if (Folders.isFolder(path)) {
+        val isNew = isLater(path, "lastModifiedTime")
+        names(path).flatMap(name => below(path.resolve(name), isNew))
+      } else {
+        val isWritten = isLater(path, "unix:ctime") && (parentIsNew || isLater(path, "lastModifiedTime"))
+        if (isWritten && isFile(path)) List(path) else Nil
+      }
+    }
+    def all = names(folder).filter(isWatched).flatMap(name => below(folder.resolve(name), false))
+    new LeftFiles(folder, fate, () => all.map(folder.relativize(_).toString))
+  }
+
+  /** For the folder of an unpacked archive. */
+  def inArchive(folder: Path, name: String, fate: String): LeftFiles =
+    written(folder, s"That folder is the archive $name, and is deleted $fate")(_ => true)
+
+  private def names(folder: Path): List[String] =
+    unlessGone(List.empty[String])(Folders.names(folder)).filterNot(isIgnored)
+
+  private def isIgnored(name: String) = Ignored.pattern.matcher(name).matches
+
+  private def isFile(path: Path) = Files.isRegularFile(path, LinkOption.NOFOLLOW_LINKS)
 
   /** True also of a folder that cannot be searched, since it may hold output. */
-  private def hasFile(name: String): Boolean = Try {
-    val paths = Files.walk(folder.toPath.resolve(name))
-    try paths.anyMatch((path: Path) => Files.isRegularFile(path, LinkOption.NOFOLLOW_LINKS))
-    finally paths.close()
-  }.getOrElse(true)
+  private def hasFile(path: Path): Boolean =
+    try isFile(path) || Folders.isFolder(path) && names(path).exists(name => hasFile(path.resolve(name)))
+    catch { case _: IOException => true }
+
+  private def unlessGone[T](otherwise: T)(read: => T): T =
+    try read
+    catch { case _: NoSuchFileException => otherwise }
 }

@@ -58,6 +58,9 @@ private[doyen] final class Shared(val channel: Channel, setup: Setup) {
   /** The context's working folder. */
   val work: Path = Paths.get(setup.start.text("work")).toRealPath()
 
+  /** When it is deleted. A placed JVM has another working folder than the context. */
+  val workFate: String = if (work == LeftFiles.workingFolder) LeftFiles.WithHistory else LeftFiles.WithCluster
+
   lazy val files: ShippedFiles = RunScope.outside(new ShippedFiles(context, work))
 
   val sessions = new Sessions(this)
@@ -71,6 +74,12 @@ private[doyen] final class Shared(val channel: Channel, setup: Setup) {
 
   /** Unlike `session`, it makes none. */
   def existingSession: Option[SparkSession] = ownSession.orElse(SparkSession.getDefaultSession)
+
+  /** For work that has no folder of its own. */
+  def watchWorkingFolders(job: Job): Unit =
+    job.leftFiles = Set(work, LeftFiles.workingFolder).toList.map {
+      LeftFiles.added(_, workFate, except = LeftFiles.OfTables)
+    }
 
   /** Makes the calling thread one of the job's. */
   def join(job: String): Unit = {

@@ -1,7 +1,7 @@
 package doyen.host
 
 import java.io.File
-import java.nio.file.{Files, Paths}
+import java.nio.file.{Files, Path, Paths}
 import java.util.TimeZone
 
 import org.apache.spark.sql.doyen.{SessionInternals, SubmitInternals}
@@ -44,17 +44,37 @@ private[doyen] object OwnJvm {
    *
    * @param fetch
    *   gives the file of a URI without its alias, if this host has or can get it
+   * @return
+   *   what the application writes into them
    */
-  def unpack(archives: Seq[String], fetch: String => Option[File]): Unit =
-    for (entry <- archives; alias <- Option(SessionInternals.uriOf(entry).getFragment)) {
-      val link = Paths.get(new File(alias).getName)
+  def unpack(archives: Seq[String], fetch: String => Option[File]): List[LeftFiles] =
+    for {
+      entry <- archives.toList
+      alias <- Option(SessionInternals.uriOf(entry).getFragment).toList
       // YARN and Kubernetes unpack those of the context's settings themselves.
-      if (!Files.exists(link)) for (archive <- fetch(entry.takeWhile(_ != '#'))) {
-        // An earlier attempt's link leads nowhere.
-        Files.deleteIfExists(link)
-        Files.createSymbolicLink(link, SubmitInternals.unpacked(archive).toPath)
-      }
+      link <- List(Paths.get(new File(alias).getName)) if !Files.exists(link)
+      archive <- fetch(entry.takeWhile(_ != '#'))
+    } yield {
+      val content = SubmitInternals.unpacked(archive).toPath
+      // An earlier attempt's link leads nowhere.
+      Files.deleteIfExists(link)
+      Files.createSymbolicLink(link, content)
+      LeftFiles.inArchive(content, link.toString, "when the run ends")
     }
+
+  /** What the application writes into the driver's working folder, which has its uploads. */
+  def leftIn(work: Path, fate: String): List[LeftFiles] = {
+    val before = Folders.names(work).toSet
+    // The driver has linked each upload to its own copy.
+    val uploads = before.filter { name =>
+      val file = work.resolve(name)
+      Files.isRegularFile(file) && Files.getAttribute(file, "unix:nlink").asInstanceOf[Int] > 1
+    }
+    List(
+      LeftFiles.added(work, fate),
+      LeftFiles.written(work, fate)(before -- uploads),
+      LeftFiles.written(work, "An uploaded file is deleted when the run ends")(uploads))
+  }
 
   /** A private field. Spark's own options open `java.lang`. */
   def field[T](owner: Class[_], name: String, of: AnyRef): T = {

@@ -29,6 +29,7 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
   /** The first of its return, its exit and a kill. */
   private val ending = new CompletableFuture[Ending]
   @volatile private var termination = Option.empty[Termination]
+  @volatile private var left = List.empty[LeftFiles]
 
   /** Until the driver stops the context. Returns the exit code for the cluster manager. */
   def serve(): Int = {
@@ -70,13 +71,15 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
     termination.foreach(_.onSignals(() => ()))
     SparkWatch.start(new File(task.text("report")), output)
     channel.send("running", job)
-    val left = new LeftFiles("The cluster manager deletes that folder, at once or after its own time")
+    // The cluster manager's own logs change in the JVM's working folder.
+    left = LeftFiles.added(LeftFiles.workingFolder, LeftFiles.WithCluster) ::
+      OwnJvm.leftIn(Paths.get(start.text("work")), "That folder is deleted when the run ends")
     Jobs.background("main")(endByItself(outcome(task)))
     val end = ending.get
     if (end eq Killed) termination.foreach(_.stop())
     val stopping = Jobs.background("stop-spark")(SubmitInternals.activeContext.foreach(_.stop()))
     stopping.join(SparkStopsWithinMs)
-    left.report(output.warn(_))
+    left.foreach(_.report(output.warn(_)))
     if (end eq Killed) channel.send("killed", job, "interrupted" -> true)
     else {
       new ObjectMapper().writeValue(new File(task.text("result")), end.toJava)
@@ -121,7 +124,7 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
     append("spark.archives", task.texts("archives"))
     for (archive <- sys.props.get("spark.archives").toList.flatMap(_.split(',').toList)) {
       inWorkingFolder(archive.split('#').last) {
-        OwnJvm.unpack(Seq(archive.trim), Internals.download(_, conf).find(_.isFile))
+        left ++= OwnJvm.unpack(Seq(archive.trim), Internals.download(_, conf).find(_.isFile))
       }
     }
     if (ending.isDone) throw new InterruptedException("the application was killed before its start")
@@ -145,6 +148,7 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
     if (task.flag("python_is_chosen") || !sys.env.contains("PYSPARK_PYTHON")) {
       sys.props.getOrElseUpdate("spark.pyspark.python", task.text("python"))
     }
+    OwnJvm.addVariables(ThrownMain.variables(task))
     // A container of YARN has no Spark installed.
     val pyspark = Option(new File(task.text("pyspark")).listFiles).toList.flatMap(_.toList)
     val path = packages ++ pyspark.map(_.getPath).filter(_.endsWith(".zip"))

@@ -163,11 +163,14 @@ final class PythonEntry private[host] (shared: Shared, output: JobOutput, log: P
       shared.caches.beforeJob()
       job = Some(Jobs.begin(id, None, shared.jars))
       job.foreach(_.report = log.note)
+      job.foreach(shared.watchWorkingFolders)
     }
     shared.join(id)
     job.foreach(shared.jobJars.enter)
     guest.foreach(_.activate())
   }
+
+  def reportLeftFiles(): Unit = job.foreach(_.reportLeftFiles())
 
   /** Makes the job an application. `task` is JSON. */
   def host(task: String): Guest = {

@@ -55,8 +55,8 @@ private[doyen] final class RunThreads(
    */
   def await(isOver: () => Boolean): Unit = {
     var idleLooks = 0
-    while (idleLooks < RunThreads.Looks && !isOver() && all.exists(!_.isDaemon)) {
-      val isBusy = all.filterNot(_.isDaemon).exists { thread =>
+    while (idleLooks < RunThreads.Looks && !isOver() && nonDaemons.nonEmpty) {
+      val isBusy = nonDaemons.exists { thread =>
         val classes = classesOf(thread)
         classes.exists(isJobClass) ||
         thread.getState == Thread.State.RUNNABLE && classes.forall(_.matches("(java|jdk|scala)\\..*"))
@@ -65,6 +65,8 @@ private[doyen] final class RunThreads(
       RunThreads.pause()
     }
   }
+
+  def nonDaemons: List[Thread] = all.filterNot(_.isDaemon)
 
   /** Interrupts those in the application's own code. Returns those that go on. */
   def interruptLeft(): List[Thread] = {

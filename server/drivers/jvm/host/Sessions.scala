@@ -48,12 +48,16 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
   def begin(job: String): Unit = {
     val begun = Jobs.begin(job, None, shared.jars)
     for (log <- pythonLog) begun.report = log.note
+    shared.watchWorkingFolders(begun)
     join(job)
     if (isAttached) {
       shared.caches.beforeStatement(spark)
       showNamedFrames()
     }
   }
+
+  /** The statement's code has returned. */
+  def reportLeftFiles(job: String): Unit = Jobs.find(job).foreach(_.reportLeftFiles())
 
   /** Makes the calling thread work for this statement. */
   def join(job: String): Unit = {

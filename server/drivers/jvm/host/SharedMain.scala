@@ -94,7 +94,10 @@ private[doyen] final class SharedMain(shared: Shared, job: Job, task: Message) {
       } catch { case error: Throwable => Some(error) }
     val described = error.filter(_ => exitCode.get.isEmpty).map(Errors.ofJob(_, shared.jars))
     described.foreach(error => System.err.println(error("stack")))
-    threads.await(() => exitCode.get.isDefined || isTerminated)
+    val thrown = described.map(_ => new ThrownMain(task, job.warn))
+    threads.await { () =>
+      exitCode.get.isDefined || isTerminated || thrown.exists(_.isOverdue(threads.nonDaemons))
+    }
     hooks.run()
     synchronized(SharedMain.running.remove(job.id))
     Thread.interrupted()

@@ -105,6 +105,7 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
       val result = output.capture(job) {
         try outcome()
         catch { case error: Throwable => CellValues.thrown(error) }
+        finally job.reportLeftFiles()
       }
       synchronized { hasReturned = true }
       CellGuard.reset()

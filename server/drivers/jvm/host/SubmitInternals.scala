@@ -11,7 +11,7 @@ import org.apache.spark.deploy.SparkHadoopUtil
 import org.apache.spark.internal.config.ConfigEntry
 import org.apache.spark.scheduler.cluster.CoarseGrainedSchedulerBackend
 import org.apache.spark.sql.internal.SQLConf
-import org.apache.spark.util.Utils
+import org.apache.spark.util.{ShutdownHookManager, Utils}
 
 /** What running applications needs of Spark beyond its public API. Tested with 3.5 and 4.1. */
 object SubmitInternals {
@@ -37,6 +37,23 @@ object SubmitInternals {
     val content = new File(Utils.createTempDir(), "content")
     Utils.unpack(archive, content)
     content
+  }
+
+  /** Runs at the JVM's exit: after Spark's stop, and while the folders of `unpacked` are there. */
+  def beforeUnpackedAreDeleted(work: () => Unit): Unit =
+    ShutdownHookManager.addShutdownHook(ShutdownHookManager.TEMP_DIR_SHUTDOWN_PRIORITY + 1)(work)
+
+  /** When Spark had fetched the files of its settings: it registers the driver's executor next. */
+  def fetchedAt(context: SparkContext): Long =
+    context.statusStore.executorSummary(SparkContext.DRIVER_IDENTIFIER).addTime.getTime
+
+  /** The names of what Spark itself writes into `SparkFiles`, apart from the settings' archives. */
+  def fetchedNames(context: SparkContext): Set[String] = {
+    val late = context.allAddedArchives.filter(_._2 != context.startTime)
+    (context.allAddedFiles ++ context.allAddedJars ++ late).keySet.flatMap { entry =>
+      val uri = Utils.resolveURI(entry)
+      Option(uri.getFragment).toSet + new File(uri.getPath).getName
+    }
   }
 
   /** The exit code of a script that `PythonRunner` has run. */

@@ -33,6 +33,9 @@ private[doyen] final class Termination(isScript: Boolean, graceMs: Long, output:
 
   def hasBegun: Boolean = begun.get
 
+  /** Also true while the JVM exits by itself: it has then taken all hooks. */
+  def isEnding: Boolean = hasBegun || hooks.isEmpty
+
   /** Makes the signals that end a JVM call `first`, stop the application, and exit. */
   def onSignals(first: () => Unit): Unit = for (name <- Seq("TERM", "INT", "HUP")) {
     try Signal.handle(

@@ -122,6 +122,12 @@ final class WorkingFolder private[host] (shared: Path, job: String) {
     }
   }
 
+  /** What the script has made or changed, under the names that `close` gives it. */
+  private[host] def leftFiles(fate: String): LeftFiles =
+    LeftFiles.among(path, fate, shownAs = shared) {
+      WorkingFolder.synchronized(changed).filterNot(LeftFiles.OfTables)
+    }
+
   /** Where a displaced entry lies, until the next of its name is displaced. */
   private[host] def aside: Path = shared.resolve(Displaced)
 
@@ -198,7 +204,7 @@ private[doyen] object WorkingFolder {
       for (job <- Folders.names(runs).sorted if Folders.isFolder(runs.resolve(job))) {
         val folder = new WorkingFolder(shared, job)
         // Without a journal, its script has not begun.
-        if (!Files.exists(folder.journal)) Folders.delete(folder.path)
+        if (Files.notExists(folder.journal)) Folders.delete(folder.path)
         else {
           folder.load()
           folder.close()

@@ -22,6 +22,7 @@ from sparkjobserver import errors, java_calls, working_folder
 def run(task: Mapping[str, Any], guest: Any, temporary: str) -> int:
     """Returns the code with which Python must now exit. ``guest`` is the JVM's ``Guest``."""
     script = _place(task, guest.rootDirectory(), temporary)
+    guest.watchScriptFolder(os.path.dirname(script))
     os.environ.update(task["env"])
     time.tzset()
     tempfile.tempdir = None

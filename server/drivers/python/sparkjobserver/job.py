@@ -5,10 +5,13 @@ what becomes of it is reported as JSON lines. When the input ends, the driver is
 process ends too.
 """
 
+import gc
 import importlib
+import io
 import json
 import math
 import os
+import stat
 import sys
 import threading
 import traceback
@@ -80,7 +83,9 @@ def _run(task, request, attachment, events):
     entry.join(task["job"])
     let_threads_join(attachment.gateway._gateway_client, lambda: entry.join(task["job"]))
     if task.get("application"):
-        script_site.use_pipes(entry.separateOutput(task["result"]))
+        pipes = entry.separateOutput(task["result"])
+        script_site.use_pipes(pipes)
+        script_site.watch_failure(pipes, task["grace_ms"] if task.get("supervised") else None)
     if task["jars"]:
         jars = task["jars"]
         why = entry.useJars([jar["name"] for jar in jars], [jar["path"] for jar in jars])
@@ -96,6 +101,20 @@ def _run(task, request, attachment, events):
     named = NamedDataFrames(entry, session)
     environment = JobEnvironment(task["job"], named, settings, int(task["attempt"]))
     _keep(job.run_job(session, environment, data), task)
+    _flush_open_files()
+    entry.reportLeftFiles()
+
+
+def _flush_open_files() -> None:
+    """The process ends without Python's clean-up, which would write their buffers."""
+    for file in gc.get_objects():
+        if type(file) in (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom):
+            try:
+                is_regular = file.writable() and stat.S_ISREG(os.fstat(file.fileno()).st_mode)
+            except (OSError, ValueError):  # It is closed, or has no descriptor.
+                continue
+            if is_regular:
+                file.flush()
 
 
 def _run_application(task, attachment, events):
@@ -114,6 +133,9 @@ def _run_application(task, attachment, events):
         raise Refused(_loading_failed(str(error.java_exception.getMessage())))
     if class_path:
         wheels.activate_in_job([package.folder or package.archive for package in class_path])
+    for package in class_path:
+        if package.folder:
+            guest.watchPackage(package.folder, package.name)
     share_spark(attachment, guest, task, class_path)
     events.send("running")
     return application.run(task, guest, attachment.context._temp_dir)

@@ -4,9 +4,16 @@ Spark's ``PythonRunner`` merges a script's standard error into its standard outp
 script the application's pipes instead, which lie beside this module's archive.
 """
 
+from __future__ import annotations
+
 import errno
 import os
 import sys
+
+# Only a supervised script has it.
+_GRACE_VARIABLE = "DOYEN_SUPERVISED_GRACE_MS"
+_WARN_AFTER_S = 2.0
+_SHOWN_MAX = 5
 
 
 def redirect(pipe: str, descriptor: int) -> None:
@@ -23,6 +30,61 @@ def use_pipes(folder: str) -> None:
     redirect(os.path.join(folder, "stderr"), 2)
 
 
+def watch_failure(folder: str, grace_ms: int | None) -> None:
+    """Does for a script's uncaught exception what ``doyen.host.ThrownMain`` does for a class's.
+
+    ``folder`` has the application's pipes, and only a supervised script has ``grace_ms``.
+    """
+    plain = sys.excepthook
+
+    def hook(*arguments: object) -> None:
+        import threading
+
+        plain(*arguments)  # type: ignore[arg-type]
+        # Libraries also call the hook for exceptions that the script survives.
+        caller = sys._getframe().f_back
+        if caller is None or caller.f_globals.get("__name__") == "sparkjobserver.application":
+            threading.Thread(target=_await_threads, args=(folder, grace_ms), daemon=True).start()
+
+    sys.excepthook = hook
+
+
+def _await_threads(folder: str, grace_ms: int | None) -> None:
+    import json
+    import threading
+    import time
+
+    def remaining() -> list[str]:
+        others = set(threading.enumerate()) - {threading.main_thread()}
+        return sorted(thread.name for thread in others if not thread.daemon)
+
+    grace_s = float("inf") if grace_ms is None else grace_ms / 1000
+    time.sleep(min(_WARN_AFTER_S, grace_s))
+    names = remaining()
+    if not names:
+        return
+    more = f" and {len(names) - _SHOWN_MAX} more" if len(names) > _SHOWN_MAX else ""
+    outcome = (
+        "The job runs until they end or it is killed"
+        if grace_ms is None
+        else f"This attempt ends after the grace period of {grace_ms} ms"
+    )
+    text = (
+        f"the script has raised, but these threads remain: {', '.join(names[:_SHOWN_MAX])}{more}. "
+        f"{outcome}: end them, or make them daemons"
+    )
+    events = os.open(os.path.join(folder, "events"), os.O_WRONLY | os.O_NONBLOCK)
+    with open(events, "w", encoding="utf-8") as pipe:
+        print(json.dumps({"warning": text}), file=pipe)
+    if grace_ms is not None:
+        time.sleep(max(grace_s - _WARN_AFTER_S, 0))
+        if remaining():
+            try:
+                sys.stdout.flush()
+            finally:
+                os._exit(1)
+
+
 def _separate(archive: str) -> None:
     # The script's own children keep the streams that it gives them.
     sys.path[:] = [path for path in sys.path if path != archive]
@@ -31,8 +93,10 @@ def _separate(archive: str) -> None:
     os.environ["PYTHONPATH"] = os.pathsep.join(others)
     # The workers of a local master have this module on their path too.
     is_script = {"PYSPARK_GATEWAY_PORT", "SPARK_REMOTE"} & os.environ.keys()
+    grace_ms = os.environ.pop(_GRACE_VARIABLE, None)
     if is_script and os.path.sameopenfile(1, 2):
         folder = os.path.dirname(archive)
+        watch_failure(folder, None if grace_ms is None else int(grace_ms))
         try:
             # In cluster mode the JVM reads this one, and gives the cluster manager a copy.
             redirect(os.path.join(folder, "script-stderr"), 2)

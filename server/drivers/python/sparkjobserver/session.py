@@ -130,6 +130,7 @@ class Session:
             if getattr(sys.stdin, "closed", False):
                 sys.stdin = io.StringIO()
             printed = "".join(stream.end() for stream in self._streams)
+        self._jvm.reportLeftFiles(self._job)
         if printed.rstrip() or not data:
             data["text/plain"] = printed.rstrip()
         output: dict[str, Any] = {"status": "ok", "data": data}

@@ -24,6 +24,8 @@ class Job:
 
     def run_job(self, context, runtime, data):
         context.sql('create table of_job (a int) using parquet')
+        Job.unclosed = open('of-job.txt', 'w')
+        Job.unclosed.write('buffered')
 ";
 
 async fn sql(site: &Site, text: &str) -> Ended {
@@ -87,7 +89,11 @@ async fn doors(site: &Site) {
         .wait_job(&job.unwrap(), "FINISHED", SPARK_SOON)
         .await
         .unwrap();
-    warns(&latest_log().await, &format!("of_job {IN_MEMORY}"));
+    let log = latest_log().await;
+    warns(&log, &format!("of_job {IN_MEMORY}"));
+    let (_, place) = log.ok().split_once("left of-job.txt in ").unwrap();
+    let file = Path::new(place.split_once(" on ").unwrap().0).join("of-job.txt");
+    assert_eq!(std::fs::read_to_string(file).unwrap(), "buffered");
     let attached = json!({"conf": {"doyen.context": "sql"}});
     let session = Session::create(&site.api, &attached).await.unwrap();
     session.wait_for("idle").await.unwrap();
@@ -100,6 +106,13 @@ async fn doors(site: &Site) {
     ] {
         session.run(kind, code).await.unwrap();
         warns(&latest_log().await, &format!("of_{kind} {IN_MEMORY}"));
+    }
+    for (kind, code) in [
+        ("pyspark", "open('of-pyspark', 'w').close()"),
+        ("spark", "new java.io.File(\"of-spark\").createNewFile()"),
+    ] {
+        session.run(kind, code).await.unwrap();
+        warns(&latest_log().await, &format!("left of-{kind} in "));
     }
     session.delete().await.unwrap();
 }
@@ -120,8 +133,14 @@ async fn doors_and_restart(python: PathBuf) {
 
     sql(&site, "explain drop table if exists t").await.ok();
     let create = "create table if not exists t (a int) using parquet";
-    site.fails(create, &["LOCATION_ALREADY_EXISTS", "DROP TABLE IF EXISTS"])
-        .await;
+    for text in [
+        create,
+        "create table t (a int) using parquet",
+        "create table t using parquet as select 1 as a",
+    ] {
+        site.fails(text, &["LOCATION_ALREADY_EXISTS", "DROP TABLE IF EXISTS"])
+            .await;
+    }
     let again = format!("drop table if exists t; {create}; insert into t values (1); table t");
     let built = sql(&site, &again).await;
     assert_eq!(built.json()["rows"], json!([[1]]));

@@ -133,6 +133,7 @@ const SOURCES: &[Source] = sources![
     "host/TableCheck.scala",
     "host/Termination.scala",
     "host/ThreadInternals.scala",
+    "host/ThrownMain.scala",
     "host/Training.scala",
     "host/Warehouse.scala",
     "host/WarmFit.scala",

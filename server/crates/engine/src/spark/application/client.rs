@@ -162,6 +162,7 @@ impl Submitter {
                 warnings: &self.own.warnings,
                 is_python: launch.spec.is_python(),
                 grace_ms: control.grace_ms(),
+                supervised: job.supervision().is_some(),
                 terminated: &terminated,
                 archives: &archives,
                 env: &launch.spec.env,

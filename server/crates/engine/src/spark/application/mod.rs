@@ -66,6 +66,7 @@ pub(super) async fn run(
                 let task = Command::RunPlaced(PlacedTask {
                     env: &env,
                     grace_ms: control.grace_ms(),
+                    supervised: job.supervision().is_some(),
                     job: &job.id,
                     located: launch.located,
                     class: launch.spec.class.as_deref(),

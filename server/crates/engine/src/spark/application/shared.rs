@@ -127,6 +127,7 @@ impl Copies<'_> {
             conf,
             env: spec.env.clone(),
             grace_ms: control.grace_ms(),
+            supervised: self.job.supervision().is_some(),
             jars,
             packages,
             files: self.data(&spec.files).await?,

@@ -125,6 +125,9 @@ pub(super) struct SharedTask {
     pub(super) env: Properties,
     /// How long it may take to stop.
     pub(super) grace_ms: u64,
+    /// Whether a failure starts it again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) supervised: bool,
     pub(super) jars: Vec<CodeFile>,
     pub(super) packages: Vec<CodeFile>,
     pub(super) files: Vec<DataFile>,
@@ -144,6 +147,9 @@ pub(super) struct PlacedTask<'a> {
     pub(super) args: &'a [String],
     pub(super) env: &'a Properties,
     pub(super) grace_ms: u64,
+    /// Whether a failure starts it again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) supervised: bool,
     pub(super) is_python: bool,
     pub(super) python: &'a str,
     /// Whether a setting names that interpreter.
@@ -270,6 +276,9 @@ pub(super) struct AgentSetup<'a> {
     pub(super) warnings: &'a [String],
     pub(super) is_python: bool,
     pub(super) grace_ms: u64,
+    /// Whether a failure starts it again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) supervised: bool,
     /// The file that the agent creates when the JVM is told to end.
     pub(super) terminated: &'a Path,
     /// The URIs of archives on this host, to unpack before the application starts.

@@ -130,6 +130,7 @@ fn an_application_in_a_shared_context() {
         args: vec!["x".to_owned()],
         env: [("DAY".to_owned(), "2".to_owned())].into(),
         grace_ms: 8,
+        supervised: true,
         conf: [("k".to_owned(), "v".to_owned())].into(),
         jars: Vec::new(),
         packages: Vec::new(),
@@ -150,7 +151,7 @@ fn an_application_in_a_shared_context() {
     let expected = json!({
         "command": "run", "application": true, "job": "j", "attempt": "2", "main_class": "a.py",
         "class": null, "script": {"name": "a.py", "path": "/copies/a.py"},
-        "env": {"DAY": "2"}, "grace_ms": 8,
+        "env": {"DAY": "2"}, "grace_ms": 8, "supervised": true,
         "args": ["x"], "conf": {"k": "v"}, "jars": [], "packages": [],
         "files": [{"name": "f", "path": "/f", "alias": null}],
         "archives": [{"name": "z", "uri": "hdfs:/z", "alias": "y"}],
@@ -168,6 +169,7 @@ fn an_application_in_a_placed_jvm() {
         args: &[],
         env: &Properties::new(),
         grace_ms: 8,
+        supervised: true,
         is_python: false,
         python: "py",
         python_is_chosen: true,
@@ -180,7 +182,7 @@ fn an_application_in_a_placed_jvm() {
         "command": "run", "job": "j", "class": "a.B", "args": [], "env": {}, "grace_ms": 8,
         "file": "", "jars": [], "py_files": [], "files": [], "archives": [], "links": [],
         "is_python": false, "python": "py", "python_is_chosen": true, "pyspark": "/lib",
-        "warnings": [], "report": "/report", "result": "/result",
+        "warnings": [], "report": "/report", "result": "/result", "supervised": true,
     });
     check(&Command::RunPlaced(task), &expected);
 }
@@ -225,6 +227,7 @@ fn the_start_of_a_jvm() {
     let agent = AgentSetup {
         is_python: true,
         grace_ms: 8,
+        supervised: true,
         terminated: Path::new("/terminated"),
         archives: &[],
         env: &Properties::new(),
@@ -238,7 +241,7 @@ fn the_start_of_a_jvm() {
         &agent,
         &json!({
             "report": "/report", "warnings": [], "settings": {}, "env": {},
-            "python_site": "/site.zip",
+            "python_site": "/site.zip", "supervised": true,
             "is_python": true, "grace_ms": 8, "terminated": "/terminated", "archives": [],
         }),
     );

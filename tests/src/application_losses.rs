@@ -1,0 +1,113 @@
+//! What an application must be told wherever it runs: which output is deleted, and why it hangs.
+
+use crate::api::Api;
+use crate::application_control::{kill, logged};
+use crate::applications::{run, submit, upload};
+use crate::wheel;
+use anyhow::Result;
+use serde_json::json;
+
+/// Writes into each folder that it has. Then a task fails.
+const WRITES: &str = "import os, sys, zipfile
+from pyspark import SparkContext, SparkFiles
+sys.path.append(os.getcwd())
+import packed.tool
+print('modules', zipfile.ZipFile('lib.zip').namelist())
+sc = SparkContext()
+sc.range(1).count()
+os.mkdir('artifacts')
+for path in ['artifacts/model', SparkFiles.get('in-root'), SparkFiles.get('packed/in-fetched'),
+             os.path.join(os.path.dirname(__file__), 'beside-script')]:
+    with open(path, 'w') as file: file.write('result')
+with open('state.txt', 'a') as file: file.write('more')
+sc.range(1).map(lambda _: __import__('unsent')).count()
+";
+const TOOL: &str = "with open(__file__.replace('tool.py', 'beside-module'), 'w') as file: pass";
+const RAISES: &str = "import threading, time
+threading.Thread(target=time.sleep, args=(3600,), name='sleeper').start()
+raise KeyError('k')
+";
+
+/// A script is warned of each file that it has written, and of no other.
+///
+/// # Errors
+/// A request fails.
+///
+/// # Panics
+/// It is not.
+pub async fn check_left_files(api: &Api, context: Option<&str>) -> Result<()> {
+    let zip = |name: &str, text: &str| wheel::zip(&[(name.to_owned(), text.into())]);
+    let application = json!({
+        "file": upload(api, "writes.py", WRITES).await?,
+        "pyFiles": [upload(api, "lib.zip", zip("lib.py", "")?).await?],
+        "files": [upload(api, "state.txt", "old").await?],
+        "archives": [upload(api, "tool.zip", zip("tool.py", TOOL)?).await? + "#packed"],
+        "context": context,
+    });
+    let ended = run(api, &application).await?;
+    ended.has(1, &["modules ['lib.py']"]);
+    let message = ended.report["result"]["message"].to_string();
+    let cause = "No module named 'unsent'. If it lies beside the script, send it with --py-files\"";
+    assert!(message.ends_with(cause), "{message}\n{}", ended.log);
+    let mut left: Vec<&str> = (ended.log.lines())
+        .filter_map(|line| {
+            line.split_once("the application left ")?
+                .1
+                .split_once(" in /")
+        })
+        .flat_map(|(files, _)| files.split(", "))
+        .collect();
+    for file in [
+        "artifacts",
+        "in-root",
+        "in-fetched",
+        "beside-script",
+        "beside-module",
+        "state.txt",
+    ] {
+        let found = left.extract_if(.., |path| path.ends_with(file)).count();
+        assert_eq!(found, 1, "{file} in {}", ended.log);
+    }
+    assert!(left.is_empty(), "{}", ended.log);
+    Ok(())
+}
+
+/// A thread outlives a failed script, or a failed class of `jar`. The application is warned, and a
+/// supervised one runs again.
+///
+/// # Errors
+/// A request fails.
+///
+/// # Panics
+/// It does not.
+pub async fn check_remaining_threads(
+    api: &Api,
+    jar: Option<&str>,
+    context: Option<&str>,
+) -> Result<()> {
+    let (mut application, cause) = match jar {
+        Some(jar) => (
+            json!({"file": jar, "class": "apps.LeavesThreads"}),
+            "no input",
+        ),
+        None => (
+            json!({"file": upload(api, "raises.py", RAISES).await?}),
+            "KeyError",
+        ),
+    };
+    application["context"] = json!(context);
+    let job = submit(api, &application).await?;
+    let log = logged(api, &job, "sleeper. The job runs until they end", 1).await?;
+    assert!(log.contains("but these threads remain: "), "{log}");
+    assert_eq!(kill(api, &job).await?.report["status"], "KILLED");
+
+    application["supervise"] = json!(true);
+    application["gracePeriod"] = json!("1s");
+    application["conf"] = json!({"doyen.restart.max-restarts": "1"});
+    let ended = run(api, &application).await?;
+    ended.has(1, &["sleeper. This attempt ends"]);
+    assert_eq!(ended.report["attempt"], 2);
+    let message = ended.report["result"]["message"].to_string();
+    assert!(message.contains(cause), "{message}");
+    Ok(())
+}

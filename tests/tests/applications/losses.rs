@@ -1,0 +1,40 @@
+//! No output is deleted, and no failure hangs, in silence.
+
+use super::{SHARED, Site};
+use doyen_tests::application_losses::{check_left_files, check_remaining_threads};
+use doyen_tests::applications::{SOON, upload_jar};
+use doyen_tests::fixtures::create_spark_context;
+use doyen_tests::needs::Need;
+use std::path::Path;
+
+async fn is_told(python: &Path, context: Option<&str>) {
+    let site = Site::start(python, 1, "").await;
+    let api = &site.api;
+    if let Some(name) = context {
+        create_spark_context(api, name, &[], SOON).await.unwrap();
+    }
+    check_left_files(api, context).await.unwrap();
+    let jar = upload_jar(api, &site.job_api).await.unwrap();
+    for jar in [None, Some(jar.as_str())] {
+        check_remaining_threads(api, jar, context).await.unwrap();
+    }
+    site.stop(context.as_slice()).await;
+}
+
+#[needs(Heavy, Spark)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_in_its_own_context_is_told() {
+    is_told(&Need::Spark.python(), None).await;
+}
+
+#[needs(Heavy, Spark)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_in_a_shared_context_is_told() {
+    is_told(&Need::Spark.python(), SHARED).await;
+}
+
+#[needs(Spark4)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_on_spark_4_is_told() {
+    is_told(&Need::Spark4.python(), None).await;
+}
