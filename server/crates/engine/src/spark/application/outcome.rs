@@ -222,6 +222,8 @@ fn raised(traceback: &str) -> Option<String> {
 /// A line of a JVM's trace, of Spark's log in its default layouts, or of Doyen.
 fn is_of_spark(line: &str) -> bool {
     let has_date = matches!(line.as_bytes(), [_, _, b'/', _, _, b'/', _, _, b' ', ..]);
+    // The layout of `doyen.host.EngineLog`, in cluster mode.
+    let has_date = has_date || (line.get(10..11), line.get(19..20)) == (Some("T"), Some(","));
     let starts = [": ", "\t", "Caused by: ", "{\"ts\":", "doyen: "];
     has_date || line.is_empty() || starts.iter().any(|start| line.starts_with(start))
 }
@@ -258,13 +260,14 @@ mod tests {
         let expected = format!("{raised}. If it lies beside the script, send it with --py-files");
         let of_task =
             format!("{TRACEBACK}\n  File \"w.py\"\n    import lib\n{raised}\n\n\tat A.b\n");
+        let placed = "2027-01-04T06:20:28,646 INFO SparkContext: it stops\n";
         let script = format!("{TRACEBACK}\n  File \"a.py\"\n");
         for output in [
             format!(
                 "{script}Py4JJavaError: An error occurred.\n: SparkException: Job aborted: {of_task}\
                  Driver stacktrace:\nCaused by: PythonException: {of_task}doyen: it left a file\n"
             ),
-            format!("{script}PythonException: the worker has raised: {of_task}"),
+            format!("{script}PythonException: it has raised: {of_task}{placed}"),
             format!("{script}PythonException: \n  See the stack trace below.\n{of_task}"),
         ] {
             assert_eq!(cause(1, &output).unwrap().0, expected, "{output}");
