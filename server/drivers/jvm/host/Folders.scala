@@ -11,10 +11,13 @@ private[doyen] object Folders {
 
   def isFolder(path: Path): Boolean = Files.isDirectory(path, LinkOption.NOFOLLOW_LINKS)
 
-  def names(folder: Path): List[String] = {
-    val entries = Files.newDirectoryStream(folder)
-    try entries.asScala.map(_.getFileName.toString).toList
-    finally entries.close()
+  def names(folder: Path): List[String] = entries(folder).map(_.getFileName.toString)
+
+  /** Unlike a name, a path also leads to a file that the JVM's locale cannot spell. */
+  def entries(folder: Path): List[Path] = {
+    val stream = Files.newDirectoryStream(folder)
+    try stream.asScala.toList
+    finally stream.close()
   }
 
   def targetOf(path: Path): Option[Path] =

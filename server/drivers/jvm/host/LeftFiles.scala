@@ -1,10 +1,10 @@
 package doyen.host
 
-import java.io.IOException
 import java.nio.file.{Files, LinkOption, NoSuchFileException, Path, Paths}
 import java.nio.file.attribute.FileTime
 
 import scala.util.Try
+import scala.util.control.NonFatal
 
 import org.apache.spark.sql.doyen.TableCheck
 
@@ -32,7 +32,7 @@ private[doyen] final class LeftFiles private (folder: Path, fate: String, find: 
             s"${host.getOrElse("its driver's host")}. $fate: to keep output, write it to an " +
             "absolute path or a URI")
       }
-    } catch { case error: IOException => warn(s"cannot look for output in $folder ($error). $fate") }
+    } catch { case NonFatal(error) => warn(s"cannot look for output in $folder ($error). $fate") }
 }
 
 private[doyen] object LeftFiles {
@@ -49,13 +49,14 @@ private[doyen] object LeftFiles {
   def workingFolder: Path = Paths.get("").toAbsolutePath
 
   /** These entries of the folder, if they have a file. */
-  def among(folder: Path, fate: String, shownAs: Path)(entries: => List[String]): LeftFiles =
-    new LeftFiles(shownAs, fate, () => entries.filter(name => hasFile(folder.resolve(name))))
+  def among(folder: Path, fate: String, shownAs: Path)(names: => List[String]): LeftFiles =
+    new LeftFiles(shownAs, fate, () => names.filter(name => hasFile(folder.resolve(name))))
 
   /** The entries that the folder gets from now on. */
   def added(folder: Path, fate: String, except: Set[String] = Set.empty): LeftFiles = {
-    val before = Try(names(folder).toSet ++ except)
-    among(folder, fate, folder)(names(folder).filterNot(before.get))
+    def names = entries(folder).map(nameOf)
+    val before = Try(names.toSet ++ except)
+    among(folder, fate, folder)(names.filterNot(before.get))
   }
 
   /** The files that are written after `since`, at any depth of the entries that are watched. */
@@ -67,13 +68,13 @@ private[doyen] object LeftFiles {
     def below(path: Path, parentIsNew: Boolean): List[Path] = unlessGone(List.empty[Path]) {
       if (Folders.isFolder(path)) {
         val isNew = isLater(path, "lastModifiedTime")
-        names(path).flatMap(name => below(path.resolve(name), isNew))
+        entries(path).flatMap(below(_, isNew))
       } else {
         val isWritten = isLater(path, "unix:ctime") && (parentIsNew || isLater(path, "lastModifiedTime"))
         if (isWritten && isFile(path)) List(path) else Nil
       }
     }
-    def all = names(folder).filter(isWatched).flatMap(name => below(folder.resolve(name), false))
+    def all = entries(folder).filter(path => isWatched(nameOf(path))).flatMap(below(_, false))
     new LeftFiles(folder, fate, () => all.map(folder.relativize(_).toString))
   }
 
@@ -81,17 +82,18 @@ private[doyen] object LeftFiles {
   def inArchive(folder: Path, name: String, fate: String): LeftFiles =
     written(folder, s"That folder is the archive $name, and is deleted $fate")(_ => true)
 
-  private def names(folder: Path): List[String] =
-    unlessGone(List.empty[String])(Folders.names(folder)).filterNot(isIgnored)
+  private def entries(folder: Path): List[Path] =
+    unlessGone(List.empty[Path])(Folders.entries(folder)).filterNot { path =>
+      Ignored.pattern.matcher(nameOf(path)).matches
+    }
 
-  private def isIgnored(name: String) = Ignored.pattern.matcher(name).matches
+  private def nameOf(path: Path) = path.getFileName.toString
 
   private def isFile(path: Path) = Files.isRegularFile(path, LinkOption.NOFOLLOW_LINKS)
 
-  /** True also of a folder that cannot be searched, since it may hold output. */
-  private def hasFile(path: Path): Boolean =
-    try isFile(path) || Folders.isFolder(path) && names(path).exists(name => hasFile(path.resolve(name)))
-    catch { case _: IOException => true }
+  /** True also of what cannot be searched, or named in the JVM's locale, since it may hold output. */
+  private def hasFile(path: => Path): Boolean =
+    Try(isFile(path) || Folders.isFolder(path) && entries(path).exists(hasFile(_))).getOrElse(true)
 
   private def unlessGone[T](otherwise: T)(read: => T): T =
     try read

@@ -64,16 +64,15 @@ private[doyen] object OwnJvm {
 
   /** What the application writes into the driver's working folder, which has its uploads. */
   def leftIn(work: Path, fate: String): List[LeftFiles] = {
-    val before = Folders.names(work).toSet
     // The driver has linked each upload to its own copy.
-    val uploads = before.filter { name =>
-      val file = work.resolve(name)
+    val (uploads, others) = Folders.entries(work).partition { file =>
       Files.isRegularFile(file) && Files.getAttribute(file, "unix:nlink").asInstanceOf[Int] > 1
     }
+    def names(files: List[Path]) = files.map(_.getFileName.toString).toSet
     List(
       LeftFiles.added(work, fate),
-      LeftFiles.written(work, fate)(before -- uploads),
-      LeftFiles.written(work, "An uploaded file is deleted when the run ends")(uploads))
+      LeftFiles.written(work, fate)(names(others)),
+      LeftFiles.written(work, "An uploaded file is deleted when the run ends")(names(uploads)))
   }
 
   /** A private field. Spark's own options open `java.lang`. */
