@@ -3,14 +3,13 @@
 
 use async_trait::async_trait;
 use doyen_runtime::store::{BinaryDao, BinaryError, Content, ObjectPage, Reach};
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio_stream::wrappers::ReceiverStream;
 
 /// While one waits, the other moves data.
 const THREADS: usize = 2;
@@ -89,13 +88,21 @@ impl<D: BinaryDao> BinaryDao for Apart<D> {
             let mut content = store.get(&name).await?;
             let (sender, pieces) = mpsc::channel(1);
             tokio::spawn(async move {
-                while let Some(piece) = content.next().await {
-                    if sender.send(piece).await.is_err() {
+                loop {
+                    let piece = content.next().await;
+                    let is_end = piece.is_none();
+                    if sender.send(piece).await.is_err() || is_end {
                         return;
                     }
                 }
             });
-            Ok(ReceiverStream::new(pieces).boxed())
+            // Only `None` marks the end: the channel also closes if the task panics or is dropped.
+            let content = stream::try_unfold(pieces, |mut pieces| async move {
+                let broken = || io::Error::other("the download has broken off");
+                let piece = pieces.recv().await.ok_or_else(broken)?.transpose()?;
+                Ok(piece.map(|piece| (piece, pieces)))
+            });
+            Ok(content.boxed())
         })
         .await
     }
@@ -132,7 +139,6 @@ mod tests {
     use super::*;
     use crate::binaries::files::FileBinaries;
     use doyen_runtime::store::conformance::check_binaries;
-    use futures_util::stream;
 
     #[tokio::test]
     async fn it_promises_what_the_store_promises() {
@@ -154,8 +160,8 @@ mod tests {
             Ok(0)
         }
 
-        async fn get(&self, name: &str) -> Result<Content, BinaryError> {
-            Err(BinaryError::NotFound(name.to_owned()))
+        async fn get(&self, _name: &str) -> Result<Content, BinaryError> {
+            Ok(stream::poll_fn(|_| panic!("a bug of the client")).boxed())
         }
 
         async fn delete(&self, _name: &str) -> Result<(), BinaryError> {
@@ -165,6 +171,13 @@ mod tests {
         async fn list(&self) -> Result<Vec<String>, BinaryError> {
             Ok(Vec::new())
         }
+    }
+
+    #[tokio::test]
+    async fn a_panic_is_no_end_of_content() {
+        let store = Apart::open(|| Ok(Blocking), |error: io::Error| error).unwrap();
+        let first = store.get("a").await.unwrap().next().await;
+        assert!(matches!(first, Some(Err(_))), "{first:?}");
     }
 
     #[tokio::test]

@@ -89,7 +89,7 @@ impl BinaryDao for FileBinaries {
         .map_err(at(&path))?;
         let created = Temporary::create(&self.folder.join(TEMPORARIES)).await;
         let (temporary, mut file) = created.map_err(at(&self.folder))?;
-        let written = match temporary::write(&mut file, content, |_| Ok(())).await {
+        let written = match temporary::write(&mut file, content, |_| ()).await {
             Ok(written) => written,
             Err(error) => {
                 // A server of files that is away keeps both waiting.

@@ -76,14 +76,14 @@ impl Drop for Temporary {
 pub(super) async fn write(
     file: &mut tokio::fs::File,
     mut content: Content,
-    mut look: impl FnMut(&[u8]) -> Result<(), BinaryError> + Send,
+    mut look: impl FnMut(&[u8]) + Send,
 ) -> Result<u64, BinaryError> {
     let mut length = 0;
     while let Some(piece) = content.next().await {
         let piece = piece?;
-        look(&piece)?;
+        look(&piece);
         file.write_all(&piece).await?;
-        length += u64::try_from(piece.len()).unwrap_or(0);
+        length += piece.len() as u64;
     }
     file.flush().await?;
     file.sync_all().await?;

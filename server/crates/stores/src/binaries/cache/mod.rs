@@ -21,7 +21,8 @@ pub const CACHE_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 /// The folder of temporaries inside of the cache.
 const TEMPORARIES: &str = "tmp";
 
-/// A folder of cached binaries, bounded; the least recently used files go first.
+/// A folder of cached binaries, bounded; the least recently used files go first. A file above the
+/// bound stays alone, until the next download: what a server has accepted must be able to run.
 #[derive(Debug)]
 pub struct BinaryCache {
     folder: PathBuf,
@@ -58,8 +59,8 @@ impl BinaryCache {
     /// zeros; it is the object's name in `dao`. `extension` is `jar`, `egg`, `whl`, …
     ///
     /// # Errors
-    /// What `dao` says; [`BinaryError::Content`] when the object is of another content or larger
-    /// than the cache, or hash or extension are none. Nothing is left behind then.
+    /// What `dao` says; [`BinaryError::Content`] when the object is of another content, or
+    /// hash or extension are none. Nothing is left behind then.
     pub async fn fetch(
         &self,
         dao: &dyn BinaryDao,
@@ -93,20 +94,8 @@ impl BinaryCache {
         let created = Temporary::create(&self.folder.join(TEMPORARIES)).await;
         let (temporary, mut file) = created.map_err(at(&self.folder))?;
         let content = dao.get(hash).await?;
-        let (mut digest, mut length) = (Sha256::new(), 0);
-        let length = temporary::write(&mut file, content, |piece| {
-            length += u64::try_from(piece.len()).unwrap_or(u64::MAX);
-            digest.update(piece);
-            match length > self.bytes_max {
-                true => Err(BinaryError::Content(format!(
-                    "binary `{hash}` is larger than the whole cache `{}` of {} bytes",
-                    self.folder.display(),
-                    self.bytes_max
-                ))),
-                false => Ok(()),
-            }
-        })
-        .await?;
+        let mut digest = Sha256::new();
+        let length = temporary::write(&mut file, content, |piece| digest.update(piece)).await?;
         let found = hex(&digest.finalize());
         if found.trim_start_matches('0') != hash.trim_start_matches('0') {
             return Err(BinaryError::Content(format!(

@@ -197,13 +197,11 @@ async fn the_least_recently_used_go_first_and_files_of_others_stay() {
     assert!(paths[0].1.exists() && !paths[1].1.exists() && paths[2].1.exists());
     assert!(foreign.exists());
     let large = stored(&dao, &"e".repeat(251)).await;
-    let text = cache
-        .fetch(&dao, &large, "jar")
-        .await
-        .unwrap_err()
-        .to_string();
-    assert!(text.contains("250 bytes"), "{text}");
-    assert_eq!(files(&folder).len(), 3, "what cannot fit evicts nothing");
+    let large = cache.fetch(&dao, &large, "jar").await.unwrap();
+    assert_eq!(fs::read(&large).unwrap().len(), 251);
+    assert!(paths.iter().all(|(_, path)| !path.exists()) && foreign.exists());
+    cache.fetch(&dao, &hash, "jar").await.unwrap();
+    assert!(!large.exists(), "what is above the bound goes first");
 }
 
 #[tokio::test]
