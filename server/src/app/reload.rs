@@ -1,4 +1,4 @@
-//! SIGHUP: applies the quotas, roles, locks, masters and pools of the configuration file, all or none.
+//! SIGHUP: applies the quotas, roles, locks, masters, pools and file limits of the configuration, all or none.
 //!
 //! Drivers keep getting the texts that the server started with.
 
@@ -50,6 +50,7 @@ fn applier(site: &Site<'_>, service: &Extras) -> impl Fn(Configuration) + use<> 
     let logins = service.logins.clone();
     let quotas = service.quotas.settings.clone();
     let locks = service.locks.clone();
+    let file_limits = service.file_limits.clone();
     let pools = service.spares.pools.clone();
     let (at_start, policy) = (site.config.clone(), site.target_policy.clone());
     move |config| {
@@ -64,6 +65,7 @@ fn applier(site: &Site<'_>, service: &Extras) -> impl Fn(Configuration) + use<> 
         if *quotas.get() != config.security.quotas {
             quotas.set(config.security.quotas);
         }
+        file_limits.set(config.api.file_limits);
         locks.set(config.contexts.locks);
         pools.set(config.contexts.spares);
     }

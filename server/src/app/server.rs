@@ -127,6 +127,7 @@ impl Site<'_> {
             upload_policy: config.security.access.uploads,
             followers: super::tasks::followers(self),
             memory: config.api.memory,
+            file_limits: Reloadable::new(config.api.file_limits),
             livy: Some(config.api.livy.clone()),
             locks: Reloadable::new(config.contexts.locks.clone()),
             relays_spark_ui: config.api.spark_ui.port.is_some(),

@@ -101,7 +101,8 @@ probes: { startup: {}, liveness: {}, readiness: {} }
 # A stopped pod serves for 5 s more, leaves the cluster within 10 s, and ends its drivers within 15 s.
 terminationGracePeriodSeconds: 40
 
-# The data directory holds caches, the audit log, and the locks that prove a driver's death.
+# The data directory holds caches, the audit log, and the locks that prove a driver's death. Files of
+# applications pass through it: allow two of the largest, and four copies of each that a driver uses here.
 persistence:
   enabled: true
   size: 10Gi

@@ -75,8 +75,8 @@ fn timed_out() -> Response {
     ))
 }
 
-/// Runs the handler as a task of its own. Its time counts from the end of the request, so that a
-/// long upload is not cut; a body that stands still has the idle timeout.
+/// Runs the handler as a task of its own. Its time counts from the end of the request and of the
+/// files that it copies, so that a long upload is not cut; a body that stands still has the idle timeout.
 async fn as_task(app: Arc<App>, mut request: Request<Body>) -> Response {
     let abandoned = CancellationToken::new();
     request.extensions_mut().insert(abandoned.clone());
@@ -91,11 +91,13 @@ async fn as_task(app: Arc<App>, mut request: Request<Body>) -> Response {
         }))
     });
     let (method, uri) = (request.method().clone(), request.uri().clone());
-    let mut work = tokio::spawn(async move { handle(&app, request).await });
+    let copying = deadline::Copying::default();
+    let handler = async move { handle(&app, request).await };
+    let mut work = tokio::spawn(copying.clone().follow(handler));
     let deadline = async {
         // The sender is dropped with the body: read to its end, refused or given up.
         let _ = ended.await;
-        tokio::time::sleep(limit).await;
+        copying.time_out(limit).await;
     };
     tokio::select! {
         biased;

@@ -1,5 +1,6 @@
 //! Reads the configuration of a running server again, and compares it with that of its start.
 
+use super::features::application_files;
 use super::hocon::{Document, Input};
 use super::report::Problem;
 use super::{Configuration, Scope};
@@ -8,13 +9,14 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The keys and blocks that take effect without a restart.
-const RELOADED: [&str; 8] = [
+const RELOADED: [&str; 9] = [
     "doyen.access.default-roles",
     "doyen.access.role-names-grant",
     "doyen.access.roles",
     "doyen.access.users",
     "doyen.allowed-masters",
     "doyen.locks",
+    application_files::KEY,
     "doyen.quotas",
     "doyen.spares",
 ];

@@ -45,6 +45,41 @@ fn bad(text: &str, expected: &[&str]) {
 }
 
 #[test]
+fn the_file_limit_follows_the_older_key() {
+    let (own, older) = (
+        "doyen.max-application-file-size",
+        "akka.http.server.parsing.max-content-length",
+    );
+    let limits = |text: &str| {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("site.conf");
+        fs::write(&file, text).unwrap();
+        let input = Input::File(Some(&file));
+        let (read, _) = Configuration::inspect(input, &[], [].into(), Scope::Nothing);
+        read.unwrap().api.file_limits
+    };
+    assert_eq!(limits(""), Default::default());
+    for (text, expected) in [
+        (String::new(), (2 << 30, own, 2 << 30)),
+        (format!("{older} = 30m"), (30 << 20, older, 2 << 30)),
+        (
+            "spray.can.server.parsing.max-content-length = 1m".to_owned(),
+            (1 << 20, older, 2 << 30),
+        ),
+        (format!("{older} = 1m\n{own} = 5g"), (5 << 30, own, 5 << 30)),
+    ] {
+        let found = limits(&text);
+        assert_eq!(
+            (found.uploaded, found.uploaded_key, found.local),
+            expected,
+            "{text}"
+        );
+    }
+    let (_, report) = inspected(&format!("{own} = 0"));
+    assert!(report.errors[0].message.contains("such as 2g"));
+}
+
+#[test]
 fn without_a_file_there_is_one_server_on_loopback() {
     let (settings, report) = Settings::load(None).unwrap();
     let own = Address::new("127.0.0.1", 2552);

@@ -3,6 +3,7 @@
 use super::checks::{self, Context};
 use super::context_defaults::{self, object};
 use super::features::access::AccessSettings;
+use super::features::application_files::{self, FileLimits};
 use super::features::callbacks::CallbackSettings;
 use super::features::cluster_mode::ClusterModeSettings;
 use super::features::connect::{self, ConnectSettings};
@@ -53,6 +54,7 @@ pub struct ApiConfig {
     pub spark_ui: SparkUiSettings,
     pub livy: LivySettings,
     pub memory: RequestMemory,
+    pub file_limits: FileLimits,
 }
 
 /// Membership, and the times of core.
@@ -138,6 +140,7 @@ impl ApiConfig {
             console_url,
             livy: livy::read(context),
             memory: memory::read(context),
+            file_limits: application_files::read(context),
         }
     }
 }

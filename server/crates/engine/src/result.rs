@@ -13,9 +13,9 @@ use std::io;
 use std::path::Path;
 use tokio::sync::watch;
 
-/// The most bytes of a job's result.
+/// The most bytes of a job's result. A driver holds it in memory, and released servers relay no more.
 pub(super) const RESULT_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// How deep a job's result may be nested.
+/// How deep a job's result may be nested. Parsers of JSON stop at 128 levels, and a response adds some.
 const RESULT_DEPTH_MAX: usize = 100;
 
 /// Keeps the result in a file: in the record when small, else in the binary store (J4).

@@ -30,7 +30,8 @@ pub const POLICY_SETTING: &str = "doyen.restart.policy";
 /// The key beside `sparkSubmit` with the settings as they were requested, if `conf` lacks some.
 pub(crate) const REQUESTED_SETTINGS: &str = "requestedSettings";
 
-const NAME_BYTES_MAX: usize = 200;
+/// Linux's `NAME_MAX`, less what a driver may put before the name of an archive.
+const NAME_BYTES_MAX: usize = 255 - "packed-".len();
 /// For these classes `spark-submit` takes options among the application's arguments, such as another
 /// `--proxy-user` and `--class`.
 const SPARKS_TOOLS: [&str; 4] = [

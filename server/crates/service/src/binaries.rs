@@ -234,6 +234,7 @@ pub async fn upload<E: From<Error>>(
         binary: Some(name),
         length,
         is_archive: format.is_archive,
+        is_of_application: false,
     };
     let spooled = upload::spool(service, content, expected).await?;
     let shortest = if format.is_archive { 5 } else { 1 };

@@ -7,13 +7,13 @@ use futures_util::future::join_all;
 use serde_json::Value;
 
 /// The most entries of a class path: each is a read, and part of a record.
-const ENTRIES_MAX: usize = 256;
+pub(super) const ENTRIES_MAX: usize = 256;
 /// So many entries share one read of the store.
 const ENTRIES_PER_READ: usize = 32;
-/// The most bytes of a class's name or of an entry.
+/// The most bytes of a class's name or of an entry: both are in every record of the job.
 const TEXT_BYTES_MAX: usize = 1024;
 /// The most bytes of all entries: they travel with a job's configuration and its error (W6).
-const CLASS_PATH_BYTES_MAX: usize = 16 * 1024;
+pub(super) const CLASS_PATH_BYTES_MAX: usize = 16 * 1024;
 
 /// Checks the limits of a job's class and class path.
 pub fn check(main_class: &str, entries: &[String]) -> Result<(), Error> {

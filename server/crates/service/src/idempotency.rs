@@ -9,6 +9,7 @@ use doyen_stores::records::record;
 use doyen_support::hex::hex;
 use sha2::{Digest, Sha256};
 
+/// Room for a UUID, or for the names of a workflow and its run.
 const KEY_BYTES_MAX: usize = 255;
 
 /// A caller's key for one kind of operation. A repeat must have the same `request`.

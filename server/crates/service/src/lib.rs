@@ -68,6 +68,7 @@ use crate::tasks::Supervisor;
 use crate::tasks::backlog::{Backlog, LastBacklog};
 use crate::tasks::callbacks::Counts;
 use doyen_auth::Logins;
+use doyen_config::features::application_files::FileLimits;
 use doyen_config::features::callbacks::AllowedHosts;
 use doyen_config::features::livy::LivySettings;
 use doyen_config::features::locks::Locks;
@@ -113,6 +114,7 @@ pub struct Extras {
     pub upload_policy: UploadPolicy,
     pub followers: Followers,
     pub memory: RequestMemory,
+    pub file_limits: Reloadable<FileLimits>,
     /// Without them, Livy's objects are followed only once this server has created one.
     pub livy: Option<LivySettings>,
     pub quotas: quotas::Quotas,
@@ -201,6 +203,11 @@ impl Service {
             livy::start(&service);
         }
         service
+    }
+
+    /// The limits of an application's files, as of the last reload.
+    pub fn file_limits(&self) -> FileLimits {
+        *self.extras.file_limits.get()
     }
 
     pub fn backlog(&self) -> Backlog {

@@ -1,5 +1,6 @@
 //! An upload is spooled to a file while it is hashed, and then copied to the binary store.
 
+use super::limits::deadline::Copying;
 use super::limits::{SMALL_BYTES, Share, SpoolFile};
 use super::{Error, Service, quotas};
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use tokio_util::io::ReaderStream;
 const ZIP_SIGNATURE: [u8; 4] = [0x50, 0x4B, 0x03, 0x04];
 /// The most that a binary store buffers of one object: a part for S3.
 const STORE_BUFFER_BYTES: usize = 8 << 20;
-const SPOOL_CHUNK_BYTES: usize = 64 * 1024;
+pub(super) const SPOOL_CHUNK_BYTES: usize = 64 * 1024;
 /// A body of unknown length is checked against its quotas at this size, and whenever it has doubled.
 const FIRST_CHECK_BYTES: u64 = 1 << 20;
 
@@ -32,6 +33,7 @@ pub(super) struct Expected<'a> {
     pub(super) binary: Option<&'a str>,
     pub(super) length: Option<u64>,
     pub(super) is_archive: bool,
+    pub(super) is_of_application: bool,
 }
 
 /// A body on the disk of this host; the file has no name and vanishes with its handle.
@@ -59,7 +61,12 @@ pub(super) async fn spool<E: From<Error>>(
     }
     let mut next_check = expected.length.map_or(FIRST_CHECK_BYTES, |_| u64::MAX);
     let mut body = std::pin::pin!(body);
-    let mut file = SpoolFile::create(&service.limits, expected.user, expected.length).await?;
+    let pool = match expected.is_of_application {
+        true => service.limits.file_disk(service.file_limits()),
+        false => &service.limits.disk,
+    };
+    let mut file = SpoolFile::create(&service.limits, pool, expected.user, expected.length).await?;
+    let copying = Copying::current();
     let mut hasher = Sha256::new();
     let mut head: Vec<u8> = Vec::new();
     let mut bytes = 0_u64;
@@ -76,6 +83,7 @@ pub(super) async fn spool<E: From<Error>>(
         }
         hasher.update(&piece);
         file.write(&piece).await?;
+        copying.note_piece();
     }
     let (file, disk) = file.finish().await?;
     let hash = hex(&hasher.finalize());
@@ -111,7 +119,9 @@ pub(super) async fn store(
     loop {
         let begun = Instant::now();
         let again = file.try_clone().await;
+        let copying = Copying::current();
         let content: Content = ReaderStream::with_capacity(file, SPOOL_CHUNK_BYTES)
+            .inspect(move |_| copying.note_piece())
             .map(|piece| piece.map_err(BinaryError::Backend))
             .boxed();
         let stored = service.binaries.put(name, content).await;

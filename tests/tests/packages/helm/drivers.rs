@@ -105,6 +105,7 @@ async fn an_upgrade_to_a_namespace_for_drivers_takes_the_servers_secrets_from_jo
     assert_ports_agree(&kubernetes, &set).await;
     for (name, key, value) in [
         ("doyen", "proxy-body-size", "0"),
+        ("doyen", "proxy-read-timeout", "1800"),
         ("doyen-spark-ui", "enable-access-log", "false"),
     ] {
         let path = format!("/{NETWORKING}/namespaces/default/ingresses/{name}");

@@ -6,9 +6,9 @@
 {{- if and $ingress.sparkUiHost (eq $ingress.sparkUiHost $ingress.host) }}
 {{- fail "ingress.sparkUiHost must differ from ingress.host" }}
 {{- end }}
-{{- /* Servers stream uploads, and limit their size themselves. The UI's paths hold passes. */}}
+{{- /* Servers stream uploads, limit their size themselves, and answer once they are stored. The UI's paths hold passes. */}}
 {{- $api := dict "name" $name "port" "http" "host" $ingress.host "annotations" $ingress.annotations
-  "nginx" (dict "proxy-body-size" "0" "proxy-request-buffering" "off") }}
+  "nginx" (dict "proxy-body-size" "0" "proxy-request-buffering" "off" "proxy-read-timeout" "1800") }}
 {{- $ui := dict "name" (printf "%s-spark-ui" $name) "port" "spark-ui" "host" $ingress.sparkUiHost
   "annotations" $ingress.sparkUiAnnotations "nginx" (dict "enable-access-log" "false") }}
 {{- range list $api $ui }}

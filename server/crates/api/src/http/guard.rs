@@ -90,9 +90,9 @@ pub(crate) fn preflight(headers: &HeaderMap) -> Option<Response> {
     Some(response)
 }
 
-/// The headers that a page of another origin needs for paging and for logs.
+/// The headers that a page of another origin needs for paging, logs and repeats.
 const EXPOSED_HEADERS: &str = "Link, Doyen-Next-Cursor, Doyen-Stale, Doyen-Log-Offset, Doyen-Log-End, Doyen-Log-State, \
-     Doyen-Error, Doyen-Log-Stream, Doyen-Log-Mixed, Doyen-Log-Loss";
+     Doyen-Error, Doyen-Log-Stream, Doyen-Log-Mixed, Doyen-Log-Loss, Doyen-Submitted";
 
 /// Tells the browser that this origin may read the answer.
 pub(crate) fn allow_origin(origin: Option<HeaderValue>, response: &mut Response) {

@@ -368,12 +368,3 @@ pub(crate) fn bad_parameter(name: &str, reason: &str) -> Response {
     let body = format!("The query parameter '{name}' was malformed:\n{reason}");
     text(StatusCode::BAD_REQUEST, &body)
 }
-
-/// The body is over its limit.
-pub(crate) fn too_large(limit: u64, bound: &str) -> Response {
-    let body = format!(
-        "The request content was malformed:\n\
-         the body exceeds the size limit of {limit} bytes ({bound})"
-    );
-    text(StatusCode::PAYLOAD_TOO_LARGE, &body)
-}

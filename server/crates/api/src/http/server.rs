@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tower::ServiceExt;
 
-/// The most bytes of a request's head.
+/// The most bytes of a request's head. It is held before any login, and a URL cannot be longer in `http`.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// A client has so long for its TLS handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

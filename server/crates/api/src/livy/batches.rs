@@ -68,7 +68,7 @@ impl LivyBatch {
 }
 
 pub(crate) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let mut fields = Fields::read(app, request, body, Limit::LAUNCH).await?;
+    let mut fields = Fields::read(app, request, body, Limit::APPLICATION).await?;
     let (launch, file) = (fields.launch()?, fields.text("file")?);
     let (class, args) = (fields.text("className")?, fields.texts("args")?);
     let _memory = fields.finish()?;

@@ -85,7 +85,7 @@ impl LivySession {
 }
 
 pub(crate) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let mut fields = Fields::read(app, request, body, Limit::LAUNCH).await?;
+    let mut fields = Fields::read(app, request, body, Limit::SESSION).await?;
     let session = NewSession {
         launch: fields.launch()?,
         kind: fields.text("kind")?,

@@ -1,6 +1,7 @@
 //! `/applications`.
 
 use super::jobs::report::JobReport;
+use super::jobs::submit::mark_repeat;
 use crate::App;
 use crate::description::common::name;
 use crate::description::{Description, JSON, array, binary, schema};
@@ -176,13 +177,14 @@ async fn run(
             reply::of_error(explain_missing(&app.service, &request.caller, &named, error).await)
         }
     };
+    mark_repeat(&mut response, submitted.earlier);
     let (job, context) = (submitted.job, submitted.context);
     response.extensions_mut().insert(Submitted { job, context });
     Ok(response)
 }
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let content = Bounded::upload(app, &request.headers, body)?.into_stream();
+    let content = Bounded::application_file(app, request, body)?.into_stream();
     let (name, length) = (request.segment(2), body::announced(&request.headers));
     let file = application::upload(&app.service, &request.caller, name, length, content).await?;
     Ok(reply::json(StatusCode::CREATED, &Upload { file }))
@@ -245,6 +247,7 @@ pub(super) fn describe_upload() -> Description {
         )
         .json(201, &schema("Upload"), "It is stored.")
         .error(400, "The name is too long, or has a slash, a comma or `#`.")
+        .error(413, "The file exceeds `doyen.max-application-file-size`.")
         .error(500, "The binary store has failed.")
 }
 

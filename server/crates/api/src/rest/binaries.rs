@@ -154,7 +154,7 @@ pub(super) async fn versions(app: &App, request: &ApiRequest) -> Outcome {
 }
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let content = Bounded::upload(app, &request.headers, body)?.into_stream();
+    let content = Bounded::upload(app, request, body)?.into_stream();
     let length = announced(&request.headers);
     let name = request.segment(1);
     let format = format_of(&request.headers)?;

@@ -66,7 +66,7 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
 }
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let content = Bounded::upload(app, &request.headers, body)?.into_stream();
+    let content = Bounded::upload(app, request, body)?.into_stream();
     let (prefix, length) = (request.segment(1), announced(&request.headers));
     let filename = data::upload(&app.service, &request.caller, prefix, length, content).await?;
     let result = DataFile { filename };

@@ -6,6 +6,7 @@ use doyen_core::records::context::ContextState;
 use doyen_core::records::job::{BINARY_VERSIONS_MAX, BinaryRecord, JobState};
 use sha2::{Digest, Sha256};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 const ZIP: &[u8] = b"PK\x03\x04 and more";
 const JAR: &str = "application/java-archive";
@@ -210,6 +211,59 @@ async fn responses_to_deleting_a_binary() {
     delete(&world).await.is("lost answer", 200, CREATED);
     world.get("/binaries").await.is("gone", 200, "{}");
     delete(&world).await.is("again", 404, missing);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_stalled_store_times_out() {
+    let world = World::new();
+    for (seconds_per_piece, status) in [(30, 201), (50, 500)] {
+        *world.objects.pause.lock().unwrap() = Some(Duration::from_secs(seconds_per_piece));
+        let seen = world.send("POST /applications/files/a.zip", &[], vec![0; 1 << 20]);
+        assert_eq!(seen.await.status, status, "{seconds_per_piece}");
+    }
+}
+
+#[tokio::test]
+async fn a_413_has_size_and_remedy() {
+    let world = World::new();
+    let akka = "The request content was malformed:\n";
+    for (path, preface, subject, limit, remedy) in [
+        (
+            "data/a.csv",
+            akka,
+            "the file a.csv",
+            30_u64 << 20,
+            "raise that key",
+        ),
+        ("jobs", akka, "the body", 30 << 20, "raise that key"),
+        (
+            "applications/files/a.csv",
+            "",
+            "the file a.csv",
+            2 << 30,
+            "max-application-file-size",
+        ),
+        (
+            "applications",
+            "",
+            "the body",
+            3 << 20,
+            "pass data in a file",
+        ),
+        ("contexts/c/sql", "", "the body", 1 << 20, "from a file"),
+    ] {
+        let (line, length) = (format!("POST /{path}"), limit + 1);
+        let seen = world
+            .send(&line, &[&format!("content-length: {length}")], "x")
+            .await;
+        let start = format!("{preface}{subject} exceeds the size limit of {limit} bytes (");
+        let text = &seen.body;
+        assert!(seen.status == 413 && text.starts_with(&start), "{text}");
+        assert!(
+            text.contains(&format!("it has {length} bytes")) && text.ends_with(remedy),
+            "{text}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -131,6 +131,8 @@ pub(crate) struct TestObjects {
     /// Objects larger than this are counted, not kept.
     pub(crate) keep_max: AtomicU64,
     pub(crate) counted: AtomicU64,
+    /// How long a put takes for each piece.
+    pub(crate) pause: Mutex<Option<std::time::Duration>>,
 }
 
 #[async_trait]
@@ -142,6 +144,10 @@ impl BinaryDao for TestObjects {
         let (mut kept, mut length) = (Vec::new(), 0_u64);
         while let Some(piece) = content.next().await {
             let piece = piece?;
+            let pause = *self.pause.lock().unwrap();
+            if let Some(pause) = pause {
+                tokio::time::sleep(pause).await;
+            }
             length += u64::try_from(piece.len()).unwrap();
             if length <= self.keep_max.load(Ordering::SeqCst) {
                 kept.extend_from_slice(&piece);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 pub const SETTING: &str = "doyen.application.grace-period";
 pub const DEFAULT: Duration = Duration::from_secs(20);
+/// A kill must end in a foreseeable time. `spark-submit` has no grace period.
 pub const MAX: Duration = Duration::from_secs(3_600);
 
 /// The period that this value of the setting gives; `None` if it is not set.

@@ -1,6 +1,7 @@
 //! One module for each feature: its keys, and how they are read and checked.
 
 pub mod access;
+pub mod application_files;
 pub mod callbacks;
 pub(crate) mod cleanup;
 pub mod cluster_mode;
@@ -31,6 +32,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
     [
         access::KEYS,
         access::sign_on::KEYS,
+        application_files::KEYS,
         callbacks::KEYS,
         cleanup::KEYS,
         cluster_mode::KEYS,

@@ -67,7 +67,8 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "akka.http.server.parsing.max-content-length",
         Size,
         "30m",
-        "Max size of an upload. Uploads are streamed, so a large value costs no memory.",
+        "Max size of a binary, a data file or a job's configuration. Uploads are streamed, so a large \
+         value costs them no memory.",
     ),
     other(
         "akka.http.server.enabledProtocols",

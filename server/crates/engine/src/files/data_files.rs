@@ -239,7 +239,12 @@ impl DataFiles {
             };
             let deleted = keys.iter().filter(|key| !found.records.contains_key(key));
             for path in deleted.filter_map(|key| self.copies().remove(key)) {
-                let _ = fs::remove_file(path);
+                match fs::remove_file(&path) {
+                    Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                        tracing::warn!(%error, ?path, "the copy of a deleted data file stays");
+                    }
+                    Ok(()) | Err(_) => {}
+                }
             }
         }
     }

@@ -16,9 +16,9 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 
-/// The most bytes of one binary.
-const BYTES_MAX: u64 = 1024 * 1024 * 1024;
-/// How long a web server may send nothing.
+/// The most bytes of one binary: far above an uploaded one, and only against a response without an end.
+const BYTES_MAX: u64 = 16 << 30;
+/// How long a web server may send nothing: the submitter waits, and is to learn the cause.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Below that, so that an error names its step. The look-up after a redirect is part of it.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);

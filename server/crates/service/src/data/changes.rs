@@ -35,7 +35,8 @@ pub(super) async fn add(
     {
         tracing::warn!(%error, "the content of a refused data file stays until it is swept");
     }
-    Ok(changed?.name.unwrap_or_default())
+    let unnamed = || Error::Internal("the data file was stored without a name".to_owned());
+    changed?.name.ok_or_else(unnamed)
 }
 
 /// Deletes these files: first their records, then their objects.

@@ -63,6 +63,7 @@ pub async fn upload<E: From<Error>>(
         binary: None,
         length,
         is_archive: false,
+        is_of_application: false,
     };
     let spooled = upload::spool(service, content, expected).await?;
     let object = format!("{}-{DATA_OBJECT}{}", spooled.hash, uuid::Uuid::now_v7());

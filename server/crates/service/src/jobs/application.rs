@@ -16,6 +16,7 @@ use bytes::Bytes;
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_config::context_settings::grace;
+use doyen_config::features::application_files::KEY as FILE_SIZE_KEY;
 use doyen_config::spark_settings::masked;
 use doyen_core::identity::ContextId;
 use doyen_core::input::RequestKey;
@@ -29,15 +30,21 @@ use doyen_jobs::application::{
     NAME_SETTING, POLICY_SETTING, Resource, Spec, UPLOAD_PREFIX, check_name,
 };
 use doyen_stores::records::record;
+use doyen_support::text::cut;
 use futures_util::{Stream, TryStreamExt};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio_util::io::ReaderStream;
 
 pub use doyen_jobs::application::SparkApplication;
 
+/// What to do about a file that exceeds its limit.
+pub const TOO_LARGE_REMEDY: &str = "name it by a URI such as hdfs:///NAME, or have the operator raise \
+    doyen.max-application-file-size";
+/// Linux's `MAX_ARG_STRLEN`, less the NUL at the end.
+const ARGUMENT_BYTES_MAX: usize = 128 * 1024 - 1;
 const PROXY_USER: &str = "spark.proxy.user";
 /// A binary store that hangs must not hold up a job's state.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -144,6 +151,7 @@ pub async fn prepare(
 ) -> Result<Prepared, Error> {
     caller.require(Permission::JobsStart)?;
     service.check_ready()?;
+    application.check_lengths()?;
     let mut conf = application.settings()?;
     if application.context.is_some() {
         let locks = service.extras.locks.get();
@@ -182,7 +190,8 @@ pub async fn prepare(
         .map_err(|error| Error::Invalid(format!("{error:#}")))?;
     let main_class = JobKind::Application(spec.class.as_ref().unwrap_or(&spec.file.name)).encode();
     let entries = files.class_path.iter().map(|entry| entry.name.clone());
-    class_path::check(&main_class, &entries.collect::<Vec<_>>())?;
+    class_path::check_entries(&entries.collect::<Vec<_>>()).map_err(|_| too_many_files())?;
+    class_path::check(&main_class, &[])?;
     let config = config_of(&spec, requested);
     if supervise.is_some() {
         supervision::check_size(&config)?;
@@ -270,6 +279,7 @@ pub async fn upload<E: From<Error>>(
         binary: None,
         length,
         is_archive: false,
+        is_of_application: true,
     };
     let (hash, bytes) = store(service, content, expected).await?;
     private_uploads::record_owner(service, caller, &hash, bytes, account).await?;
@@ -295,9 +305,11 @@ pub async fn application_of(
     let object = Payload::Object(settings_object(id));
     let loaded = tokio::time::timeout(REPORT_TIMEOUT, payload::load(service, &object));
     let reported = loaded.await.unwrap_or(Ok(None))?;
-    let reported = reported.and_then(|text| serde_json::from_str::<SparkApplication>(&text).ok());
-    if let Some(reported) = reported.filter(|found| found.application_id.is_some()) {
-        return Ok(reported);
+    match reported.map(|text| serde_json::from_str::<SparkApplication>(&text)) {
+        Some(Ok(reported)) if reported.application_id.is_some() => return Ok(reported),
+        // The job's state and result must stay readable without it.
+        Some(Err(_)) => tracing::warn!(context = %id, "the stored report of its Spark is damaged"),
+        Some(Ok(_)) | None => {}
     }
     let layout = service.layout()?;
     let keys = [layout.context(id), layout.ended(id)];
@@ -314,6 +326,28 @@ pub async fn application_of(
 }
 
 impl Application {
+    /// Refuses what no program can be started with, so that a run does not depend on its JVM being warm.
+    fn check_lengths(&self) -> Result<(), Error> {
+        let refusal = |what: String| {
+            Err(Error::Invalid(format!(
+                "{what} exceeds the {ARGUMENT_BYTES_MAX} bytes that Linux allows: pass data in a file"
+            )))
+        };
+        let mut arguments = self.args.iter();
+        if let Some(index) = arguments.position(|text| text.len() > ARGUMENT_BYTES_MAX) {
+            return refusal(format!("argument {}", index + 1));
+        }
+        let mut variables = self.env.iter();
+        match variables.find(|(name, value)| name.len() + 1 + value.len() > ARGUMENT_BYTES_MAX) {
+            // Somebody may have sent `NAME=VALUE` as a name.
+            Some((name, _)) => {
+                let name = name.split_once('=').map_or(name.as_str(), |(name, _)| name);
+                refusal(format!("the variable {}", cut(name, 100)))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// `conf`, with the settings that the other fields stand for.
     pub(crate) fn settings(&self) -> Result<BTreeMap<String, String>, Error> {
         let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
@@ -426,6 +460,10 @@ impl<'a> Files<'a> {
         let mut resources = Vec::with_capacity(sources.len());
         for source in sources {
             resources.push(self.resolve(source).await?);
+            // Each costs a read of the store, so this cannot wait for the end of a long list.
+            if self.class_path.len() > class_path::ENTRIES_MAX {
+                return Err(too_many_files());
+            }
         }
         Ok(resources)
     }
@@ -433,16 +471,7 @@ impl<'a> Files<'a> {
     async fn resolve(&mut self, source: &Source) -> Result<Resource, Error> {
         let (resource, alias) = match source {
             Source::Disk { path, name, alias } => {
-                let unreadable = |error: std::io::Error| {
-                    Error::Invalid(format!("cannot read {}: {error}", path.display()))
-                };
-                let file = tokio::fs::File::open(path).await.map_err(unreadable)?;
-                let content = ReaderStream::new(file).map_err(unreadable);
-                let expected = Expected {
-                    user: self.caller.name(),
-                    ..Expected::default()
-                };
-                let (hash, _) = store(self.service, content, expected).await?;
+                let hash = self.copy(path, name).await?;
                 (self.uploaded(name, hash)?, alias.clone())
             }
             Source::Named(text) => match text.split_once('#') {
@@ -451,6 +480,30 @@ impl<'a> Files<'a> {
             },
         };
         Ok(Resource { alias, ..resource })
+    }
+
+    /// Copies a file of this server into the binary store, and returns its hash.
+    async fn copy(&self, path: &Path, name: &str) -> Result<String, Error> {
+        let unreadable =
+            |error: std::io::Error| Error::Invalid(format!("cannot read {name}: {error}"));
+        let file = tokio::fs::File::open(path).await.map_err(unreadable)?;
+        let length = file.metadata().await.map_err(unreadable)?.len();
+        let limit = self.service.file_limits().local;
+        if length > limit {
+            return Err(Error::Invalid(format!(
+                "the file {name} exceeds the size limit of {limit} bytes ({FILE_SIZE_KEY}): it has \
+                 {length} bytes; {TOO_LARGE_REMEDY}"
+            )));
+        }
+        let content = ReaderStream::with_capacity(file, upload::SPOOL_CHUNK_BYTES);
+        let expected = Expected {
+            user: self.caller.name(),
+            length: Some(length),
+            is_of_application: true,
+            ..Expected::default()
+        };
+        let (hash, _) = store(self.service, content.map_err(unreadable), expected).await?;
+        Ok(hash)
     }
 
     async fn named(&mut self, text: &str) -> Result<Resource, Error> {
@@ -462,8 +515,13 @@ impl<'a> Files<'a> {
                 .split_once('/')
                 .filter(|(hash, _)| is_hash(hash))
                 .ok_or_else(|| Error::Invalid(format!("{text} is not what an upload returns")))?;
-            let own = private_uploads::check_owner(self.service, self.caller, name, hash).await;
-            idempotency::unless_known(self.service, self.key, own).await?;
+            let is_checked = |entry: &ClassPathEntry| {
+                entry.binary_type == BinaryType::Uri && entry.hash.as_deref() == Some(hash)
+            };
+            if !self.class_path.iter().any(is_checked) {
+                let own = private_uploads::check_owner(self.service, self.caller, name, hash).await;
+                idempotency::unless_known(self.service, self.key, own).await?;
+            }
             return self.uploaded(name, hash.to_owned());
         }
         if text.is_empty() || text.contains(',') || text.starts_with('/') {
@@ -542,6 +600,15 @@ impl<'a> Files<'a> {
             alias: None,
         })
     }
+}
+
+fn too_many_files() -> Error {
+    Error::Invalid(format!(
+        "at most {} uploaded files can be used at once, with {} bytes of names: pack some into an \
+         archive or an assembly, or name them by URIs such as hdfs:///lib/a.jar",
+        class_path::ENTRIES_MAX,
+        class_path::CLASS_PATH_BYTES_MAX
+    ))
 }
 
 /// Returns the SHA-256 under which the binary store has the content, and its size.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use url::Url;
 
+/// It is stored with each job, and many web servers take no longer one.
 const URL_BYTES_MAX: usize = 2_048;
 
 /// Checks the URL of a callback.

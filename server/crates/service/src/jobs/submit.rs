@@ -21,6 +21,7 @@ use doyen_core::records::host_fault::HostFault;
 use doyen_core::records::job::{ClassPathEntry, JobError, JobRecord, JobRefusal};
 use doyen_core::records::job_kind::JobKind;
 use doyen_core::records::quota::Account;
+use doyen_core::time::Stamp;
 use doyen_support::task_runner::run_task;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,6 +82,8 @@ pub struct Submitted {
     pub context: String,
     /// Its job, also if the wait for that has timed out.
     pub job: Option<JobId>,
+    /// When that job was submitted, if an earlier request with the same key has made it.
+    pub earlier: Option<Stamp>,
     /// Why its ad-hoc context got no spare, on a site with pools.
     pub cold_start: Option<String>,
     pub outcome: Result<Taken, Error>,
@@ -91,6 +94,7 @@ impl Submitted {
         Self {
             context: context.to_owned(),
             job: None,
+            earlier: None,
             cold_start: None,
             outcome: Err(error),
         }
@@ -187,7 +191,7 @@ pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitte
         .callback
         .map(|Callback(record)| callback::writer(service, &id, record));
     let new = NewJob {
-        id,
+        id: id.clone(),
         context_name: context_name.clone(),
         adhoc,
         main_class: job.main_class.to_owned(),
@@ -226,7 +230,12 @@ pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitte
         Answer::JobWaiting { job } => (Some(job), &context_name),
         _ => (None, &context_name),
     };
+    let earlier = match &answer {
+        Answer::JobAccepted(job) | Answer::JobDone(job) if job.id != id => Some(job.started),
+        _ => None,
+    };
     Ok(Submitted {
+        earlier,
         context: context.clone(),
         job: job.cloned(),
         cold_start: miss.filter(|_| request.started_its_context(&answer)),

@@ -14,6 +14,7 @@ pub(super) use spool::SpoolFile;
 use super::turns::Turns;
 use super::{Error, Overload, Settings};
 use doyen_auth::caller::Caller;
+use doyen_config::features::application_files::FileLimits;
 use doyen_config::features::memory::{REQUEST_MEMORY, RequestMemory};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -37,7 +38,9 @@ pub struct Limits {
     stops: Pool,
     polls: Pool,
     pub memory: Pool,
-    disk: Pool,
+    /// The spool, except for the files of applications.
+    pub(super) disk: Pool,
+    file_disk: Pool,
     spool_dir: PathBuf,
     worker: Worker,
     /// By user.
@@ -56,12 +59,22 @@ impl Limits {
             polls: Pool::new(POLLS_MAX),
             memory: Pool::new(memory.bytes()),
             disk: Pool::new(settings.payload_bytes_max.max(SPOOL_BYTES_MIN)),
+            file_disk: Pool::new(SPOOL_BYTES_MIN),
             spool_dir: settings.spool_dir.clone(),
             worker: Worker::start(),
             long_lists: Turns::default(),
             poll_turns: Turns::default(),
             timeout: settings.request_timeout / 2,
         }
+    }
+
+    /// The spool for the files of applications, with room for two of the largest. It is apart from
+    /// the other, so that long uploads never keep a job or a statement out.
+    pub(super) fn file_disk(&self, limits: FileLimits) -> &Pool {
+        let largest = usize::try_from(limits.uploaded.max(limits.local)).unwrap_or(usize::MAX);
+        let capacity = largest.saturating_mul(2).max(self.disk.capacity());
+        self.file_disk.resize(capacity);
+        &self.file_disk
     }
 
     /// A place among the open requests.

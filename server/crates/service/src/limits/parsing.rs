@@ -119,7 +119,7 @@ impl Limits {
             Error::UploadFailed(reason) => Error::unavailable(reason),
             other => other,
         };
-        let file = SpoolFile::create(self, caller.name(), None).await;
+        let file = SpoolFile::create(self, &self.disk, caller.name(), None).await;
         let mut file = file.map_err(elsewhere)?;
         let mut length = 0;
         while let Some(piece) = pieces.try_next().await? {

@@ -96,6 +96,13 @@ impl Pool {
         lock(&self.0).capacity
     }
 
+    /// Shares that exist keep what they have.
+    pub(super) fn resize(&self, capacity: usize) {
+        let mut state = lock(&self.0);
+        state.capacity = capacity;
+        state.grant();
+    }
+
     pub fn used(&self) -> usize {
         lock(&self.0).used
     }

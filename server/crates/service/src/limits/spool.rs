@@ -1,6 +1,6 @@
 //! Bodies arrive on the local disk, so that a slow sender holds no memory.
 
-use super::{Limits, Share};
+use super::{Limits, Pool, Share};
 use crate::{Error, Overload};
 use std::io;
 use tokio::fs::File;
@@ -18,11 +18,12 @@ pub(crate) struct SpoolFile<'a> {
 impl<'a> SpoolFile<'a> {
     pub(crate) async fn create(
         limits: &'a Limits,
+        pool: &Pool,
         user: Option<&str>,
         length: Option<u64>,
     ) -> Result<Self, Error> {
         let reserved = usize::try_from(length.unwrap_or(0)).unwrap_or(usize::MAX);
-        let disk = limits.disk.take(user, reserved, limits.timeout).await;
+        let disk = pool.take(user, reserved, limits.timeout).await;
         let disk = disk.ok_or(Overload::Spool.retry_after(1))?;
         let directory = limits.spool_dir.clone();
         let file = tokio::task::spawn_blocking(move || tempfile::tempfile_in(directory))

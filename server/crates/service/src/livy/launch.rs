@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 const PROXY_USER: &str = "spark.proxy.user";
-/// The most files of one request: each local one stays open until it is copied.
+/// The most local files of one request: each stays open until it is copied.
 const FILES_MAX: usize = 256;
 /// How many settings a note names.
 const NAMED_MAX: usize = 10;
@@ -125,14 +125,18 @@ impl Launch {
         let mut sources = |launch: &mut Self, mut entries: Vec<String>, setting: &str| {
             let of_conf = launch.take_setting(setting);
             entries.extend(of_conf.iter().flat_map(|list| class_path::split(list)));
-            count += entries.len();
-            if count > FILES_MAX {
-                return Err(Error::Invalid(format!(
-                    "a request names at most {FILES_MAX} files"
-                )));
-            }
             names.extend(entries.iter().map(|entry| name_of(entry).to_owned()));
-            let sources = entries.iter().map(|entry| local.source(entry));
+            let sources = entries.iter().map(|entry| {
+                let source = local.source(entry)?;
+                count += usize::from(matches!(source, Source::Disk { .. }));
+                match count > FILES_MAX {
+                    true => Err(Error::Invalid(format!(
+                        "a request names at most {FILES_MAX} local files: pack some into an archive \
+                         or an assembly, or name them by URIs"
+                    ))),
+                    false => Ok(source),
+                }
+            });
             sources.collect::<Result<Vec<Source>, Error>>()
         };
         let lists = [

@@ -89,6 +89,8 @@ pub struct Client<'a> {
     /// What it creates runs as this user, and it sees only what does.
     do_as: Option<&'a str>,
     deadline: Instant,
+    /// What it has again once it has copied its local files.
+    timeout: Duration,
     /// It also reaches the sessions that others have attached to these contexts.
     owned_contexts: Vec<ContextId>,
 }
@@ -99,11 +101,13 @@ impl<'a> Client<'a> {
         caller: &'a Caller,
         do_as: Option<&'a str>,
     ) -> Result<Self, Error> {
+        let timeout = service.settings.request_timeout * 9 / 10;
         let client = Self {
             caller,
             do_as,
             owned_contexts: Vec::new(),
-            deadline: Instant::now() + deadline::left_of(service.settings.request_timeout * 9 / 10),
+            deadline: Instant::now() + deadline::left_of(timeout),
+            timeout,
         };
         do_as.map_or(Ok(()), |user| client.check_proxy_user(user))?;
         Ok(client)
@@ -147,7 +151,8 @@ impl<'a> Client<'a> {
     }
 
     fn time_left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        left.max(deadline::Copying::current().left_of(self.timeout))
     }
 
     fn check_proxy_user(&self, user: &str) -> Result<(), Error> {

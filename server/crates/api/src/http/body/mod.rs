@@ -1,6 +1,10 @@
 //! Request bodies: limited in size and time, and parsed within the memory budget.
 
 mod form;
+mod limit;
+
+pub(super) use limit::CONTENT_BYTES_DEFAULT;
+pub(crate) use limit::Limit;
 
 use super::reply::{self, Failure};
 use super::request::ApiRequest;
@@ -12,10 +16,11 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use doyen_config::{BODY_MAX, Hidden, body_to_json, hidden_in_body};
 use doyen_core::input::RequestKey;
-use doyen_service::Error;
 use doyen_service::limits::Parsed;
+use doyen_service::{Error, NAME_BYTES_MAX};
 use doyen_support::allowance;
 use doyen_support::encoding::Encoding;
+use doyen_support::text::cut;
 use futures_util::{Stream, StreamExt, stream};
 use http_body_util::BodyExt;
 use serde::Deserializer;
@@ -26,60 +31,14 @@ use std::time::{Duration, Instant};
 
 /// The slowest rate at which a body may arrive once the idle timeout has passed.
 const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
-const CONTENT_LENGTH_KEY: &str = "akka.http.server.parsing.max-content-length";
-
-/// The default of that key.
-pub(super) const CONTENT_BYTES_DEFAULT: u64 = 30 << 20;
-
-/// How large a kind of text may be.
-#[derive(Clone, Copy)]
-pub(crate) struct Limit {
-    bytes: u64,
-    /// What a 413 says about it.
-    name: &'static str,
-    /// How many copies of the text its request may hold at once.
-    copies: usize,
-}
-
-impl Limit {
-    /// Its arguments must fit on a command line, and its settings into a record.
-    pub(crate) const APPLICATION: Self =
-        Self::new(128 << 10, "for an application: pass data in a file", 8);
-    /// The default of Livy's `livy.rsc.rpc.max.size`.
-    pub(crate) const CODE: Self = Self::new(50 << 20, "for a statement", 3);
-    const CONTEXT: Self = Self::new(BODY_MAX as u64, "for the settings of a context", 8);
-    pub(crate) const JOB: Self = Self::new(u64::MAX, CONTENT_LENGTH_KEY, 4);
-    pub(crate) const LAUNCH: Self = Self::new(BODY_MAX as u64, "for Livy's API", 8);
-    /// Spark's parser needs some hundred times the size of a query.
-    pub(crate) const QUERY: Self = Self::new(1 << 20, "for a query", 10);
-
-    const fn new(bytes: u64, name: &'static str, copies: usize) -> Self {
-        Self {
-            bytes,
-            name,
-            copies,
-        }
-    }
-
-    /// The server's limit applies to a text with a limit of its own only if it was lowered.
-    fn at(self, app: &App) -> Self {
-        let configured = app
-            .settings
-            .max_content_length
-            .min(app.settings.max_text_length);
-        let applies = self.bytes == u64::MAX || configured < self.bytes.min(CONTENT_BYTES_DEFAULT);
-        match applies {
-            true => Self::new(configured, CONTENT_LENGTH_KEY, self.copies),
-            false => self,
-        }
-    }
-}
 
 /// A body that is read piece by piece, within its bound of bytes and of time between pieces.
 pub(crate) struct Bounded {
     body: Body,
     left: u64,
     limit: Limit,
+    /// What a refusal calls it.
+    subject: String,
     idle: Duration,
     since: Instant,
 }
@@ -90,23 +49,45 @@ pub(crate) fn announced(headers: &HeaderMap) -> Option<u64> {
 }
 
 impl Bounded {
-    /// A body that is stored as it comes.
-    pub(crate) fn upload(app: &App, headers: &HeaderMap, body: Body) -> Result<Self, Failure> {
-        let limit = Limit::new(app.settings.max_content_length, CONTENT_LENGTH_KEY, 0);
-        Self::new(app, headers, body, limit)
+    /// A binary or a data file, which is stored as it comes. The path ends with its name.
+    pub(crate) fn upload(app: &App, request: &ApiRequest, body: Body) -> Result<Self, Failure> {
+        Self::file(app, request, body, Limit::of_upload(app))
+    }
+
+    /// The same for a file of an application.
+    pub(crate) fn application_file(
+        app: &App,
+        request: &ApiRequest,
+        body: Body,
+    ) -> Result<Self, Failure> {
+        Self::file(app, request, body, Limit::of_application_file(app))
+    }
+
+    fn file(app: &App, request: &ApiRequest, body: Body, limit: Limit) -> Result<Self, Failure> {
+        let name = request.segments.last().map_or("", String::as_str);
+        let subject = format!("the file {}", cut(name, NAME_BYTES_MAX));
+        Self::new(app, &request.headers, body, limit, subject)
     }
 
     /// Refuses a body that is a form, compressed or announced as too long, before any of it is read.
-    fn new(app: &App, headers: &HeaderMap, body: Body, limit: Limit) -> Result<Self, Failure> {
+    fn new(
+        app: &App,
+        headers: &HeaderMap,
+        body: Body,
+        limit: Limit,
+        subject: String,
+    ) -> Result<Self, Failure> {
         refuse_compressed(headers)?;
         refuse_multipart(headers)?;
-        if announced(headers).is_some_and(|length| length > limit.bytes) {
-            return Err(reply::too_large(limit.bytes, limit.name).into());
+        let length = announced(headers);
+        if length.is_some_and(|length| length > limit.bytes) {
+            return Err(limit.refusal(&subject, length));
         }
         Ok(Self {
             body,
             left: limit.bytes,
             limit,
+            subject,
             idle: app.settings.idle_timeout,
             since: Instant::now(),
         })
@@ -142,7 +123,7 @@ impl Bounded {
             };
             let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
             let Some(left) = self.left.checked_sub(length) else {
-                return Err(reply::too_large(self.limit.bytes, self.limit.name).into());
+                return Err(self.limit.refusal(&self.subject, None));
             };
             self.left = left;
             return Ok(Some(bytes));
@@ -207,7 +188,13 @@ pub(crate) async fn parse<T: Send + 'static>(
 ) -> Result<Parsed<T>, Failure> {
     encoding(&request.headers)?;
     // The request timeout begins when this is dropped, so the wait for memory does not shorten it.
-    let mut bounded = Bounded::new(app, &request.headers, body, limit.at(app))?;
+    let mut bounded = Bounded::new(
+        app,
+        &request.headers,
+        body,
+        limit.at(app),
+        "the body".to_owned(),
+    )?;
     let pieces = stream::try_unfold(&mut bounded, |body| async move {
         Ok(body.next().await?.map(|piece| (piece, body)))
     })

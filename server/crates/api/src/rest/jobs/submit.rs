@@ -13,11 +13,13 @@ use axum::http::StatusCode;
 use axum::http::header::{HeaderValue, WARNING};
 use axum::response::Response;
 use doyen_core::records::job::{JobRecord, JobState};
+use doyen_core::time::Stamp;
 use doyen_service::class_path;
 use doyen_service::contexts::settings::{Layer, has_block, is_context_setting};
 use doyen_service::jobs::submit::{self, Callback, Submission, Taken, Target};
 use doyen_service::jobs::{self, JobResult};
 use doyen_stores::records::error_of;
+use doyen_support::time::instant;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -103,9 +105,17 @@ pub(super) async fn respond(app: &App, submitted: submit::Submitted) -> Response
     if let Some(warning) = submitted.cold_start.as_deref().and_then(warning) {
         response.headers_mut().append(WARNING, warning);
     }
+    mark_repeat(&mut response, submitted.earlier);
     let (job, context) = (submitted.job, submitted.context);
     response.extensions_mut().insert(Submitted { job, context });
     response
+}
+
+/// Tells the client that an earlier request with its key has made the job, and when.
+pub(in crate::rest) fn mark_repeat(response: &mut Response, earlier: Option<Stamp>) {
+    if let Some(Ok(time)) = earlier.map(|time| HeaderValue::from_str(&instant(time))) {
+        response.headers_mut().insert("doyen-submitted", time);
+    }
 }
 
 /// The text names settings, which may have any characters.
