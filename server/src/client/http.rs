@@ -8,8 +8,12 @@ use super::progress::Progress;
 use super::starts::AwaitedStart;
 use doyen_support::net::dial::SITE_NAMES;
 use doyen_support::net::request::{self, RequestFailure};
+use futures_util::{FutureExt, StreamExt};
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 use std::cell::Cell;
+use std::fmt::Display;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio_util::io::ReaderStream;
 use url::Url;
@@ -25,6 +29,10 @@ const IN_PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// Far above the largest result of a job.
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
 const UPLOAD_CHUNK_BYTES: usize = 256 * 1024;
+/// A server refuses a file by the head of its request, so a large one is held back for a moment. That is
+/// `Expect: 100-continue` without its answer, which reqwest does not show.
+const HELD_BACK_BYTES_MIN: u64 = 16 << 20;
+const HELD_BACK_FOR: Duration = Duration::from_millis(250);
 
 /// Sends requests to the first of several servers that takes them.
 pub(crate) struct Client {
@@ -75,6 +83,7 @@ impl Client {
     pub(crate) async fn send(&self, request: &Request) -> Result<Response, Error> {
         let mut retries = Retries::new(self);
         let (mut stale, mut start) = (None, AwaitedStart::default());
+        let mut was_in_progress = false;
         loop {
             let sent = tokio::time::Instant::now();
             let attempt = match self.open(request).await? {
@@ -89,6 +98,7 @@ impl Client {
                         start.check(&response.message())?;
                         self.progress.note(&start.note(&response.message()));
                         retries.reset();
+                        was_in_progress = true;
                         tokio::time::sleep_until(sent + IN_PROGRESS_INTERVAL).await;
                         continue;
                     }
@@ -98,7 +108,7 @@ impl Client {
                     }
                     Verdict::Final => {
                         return Ok(Response {
-                            is_repeat: retries.may_have_effect(),
+                            is_repeat: was_in_progress || retries.may_have_effect(),
                             ..response
                         });
                     }
@@ -117,7 +127,13 @@ impl Client {
 
     /// Like [`Self::send`], but a refusal is an error.
     pub(crate) async fn call(&self, request: &Request) -> Result<Response, Error> {
-        self.send(request).await?.success()
+        match (self.send(request).await?.success(), &request.body) {
+            (Err(Error::Failed(why)), Body::File { path, .. }) => Err(Error::Failed(format!(
+                "cannot upload {}: {why}",
+                path.display()
+            ))),
+            (outcome, _) => outcome,
+        }
     }
 
     /// One attempt at the current server, up to the head of the response.
@@ -143,22 +159,49 @@ impl Client {
                 .header(CONTENT_TYPE, "text/plain; charset=utf-8")
                 .body(text.clone()),
             Body::File { path, content_type } => {
-                let unreadable =
-                    |error| Error::Usage(format!("cannot read {}: {error}", path.display()));
-                let file = tokio::fs::File::open(path).await.map_err(unreadable)?;
-                let length = file.metadata().await.map_err(unreadable)?.len();
-                let file = self.progress.count(file, length);
-                let chunks = ReaderStream::with_capacity(file, UPLOAD_CHUNK_BYTES);
-                let builder = builder
-                    .header(CONTENT_TYPE, *content_type)
-                    .header(CONTENT_LENGTH, length)
-                    .body(reqwest::Body::wrap_stream(chunks));
-                // An upload may take any time.
-                return Ok(self.watched(request::send(builder)).await);
+                let builder = builder.header(CONTENT_TYPE, *content_type);
+                return self.upload(builder, path).await;
             }
         };
         let sent = tokio::time::timeout(RESPONSE_TIMEOUT, self.watched(request::send(builder)));
         Ok(sent.await.unwrap_or_else(|_| Err(self.silence())))
+    }
+
+    /// The same with a file as the body. It may take any time.
+    async fn upload(
+        &self,
+        builder: reqwest::RequestBuilder,
+        path: &Path,
+    ) -> Result<Result<reqwest::Response, Failure>, Error> {
+        let unreadable =
+            |why: &dyn Display| Error::Usage(format!("cannot read {}: {why}", path.display()));
+        let file = tokio::fs::File::open(path).await;
+        let file = file.map_err(|error| unreadable(&error))?;
+        let found = file.metadata().await;
+        let length = found.map_err(|error| unreadable(&error))?.len();
+        let chunks =
+            ReaderStream::with_capacity(self.progress.count(file, length), UPLOAD_CHUNK_BYTES);
+        // To the transport, an error of the file is one of the connection, and worth a retry.
+        let read_error = Arc::new(OnceLock::new());
+        let noted = Arc::clone(&read_error);
+        let chunks = chunks.inspect(move |chunk| {
+            if let Err(error) = chunk {
+                noted.get_or_init(|| error.to_string());
+            }
+        });
+        let chunks = async move {
+            if length >= HELD_BACK_BYTES_MIN {
+                tokio::time::sleep(HELD_BACK_FOR).await;
+            }
+            chunks
+        };
+        let builder = builder
+            .header(CONTENT_LENGTH, length)
+            .body(reqwest::Body::wrap_stream(chunks.flatten_stream()));
+        let sent = self.watched(request::send(builder)).await;
+        read_error
+            .get()
+            .map_or(Ok(sent), |why| Err(unreadable(why)))
     }
 
     /// The rest of a response.
@@ -204,7 +247,9 @@ impl Client {
         loop {
             tokio::time::sleep(PROBE_INTERVAL).await;
             let probe = self.http.get(url.clone()).timeout(PROBE_TIMEOUT);
-            if probe.send().await.is_err() {
+            // An upload that fills a slow line may starve the probe.
+            let counted = self.progress.counted();
+            if probe.send().await.is_err() && self.progress.counted() == counted {
                 return;
             }
         }

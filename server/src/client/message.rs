@@ -10,6 +10,8 @@ use std::path::PathBuf;
 use url::Url;
 
 const ERROR_CODE: &str = "doyen-error";
+/// They begin a 413 on spark-jobserver's routes, and mislead.
+const AKKAS_WORDS: &str = "The request content was malformed:\n";
 /// The routes that refusals recommend, with their commands.
 const LISTINGS: [(&str, &str); 2] = [
     ("/data", "data"),
@@ -26,6 +28,8 @@ pub(crate) struct Request {
     segments: Vec<String>,
     query: Vec<(String, String)>,
     pub(crate) idempotency_key: Option<String>,
+    /// Whether the user has chosen that key, so that another command may have used it.
+    pub(crate) has_users_key: bool,
     pub(crate) body: Body,
 }
 
@@ -48,6 +52,7 @@ impl Request {
             segments: segments.iter().map(|&part| part.to_owned()).collect(),
             query: Vec::new(),
             idempotency_key: None,
+            has_users_key: false,
             body: Body::Empty,
         }
     }
@@ -65,6 +70,7 @@ impl Request {
 
     /// Makes a POST safe to repeat, with the user's key or else a random one.
     pub(crate) fn idempotent(mut self, key: Option<&str>) -> Self {
+        self.has_users_key = key.is_some();
         let key = key.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
         self.idempotency_key = Some(key);
         self
@@ -105,7 +111,7 @@ pub(crate) struct Response {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
-    /// Whether an earlier attempt may have taken effect although its response was lost.
+    /// Whether an earlier attempt may have taken effect: its response was lost, or was `in progress`.
     pub(crate) is_repeat: bool,
 }
 
@@ -203,7 +209,10 @@ impl Response {
             };
         }
         self.reason().map(in_plain_words).unwrap_or_else(|| {
-            let text = doyen_support::text::cut(&String::from_utf8_lossy(&self.body), 1_000);
+            let mut text = doyen_support::text::cut(&String::from_utf8_lossy(&self.body), 1_000);
+            if self.status == StatusCode::PAYLOAD_TOO_LARGE {
+                text = text.replacen(AKKAS_WORDS, "", 1);
+            }
             match text.split_whitespace().collect::<Vec<_>>().as_slice() {
                 [] => self.status.to_string(),
                 words => words.join(" "),

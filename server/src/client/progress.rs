@@ -1,15 +1,18 @@
-//! Spinners, bars and notes on standard error. Only notes are written if that is no terminal.
+//! Spinners, bars and notes on standard error. If that is no terminal, only notes are written, and a line
+//! now and then during a long upload.
 
 use doyen_support::text;
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use indicatif::{HumanBytes, ProgressBar, ProgressFinish, ProgressStyle};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::io::AsyncRead;
 
 const TICK: Duration = Duration::from_millis(120);
 const SPINNER: &str = "{spinner} {elapsed:>3} {wide_msg}";
 const BYTES: &str = "{msg} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec}, {eta} left";
+const SENT: &str = "{spinner} {elapsed:>3} {msg}: the server stores it";
+const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What a command is doing.
 #[derive(Default)]
@@ -21,8 +24,9 @@ pub(crate) struct Progress {
 impl Progress {
     /// Shows this activity until the next one, or until [`Self::clear`].
     pub(crate) fn show(&self, activity: &str) {
-        self.bar()
-            .set_message(activity.replace(char::is_control, " "));
+        let bar = self.bar();
+        bar.set_style(style(SPINNER));
+        bar.set_message(activity.replace(char::is_control, " "));
     }
 
     /// Turns the spinner into a bar that counts the bytes read from `source`.
@@ -35,9 +39,23 @@ impl Progress {
         bar.set_style(style(BYTES));
         bar.set_length(length);
         bar.reset();
+        let mut last_line = Instant::now();
         tokio_util::io::InspectReader::new(source, move |bytes: &[u8]| {
             bar.inc(bytes.len() as u64);
+            if bar.position() == length {
+                bar.set_style(style(SENT));
+            }
+            if bar.is_hidden() && last_line.elapsed() >= LINE_INTERVAL {
+                last_line = Instant::now();
+                let (sent, all) = (HumanBytes(bar.position()), HumanBytes(length));
+                text::error(&format!("doyen: {}: {sent} of {all}", bar.message()));
+            }
         })
+    }
+
+    /// The bytes that [`Self::count`] has counted.
+    pub(super) fn counted(&self) -> Option<u64> {
+        self.bar.borrow().as_ref().map(ProgressBar::position)
     }
 
     /// Writes a line that stays, unless it was written before.

@@ -1,6 +1,7 @@
 //! `doyen contexts`.
 
 use super::args::{ContextsVerb, CreateContextArgs};
+use super::job_details::detail;
 use super::output::{self, cell, time};
 use super::settings;
 use crate::client::error::Error;
@@ -137,6 +138,10 @@ async fn create(client: &Client, args: &CreateContextArgs, json: bool) -> Result
         }
     }
     client.progress.show(&format!("starting context {name}"));
+    let before: Option<ContextReport> = match request.has_users_key {
+        true => detail(client, &["contexts", name]).await,
+        false => None,
+    };
     let response = client.call(&request).await.map_err(|error| match error {
         Error::Failed(why) if why.starts_with("CONTEXT INIT ERROR") => Error::Failed(format!(
             "{why}\ndoyen: `doyen logs --context {}` prints its log",
@@ -144,6 +149,16 @@ async fn create(client: &Client, args: &CreateContextArgs, json: bool) -> Result
         )),
         other => other,
     })?;
+    if let Some(before) = before
+        && let Some(now) = detail::<ContextReport>(client, &["contexts", name]).await
+        && now.id == before.id
+    {
+        client.progress.note(&format!(
+            "found context {name}, created at {} with this idempotency key; it is {} now",
+            time(&now.start_time),
+            now.state
+        ));
+    }
     client.progress.clear();
     output::warnings(client, &response.json()?);
     if json {

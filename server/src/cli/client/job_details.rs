@@ -49,14 +49,24 @@ pub(super) async fn show(client: &Client, id: &str, json: bool) -> Result<(), Er
     Ok(())
 }
 
-/// One attempt. The job is shown also if this is gone, unavailable, or not for this user.
-async fn detail<T: DeserializeOwned>(client: &Client, path: &[&str]) -> Option<T> {
+/// One attempt at what a command can do without. `None` if it is gone or not for this user, and with a
+/// warning if it is unavailable.
+pub(super) async fn detail<T: DeserializeOwned>(client: &Client, path: &[&str]) -> Option<T> {
     let read = async {
         let opened = client.open(&Request::get(path)).await.ok()?.ok()?;
         let response = client.read(opened).await.ok()?.ok()?;
-        response.success().ok()?.json::<T>().ok()
+        match response.status.is_client_error() {
+            true => Some(None),
+            false => response.success().ok()?.json::<T>().ok().map(Some),
+        }
     };
-    tokio::time::timeout(DETAIL_TIMEOUT, read).await.ok()?
+    let found = tokio::time::timeout(DETAIL_TIMEOUT, read).await;
+    found.ok().flatten().unwrap_or_else(|| {
+        let path = path.join("/");
+        let note = format!("warning: /{path} cannot be read now, so details may be missing");
+        client.progress.note(&note);
+        None
+    })
 }
 
 fn fields<'a>(job: &'a Job, config: &Value, ui_link: Option<&str>) -> Vec<(&'a str, String)> {

@@ -66,9 +66,13 @@ pub(super) fn how_killed(result: Option<&RawValue>) -> String {
     records::how_killed(&error.stack).map_or(error.message, str::to_owned)
 }
 
-/// Empty if the result is no exception.
+/// A result that is no exception is the message as it stands.
 pub(super) fn exception(result: Option<&RawValue>) -> Exception {
-    serde_json::from_str(result.map_or("", RawValue::get)).unwrap_or_default()
+    let json = result.map_or("", RawValue::get);
+    serde_json::from_str(json).unwrap_or_else(|_| Exception {
+        message: json.to_owned(),
+        ..Exception::default()
+    })
 }
 
 /// The JSON of a job's result, as the server sent it.

@@ -15,6 +15,7 @@ mod logs;
 pub(super) mod output;
 mod properties_file;
 mod quotas;
+mod repeats;
 mod run;
 mod run_options;
 pub(super) mod run_or_submit;

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
+/// Ten times what a context keeps of settings.
 const BYTES_MAX: u64 = 1024 * 1024;
 const PREFIXES: [&str; 3] = ["spark.", "doyen.", "python."];
 /// Stands for invalid bytes, and is not trimmed from a value.

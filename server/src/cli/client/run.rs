@@ -3,6 +3,7 @@
 use super::args::RunArgs;
 use super::interrupts::Interrupts;
 use super::jobs::{self, Job};
+use super::repeats::Origin;
 use super::{run_options, run_output};
 use crate::client::error::Error;
 use crate::client::http::Client;
@@ -12,21 +13,18 @@ use doyen_api::rest::responses::{JobOutcome, Upload};
 use doyen_support::{exit, text};
 use reqwest::Method;
 use serde_json::{Value, json};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns the exit code.
 pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> Result<u8, Error> {
-    if let Some(options) = run_options::ambiguous(grammar, std::env::args_os().collect()) {
-        client.progress.note(&format!(
-            "warning: doyen has taken {options}, which spark-submit would pass to the application. \
-             Put -- before the application's arguments"
-        ));
-    }
+    warn_of_taken_options(client, grammar);
     let body = application(client, args).await?;
     let request = Request::new(Method::POST, &["applications"])
         .idempotent(args.idempotency_key.as_deref())
@@ -35,6 +33,7 @@ pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> R
     client.progress.show("submitting the application");
     let key = request.idempotency_key.as_deref().unwrap_or_default();
     let remedy = format!("to find it without running it twice, use --idempotency-key {key}");
+    let start = Instant::now();
     let mut submitted = pin!(client.call(&request));
     let mut is_interrupted = false;
     let response = loop {
@@ -58,12 +57,14 @@ pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> R
     })?;
     super::submit::show_warning(client, &response);
     let id = response.json::<JobOutcome<'_>>()?.job_id;
+    let origin = Origin::of(&request, &response, start.elapsed());
     client.progress.clear();
     if args.detach && !is_interrupted {
+        origin.note_if_earlier(&client.progress, "found", &id);
         text::line(&id);
         return Ok(exit::STOPPED);
     }
-    client.progress.note(&format!("submitted job {id}"));
+    origin.note_following(&client.progress, &id);
     let mut followed = pin!(follow(client, &id));
     if !is_interrupted {
         tokio::select! {
@@ -90,6 +91,15 @@ pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> R
         () = interrupts.next() => client.progress.note(&format!("job {id} may still run")),
     }
     Ok(exit::INTERRUPTED)
+}
+
+fn warn_of_taken_options(client: &Client, grammar: &Command) {
+    if let Some(options) = run_options::ambiguous(grammar, std::env::args_os().collect()) {
+        client.progress.note(&format!(
+            "warning: doyen has taken {options}, which spark-submit would pass to the application. \
+             Put -- before the application's arguments"
+        ));
+    }
 }
 
 /// A grace period may outlast the retries. If no server answers, following the job fails too.
@@ -159,12 +169,20 @@ async fn application(client: &Client, args: &RunArgs) -> Result<Value, Error> {
             .into_iter()
             .map(str::trim)
             .filter(|text| !text.is_empty());
-        let files = texts.flat_map(expanded).map(|text| File::parse(&text));
+        let texts = texts.map(expanded).collect::<Result<Vec<_>, _>>()?.concat();
+        let files = texts.iter().map(|text| File::parse(text));
         lists.push((field, files.collect::<Result<Vec<_>, _>>()?));
     }
-    let file = File::parse(&args.file)?.name_at_server(client).await?;
+    let mut file = File::parse(&args.file)?;
+    let mut all = vec![&mut file];
+    all.extend(lists.iter_mut().flat_map(|(_, files)| files));
+    // If one is too large, no other is sent in vain.
+    all.sort_by_key(|file| Reverse(file.local.as_ref().map(|local| local.bytes)));
+    for file in all {
+        file.upload(client).await?;
+    }
     let mut body = json!({
-        "file": file, "class": args.class, "args": args.args, "conf": conf, "context": args.context,
+        "file": file.text, "class": args.class, "args": args.args, "conf": conf, "context": args.context,
     });
     // An older server refuses these fields, so they are sent only if they are used.
     for (field, is_used, value) in [
@@ -181,11 +199,7 @@ async fn application(client: &Client, args: &RunArgs) -> Result<Value, Error> {
         }
     }
     for (field, files) in lists {
-        let mut names = Vec::new();
-        for file in files {
-            names.push(file.name_at_server(client).await?);
-        }
-        body[field] = names.into();
+        body[field] = files.into_iter().map(|file| file.text).collect();
     }
     Ok(body)
 }
@@ -240,39 +254,56 @@ fn settings(client: &Client, args: &RunArgs) -> Result<BTreeMap<String, String>,
 
 /// The files that match a path with one `*` in its last part, which no shell expands inside a list.
 /// Any other text stays as it is, and so does a pattern that matches nothing.
-fn expanded(text: &str) -> Vec<String> {
+fn expanded(text: &str) -> Result<Vec<String>, Error> {
     let (folder, pattern) = text.split_at(text.rfind('/').map_or(0, |slash| slash + 1));
+    let unusable = |why: &dyn std::fmt::Display| Error::Usage(format!("{text}: {why}"));
+    let Some((start, end)) = pattern.split_once('*') else {
+        return Ok(vec![text.to_owned()]);
+    };
+    let entries = std::fs::read_dir(Path::new(".").join(folder));
+    let entries = match entries.and_then(Iterator::collect::<io::Result<Vec<_>>>) {
+        Ok(entries) => entries,
+        // As for a URI.
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::NotFound | ErrorKind::InvalidFilename
+            ) =>
+        {
+            Vec::new()
+        }
+        Err(error) => return Err(unusable(&error)),
+    };
     let mut found = Vec::new();
-    if let Some((start, end)) = pattern.split_once('*') {
-        let entries = std::fs::read_dir(Path::new(".").join(folder))
-            .into_iter()
-            .flatten();
-        let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-        let matches = |name: &String| {
-            !name.starts_with('.')
-                && name
-                    .strip_prefix(start)
-                    .is_some_and(|rest| rest.ends_with(end))
-        };
-        found.extend(names.filter(matches).map(|name| format!("{folder}{name}")));
-        found.sort();
+    for name in entries.iter().map(std::fs::DirEntry::file_name) {
+        let shown = name.to_string_lossy();
+        let rest = shown.strip_prefix(start);
+        if !shown.starts_with('.') && rest.is_some_and(|rest| rest.ends_with(end)) {
+            let not_text = || unusable(&format!("the name {shown} is not valid UTF-8: rename it"));
+            found.push(format!("{folder}{}", name.to_str().ok_or_else(not_text)?));
+        }
     }
+    found.sort();
     if found.is_empty() {
         found.push(text.to_owned());
     }
-    found
+    Ok(found)
 }
 
-/// A file as the user named it.
-enum File {
-    /// The server or Spark reads it.
-    Uri(String),
-    Here {
-        path: PathBuf,
-        name: String,
-        /// With its `#`, or empty.
-        alias: String,
-    },
+/// A file of the application.
+struct File {
+    /// What names it in the request: a URI, or what its upload has returned.
+    text: String,
+    /// Present until it is uploaded.
+    local: Option<LocalFile>,
+}
+
+struct LocalFile {
+    path: PathBuf,
+    name: String,
+    /// With its `#`, or empty.
+    alias: String,
+    bytes: u64,
 }
 
 impl File {
@@ -280,34 +311,39 @@ impl File {
     fn parse(text: &str) -> Result<Self, Error> {
         let (place, alias) = text.split_at(text.find('#').unwrap_or(text.len()));
         let unusable = |why: &dyn std::fmt::Display| Error::Usage(format!("{place}: {why}"));
+        let text = text.to_owned();
         let path = match url::Url::parse(place) {
             Ok(url) if url.scheme() == "file" => url
                 .to_file_path()
                 .map_err(|()| unusable(&"expected file:///PATH"))?,
-            Ok(_) if !Path::new(place).exists() => return Ok(Self::Uri(text.to_owned())),
+            Ok(_) if !Path::new(place).exists() => return Ok(Self { text, local: None }),
             _ => PathBuf::from(place),
         };
         let found = std::fs::metadata(&path).map_err(|error| unusable(&error))?;
         let name = path.file_name().and_then(|name| name.to_str());
         let name = name.filter(|_| found.is_file()).map(str::to_owned);
-        Ok(Self::Here {
+        let local = Some(LocalFile {
             name: name
                 .ok_or_else(|| unusable(&"expected a regular file; pack a folder as a zip"))?,
             path,
             alias: alias.to_owned(),
-        })
+            bytes: found.len(),
+        });
+        Ok(Self { text, local })
     }
 
-    async fn name_at_server(self, client: &Client) -> Result<String, Error> {
-        let (path, name, alias) = match self {
-            Self::Uri(uri) => return Ok(uri),
-            Self::Here { path, name, alias } => (path, name, alias),
+    async fn upload(&mut self, client: &Client) -> Result<(), Error> {
+        let Some(local) = self.local.take() else {
+            return Ok(());
         };
-        client.progress.show(&format!("uploading {name}"));
-        let content_type = "application/octet-stream";
-        let request = Request::new(Method::POST, &["applications", "files", &name]);
-        let request = request.body(Body::File { path, content_type });
+        client.progress.show(&format!("uploading {}", local.name));
+        let request = Request::new(Method::POST, &["applications", "files", &local.name]);
+        let request = request.body(Body::File {
+            path: local.path,
+            content_type: "application/octet-stream",
+        });
         let stored: Upload = client.call(&request).await?.json()?;
-        Ok(format!("{}{alias}", stored.file))
+        self.text = format!("{}{}", stored.file, local.alias);
+        Ok(())
     }
 }

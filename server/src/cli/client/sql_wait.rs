@@ -25,7 +25,9 @@ pub(super) async fn run(
     let mut accepted = pin!(submit::accept(client, request, timeout));
     let (id, signal) = match interrupts.until(&mut accepted).await {
         Ok(answer) => {
-            let id = answer?.0.job_id;
+            let (job, _, origin) = answer?;
+            let id = job.job_id;
+            origin.note_if_earlier(&client.progress, "following", &id);
             let left = timeout.saturating_sub(start.elapsed());
             match interrupts.until(ended(client, &id, left)).await {
                 // Whoever takes this for a refusal would run the query twice.

@@ -3,6 +3,7 @@
 use super::args::{RerunArgs, SubmissionArgs, SubmitArgs, WaitArgs};
 use super::interrupts::Interrupts;
 use super::jobs::{self, Job, has_ended, kind, progress};
+use super::repeats::Origin;
 use super::{ids, job_details, logs, output, run_or_submit, settings};
 use crate::client::error::Error;
 use crate::client::http::Client;
@@ -58,25 +59,22 @@ async fn start(
     if args.follow {
         let mut interrupts = Interrupts::listen()?;
         let accepted = interrupts.race(accept(client, &request, timeout)).await;
-        let (job, _) = accepted.ok_or_else(|| {
+        let (job, _, origin) = accepted.ok_or_else(|| {
             Error::Interrupted(format!(
                 "the job may have been taken; {}",
                 retry_remedy(&request)
             ))
         })??;
-        client
-            .progress
-            .note(&format!("submitted job {}", job.job_id));
+        origin.note_following(&client.progress, &job.job_id);
         return follow(client, &job.job_id, left(), interrupts, json).await;
     }
-    let (job, response) = accept(client, &request, timeout).await?;
+    let (job, response, origin) = accept(client, &request, timeout).await?;
     if args.wait {
-        client
-            .progress
-            .note(&format!("submitted job {}", job.job_id));
+        origin.note_following(&client.progress, &job.job_id);
         return finish(client, &job.job_id, left(), json).await;
     }
     client.progress.clear();
+    origin.note_if_earlier(&client.progress, "found", &job.job_id);
     if json {
         output::json(&response.body)?;
     } else {
@@ -90,8 +88,8 @@ pub(super) async fn accept(
     client: &Client,
     request: &Request,
     timeout: Duration,
-) -> Result<(JobOutcome<'static>, Response), Error> {
-    let remedy = retry_remedy(request);
+) -> Result<(JobOutcome<'static>, Response, Origin), Error> {
+    let (remedy, start) = (retry_remedy(request), Instant::now());
     let response = match tokio::time::timeout(timeout, client.call(request)).await {
         Ok(Err(Error::Unavailable(why))) => {
             Err(Error::Unavailable(format!("{why}\ndoyen: {remedy}")))
@@ -102,7 +100,8 @@ pub(super) async fn accept(
         ))),
     }?;
     show_warning(client, &response);
-    Ok((response.json()?, response))
+    let origin = Origin::of(request, &response, start.elapsed());
+    Ok((response.json()?, response, origin))
 }
 
 pub(super) fn show_warning(client: &Client, response: &Response) {
