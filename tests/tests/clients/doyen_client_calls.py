@@ -51,6 +51,28 @@ class Calls(unittest.TestCase):
             client.upload("large.jar")
         self.assertEqual(refused.exception.status, 413)
 
+    def test_a_file_is_refused_before_it_is_sent(self) -> None:
+        Path("main.py").write_text("")
+        Path("full.csv").write_bytes(b"full" * (1 << 18))
+        name = client.upload_data("full.csv")
+        self.addCleanup(client.delete_data, name)
+        self.assertEqual(client.read_data(name), Path("full.csv").read_bytes())
+        Path("big.csv").write_bytes(b"x" * ((1 << 20) + 1))
+        refusal = "^cannot upload big.csv: the file big.csv exceeds .* it has 1048577 bytes"
+        patient = mock.patch("doyen_client.uploads._CONSENT_TIMEOUT", 60)
+        with patient, mock.patch("doyen_client.uploads._copy") as copy:
+            self.assertRaisesRegex(RequestError, refusal, client.upload_data, "big.csv")
+            with self.assertRaisesRegex(RequestError, refusal):
+                client.submit_application("main.py", files=["big.csv"])
+        copy.assert_not_called()
+
+    def test_a_used_key_is_told(self) -> None:
+        context = self.context("keys")
+        job = client.submit("echo", "main", context=context, idempotency_key="told")
+        with self.assertLogs("doyen_client") as logged:
+            client.submit("echo", "main", context=context, idempotency_key="told")
+        self.assertIn(f"found job {job}, submitted at 20", logged.output[0])
+
     def test_nested_settings(self) -> None:
         settings = {"doyen": {"engine": "process", "validate": False}, "own": {"list": ["a", 1]}}
         client.create_context("nested", settings)

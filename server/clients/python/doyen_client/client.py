@@ -7,6 +7,7 @@ import os
 import time
 import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -233,8 +234,11 @@ class Client(Sharing):
         lists = {"jars": jars, "pyFiles": py_files, "files": files, "archives": archives}
         if any(isinstance(items, str) for items in (args, *lists.values())):
             raise TypeError("args, jars, py_files, files and archives are lists, not strings")
+        main = os.fspath(file)
+        texts = {name: [os.fspath(item) for item in items] for name, items in lists.items()}
+        stored = applications.names_at_server(self._transport, chain([main], *texts.values()))
         body: dict[str, object] = {
-            "file": applications.name_at_server(self._transport, file),
+            "file": stored[main],
             "class": main_class,
             "args": [os.fspath(argument) for argument in args],
             "conf": {
@@ -251,8 +255,8 @@ class Client(Sharing):
             body["supervise"] = True
         if grace_period is not None:
             body["gracePeriod"] = f"{round(grace_period * 1000)}ms"
-        for name, items in lists.items():
-            body[name] = [applications.name_at_server(self._transport, item) for item in items]
+        for name, items in texts.items():
+            body[name] = [stored[item] for item in items]
         request = Request("POST", ["applications"], {}, _body(body), idempotency_key=key)
         return self._submit(request)
 
@@ -348,7 +352,7 @@ class Client(Sharing):
         body = _body({"sql": sql, "parameters": values, **given})
         segments, query = ["contexts", context, "sql"], {"callbackUrl": callback_url}
         request = Request("POST", segments, query, body, "application/json", _key(idempotency_key))
-        return str(self._transport.call(request).json()["jobId"])
+        return self._submit(request)
 
     def rows(self, job_id: str, *, timeout: float | None = None) -> Rows:
         """Waits for a query as `wait` does, and returns the rows of its last statement."""
@@ -458,7 +462,10 @@ class Client(Sharing):
         response = self._transport.call(request)
         if "Warning" in response.headers:
             log.warning("%s", response.headers["Warning"])
-        return str(response.json()["jobId"])
+        job_id, earlier = str(response.json()["jobId"]), response.headers["Doyen-Submitted"]
+        if earlier and not response.is_repeat:
+            log.warning("found job %s, submitted at %s with this idempotency key", job_id, earlier)
+        return job_id
 
     def _delete(self, request: Request) -> int:
         response = self._transport.send(request)

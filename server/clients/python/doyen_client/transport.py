@@ -6,7 +6,6 @@ import contextlib
 import http.client
 import json
 import logging
-import os
 import random
 import re
 import socket
@@ -19,6 +18,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import SplitResult, quote, urlencode
 
+from . import uploads
 from .errors import (
     AccessDeniedError,
     DoyenError,
@@ -48,6 +48,8 @@ _UNTRUSTED = (2, 18, 19, 20, 21)
 _STARTING = re.compile(
     r"in progress: (?:ad-hoc context (?:([0-9a-f-]{36}) )?|context .*?\(([0-9a-f-]{36})\))"
 )
+# They begin a 413 on spark-jobserver's routes, and mislead.
+_AKKAS_WORDS = "The request content was malformed:\n"
 _BEGINNINGS = (
     ("in progress", "in-progress"),
     ("Ask timed out", "wait-timeout"),
@@ -85,7 +87,7 @@ class Response:
     headers: Message
     body: bytes
     is_repeat: bool = False
-    """Whether an earlier attempt may have taken effect although its response was lost."""
+    """Whether an earlier attempt may have taken effect: its response was lost, or pending."""
 
     def json(self) -> Any:
         try:
@@ -125,6 +127,8 @@ class Response:
         """The message and the decoded body, whichever shape that has."""
         body: object = self.body.decode(errors="replace").strip()
         message = str(body)[:1000]
+        if self.status == 413:
+            message = message.replace(_AKKAS_WORDS, "", 1)
         with contextlib.suppress(ValueError, LookupError, TypeError):
             fields = json.loads(self.body)
             body, label, reason = fields, fields["status"], fields["result"]
@@ -169,7 +173,12 @@ class Transport:
 
     def call(self, request: Request) -> Response:
         """Like `send`, but a refusal is an exception."""
-        return self.send(request).success()
+        try:
+            return self.send(request).success()
+        except RequestError as error:
+            if isinstance(request.body, Path):
+                error.args = (f"cannot upload {request.body}: {error.args[0]}", *error.args[1:])
+            raise
 
     def send(self, request: Request) -> Response:
         """Repeats a request until a server gives a final response, which may be a refusal."""
@@ -186,6 +195,7 @@ class Transport:
             else:
                 if request.idempotency_key and response.is_pending():
                     start.check(response)
+                    retries.may_have_effect = True
                     retries.reset()
                     time.sleep(max(0.0, sent + IN_PROGRESS_INTERVAL - time.monotonic()))
                     continue
@@ -211,22 +221,18 @@ class Transport:
         if request.method == "POST":
             headers["Content-Type"] = request.content_type
         with contextlib.ExitStack() as stack:
-            body: Any = request.body or None
-            if isinstance(request.body, Path):
-                try:
-                    body = stack.enter_context(request.body.open("rb"))
-                except OSError as error:
-                    raise DoyenError(f"cannot read {request.body}: {error}") from error
-                headers["Content-Length"] = str(os.fstat(body.fileno()).st_size)
             connection = stack.enter_context(contextlib.closing(self._connect(server)))
             connection.sock.settimeout(READ_TIMEOUT if request.method == "GET" else WRITE_TIMEOUT)
+            if isinstance(request.body, Path):
+                yield stack.enter_context(uploads.send(connection, target, headers, request.body))
+                return
             # A server that refuses a body may answer and close before all of it is sent.
             with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
-                connection.request(request.method, target, body, headers)
+                connection.request(request.method, target, request.body or None, headers)
             yield stack.enter_context(connection.getresponse())
 
     def _connect(self, server: SplitResult) -> http.client.HTTPConnection:
-        options: dict[str, Any] = {"timeout": CONNECT_TIMEOUT, "blocksize": 256 * 1024}
+        options: dict[str, Any] = {"timeout": CONNECT_TIMEOUT}
         connection = (
             http.client.HTTPSConnection(server.netloc, context=self._tls, **options)
             if server.scheme == "https"
