@@ -8,6 +8,7 @@ use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, Running, send};
 use doyen_tests::{leftovers, procfs, wait, wheel};
+use std::path::PathBuf;
 use std::process::Command;
 use tempfile::TempDir;
 
@@ -33,6 +34,10 @@ impl User {
             urls: servers.iter().map(url).collect::<Vec<_>>().join(","),
             folder: tempfile::tempdir().unwrap(),
         }
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
     }
 
     pub(super) fn write(&self, name: &str, text: &str) {

@@ -1,6 +1,7 @@
 //! Applications in client mode, on real Spark, and `doyen run`.
 
 mod command;
+mod limits;
 pub(crate) mod output;
 mod refusals;
 mod stops;
@@ -245,11 +246,14 @@ async fn applications_run_alone_and_in_a_shared_context() {
     let site = Site::start(&Need::Spark.python(), 1, "").await;
     let user = command::User::of(&site.cluster, &[0]);
     let pi = site.example("pi.py").display().to_string();
-    let (code, output) = user.run(&[&pi, "--name", "pi", "--", "2"]).await;
-    assert!(
-        code == 0 && output.contains("Pi is roughly 3.1"),
-        "{output}"
-    );
+    let line = [&pi, "--name", "pi", "--idempotency-key", "k", "--", "2"];
+    for note in ["submitted job", "following job"] {
+        let (code, output) = user.run(&line).await;
+        assert!(
+            code == 0 && output.contains("Pi is roughly 3.1") && output.contains(note),
+            "{output}"
+        );
+    }
     in_a_shared_context(&site).await;
     output::streams_stay_apart(&site).await;
     site.stop(&["shared"]).await;

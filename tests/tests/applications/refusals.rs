@@ -5,12 +5,15 @@ use doyen_tests::applications::upload;
 use doyen_tests::fixtures::{cluster, stop_clean};
 use doyen_tests::http::Call;
 use serde_json::{Value, json};
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 
 /// Each with its status and words. `script` and `other` are different uploads of one name.
 #[rustfmt::skip]
 fn bad_applications(script: &str, other: &str) -> Vec<(Value, u16, &'static str)> {
     let conf = |key: &str, value: &str| json!({"file": script, "conf": {key: value}});
     let env = |name: &str, value: &str| json!({"file": script, "env": {name: value}});
+    let many_files: Vec<_> = (0..256).map(|index| format!("{script}{index}")).collect();
     vec![
         (json!({"file": script, "className": "C"}), 400, "unknown field `className`"),
         (json!({}), 400, "missing field `file`"),
@@ -24,7 +27,10 @@ fn bad_applications(script: &str, other: &str) -> Vec<(Value, u16, &'static str)
         (json!({"file": script, "files": ["file:///x#../y"]}), 400, "no slash"),
         (json!({"file": script, "jars": ["file:///x.jar#y"]}), 400, "has a #alias"),
         (json!({"file": script, "args": ["\0"]}), 400, "NUL"),
-        (json!({"file": script, "args": ["x".repeat(200_000)]}), 413, "pass data in a file"),
+        (json!({"file": script, "args": ["", "x".repeat(128 << 10)]}), 400, "argument 2 exceeds"),
+        (json!({"file": script, "args": vec!["x".repeat(100_000); 32]}), 413, "pass data in a file"),
+        (env("A", &"x".repeat(128 << 10)), 400, "the variable A exceeds"),
+        (json!({"file": script, "files": many_files}), 400, "at most 256 uploaded files"),
         (conf("doyen.restart.max-restarts", "many"), 400, "or unlimited"),
         (json!({"file": script, "supervise": true, "args": ["x".repeat(20_000)]}), 400, "pass data in a file"),
         (json!({"file": script, "gracePeriod": "30"}), 400, "with its unit"),
@@ -67,9 +73,11 @@ async fn a_bad_application_is_refused_with_a_remedy_and_leaves_nothing() {
 
     let user = User::of(&cluster, &[0]);
     user.write("a.py", "");
+    std::fs::write(user.path("").join(OsStr::from_bytes(b"\xff.jar")), "").unwrap();
     for (line, expected, words) in [
         ("missing.py", 2, "missing.py: No such file"),
         ("a.py --files .", 2, "expected a regular file"),
+        ("a.py --jars *.jar", 2, "is not valid UTF-8"),
         ("a.py --conf nothing", 2, "expected KEY=VALUE"),
         ("a.py --deploy-mode local", 2, "client, cluster"),
         ("a.py --env UNSET", 2, "is not set"),

@@ -36,7 +36,9 @@ async fn binaries_and_contexts_are_created_listed_and_deleted() {
     user.write("text.jar", "no archive");
     user.run("upload text.jar").await.fails(1, "right format");
     user.write("large.jar", b"PK\x03\x04".repeat(8 << 20));
-    user.run("upload large.jar").await.fails(1, "HTTP 413");
+    let large = user.run("upload large.jar").await;
+    large.fails(1, "cannot upload large.jar: the file large exceeds");
+    large.fails(1, "HTTP 413");
 
     let file = "spark.context-settings { doyen.engine = process, a = file, b = file }\nstray = 1";
     user.write("work.conf", file);
@@ -115,6 +117,36 @@ async fn a_configuration_and_a_callback_url_arrive_unchanged() {
     let line = request.next_line().await.unwrap().unwrap();
     assert_eq!(line, format!("POST {target} HTTP/1.1"));
     drop(request);
+    stop_clean(cluster, &["work"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_used_key_is_no_new_submission() {
+    let cluster = cluster(1).await;
+    let user = User::new(&[url(&cluster, 0)]);
+    user.prepare().await;
+    let submit = "submit echo fail --context work --idempotency-key k";
+    let first = user.run(&format!("{submit} --wait")).await;
+    let id = &first.stderr.split_once("submitted job ").unwrap().1[..36];
+    let again = user.run(&format!("{submit} --wait")).await;
+    again.fails(3, &format!("following job {id}, submitted at 20"));
+    assert!(!again.stderr.contains("submitted job"), "{again:?}");
+    let detached = user.run(submit).await;
+    assert!(
+        detached.ok() == id && detached.stderr.contains("found job"),
+        "{detached:?}"
+    );
+
+    let rerun = format!("rerun {id} --follow --idempotency-key k");
+    user.run(&rerun).await.fails(3, "submitted job");
+    user.run(&rerun).await.fails(3, "following job");
+
+    let create = "contexts create once --engine process --idempotency-key k";
+    assert!(!user.run(create).await.stderr.contains("found context"));
+    user.run("contexts delete once").await.ok();
+    let again = user.run(create).await;
+    again.fails(0, "found context once, created at 20");
+    again.fails(0, "it is FINISHED now");
     stop_clean(cluster, &["work"]).await;
 }
 
