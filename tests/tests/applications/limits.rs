@@ -107,12 +107,12 @@ async fn long_arguments_and_names_arrive() {
     let api = &site.api;
     let script = "import os, sys\nfrom pyspark import SparkContext\nSparkContext()\n\
         print('got', len(sys.argv), sum(map(len, sys.argv[1:])), len(os.environ['LONG']), \
-        open('n' * 248).read())";
+        open('n' * 200).read())";
     let mut args = vec!["x".repeat(100); 12_000];
     args.push("y".repeat(131_071));
     let mut application = json!({
         "file": upload(api, "main.py", script).await.unwrap(),
-        "files": [upload(api, &"n".repeat(248), "content").await.unwrap()],
+        "files": [upload(api, &"n".repeat(200), "content").await.unwrap()],
         "args": args, "env": {"LONG": "z".repeat(131_066)},
     });
     let expected = ["got 12002 1331071 131066 content"];

@@ -15,7 +15,7 @@ const SUBJECTS: [(&str, &str); 13] = [
         "spark.jobserver.port spark.jobserver.bind-address spark.jobserver.short-timeout \
          akka.http.server.request-timeout akka.http.server.idle-timeout \
          akka.http.server.parsing doyen.data-dir doyen.allowed-origins doyen.host-names \
-         doyen.request-memory doyen.stop-drivers doyen.http-client",
+         doyen.request-memory doyen.stop-drivers doyen.http-client doyen.max-application-file-size",
     ),
     (
         "Contexts and jobs",

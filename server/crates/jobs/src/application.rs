@@ -30,8 +30,8 @@ pub const POLICY_SETTING: &str = "doyen.restart.policy";
 /// The key beside `sparkSubmit` with the settings as they were requested, if `conf` lacks some.
 pub(crate) const REQUESTED_SETTINGS: &str = "requestedSettings";
 
-/// Linux's `NAME_MAX`, less what a driver may put before the name of an archive.
-const NAME_BYTES_MAX: usize = 255 - "packed-".len();
+/// Linux takes 255, and drivers put a prefix such as `doyen-file-12-` before a name.
+const NAME_BYTES_MAX: usize = 200;
 /// For these classes `spark-submit` takes options among the application's arguments, such as another
 /// `--proxy-user` and `--class`.
 const SPARKS_TOOLS: [&str; 4] = [
