@@ -478,6 +478,8 @@ mod catalogue {
         SparesOutliveTheirPool "spares-outlive-their-pool" ["kept_pools"],
         /// A spare that has failed is replaced at once, however often (P1).
         SparesWithoutBackOff "spares-without-back-off" ["kept_pools"],
+        /// A spare that refuses to start warm is replaced for ever (P7).
+        RefusedSparesStartAgain "refused-spares-start-again" ["kept_pools"],
 
         // Overload
         /// A server works on every request at once (A2).

@@ -4,6 +4,7 @@
 
 use super::context::{ContextRecord, ContextState, DriverPhase, LifeRecord};
 use super::extension::Extension;
+use super::job::JobError;
 use super::server_state::ServerState;
 use crate::identity::CallId;
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,13 @@ pub(crate) const NOBODY: &str = "~spare";
 /// The timeout of a spare's start, unless `context-init-timeout` is longer. No client waits for it,
 /// and its warm-up takes minutes on a busy host (P1).
 pub const START_TIMEOUT: Duration = Duration::from_secs(600);
+/// Begins the error of a spare whose JVM has found that it cannot serve applications.
+#[doc(hidden)]
+pub const REFUSAL_PREFIX: &str = "applications cannot start warm: ";
+/// After so many refusals in a row, a name gets no further spare (P7). A single one may be due to a
+/// busy host.
+#[doc(hidden)]
+pub const REFUSALS_MAX: usize = 3;
 
 /// A pool of a server's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,6 +140,15 @@ impl ContextRecord {
     pub(crate) fn set_hand_out(&mut self, hand_out: &HandOut) {
         SPARE.clear(&mut self.rest);
         HAND_OUT.set(&mut self.rest, hand_out);
+    }
+}
+
+impl JobError {
+    /// Whether a spare has ended with it because the site does not allow warm starts (P7).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_refusal_of_spare(&self) -> bool {
+        self.message.starts_with(REFUSAL_PREFIX)
     }
 }
 

@@ -6,7 +6,7 @@ use super::events::{EngineStep, Event};
 use super::executor::Executor;
 use super::hosts::{AttemptId, EngineChild, RunningJob};
 use crate::schedule::model::LaunchFault;
-use crate::schedule::options::compile_time;
+use crate::schedule::options::{compile_time, refusal_percent};
 use crate::trace::seen::{Deed, NodeId, Sink};
 use doyen_core::identity::JobId;
 use doyen_core::input::{EffectReport, NewJob};
@@ -14,6 +14,7 @@ use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal, Payload};
 use doyen_core::records::job_kind::JobKind;
 use doyen_core::records::restart::RestartPolicy;
+use doyen_core::records::spare::REFUSAL_PREFIX;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -93,7 +94,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if context.restart_policy().is_some() && !self.has_lease(id) {
             return self.report_keeper_gone(id);
         }
-        if let error @ Some(_) = self.host_error(id, LaunchFault::NoEngine) {
+        let error = self.host_error(id, LaunchFault::NoEngine);
+        if let error @ Some(_) = error.or_else(|| self.refusal_of_spare(node, context)) {
             let report = EffectReport::EngineEnded {
                 orderly: false,
                 error,
@@ -128,6 +130,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             self.plan_engine(id, takes, EngineStep::Ready);
         }
+    }
+
+    fn refusal_of_spare(&mut self, node: NodeId, context: &ContextRecord) -> Option<JobError> {
+        let percent = refusal_percent(&context.settings).filter(|_| context.is_spare())?;
+        let message = format!("{REFUSAL_PREFIX}its Spark was not examined");
+        let refuses = self.nodes[node].random.launch.below(100) < percent;
+        refuses.then(|| JobError::new("doyen.EngineFailed", message))
     }
 
     pub(crate) fn stop_engine(&mut self, node: NodeId) {

@@ -147,6 +147,7 @@ impl Supervisor {
             // The attempt is over, or a stop arrived before any driver took the context.
             (None, None) if records.context.value.ending.is_some() => {
                 self.kill_given_up(node, id, &records);
+                self.note_spare_end(node, &records.context.value);
                 self.advance_ending(node, id, &records);
             }
             (None, None) if records.context.value.state == ContextState::Restarting => {

@@ -3,6 +3,7 @@
 //! | the slot's context | the holder |
 //! |---|---|
 //! | none | creates a spare, once the slot's back-off is over |
+//! | none, after three spares in a row that refused to start warm | nothing, until it gets pools again |
 //! | a spare whose driver is ready | leaves it `STARTED`; gives it to a creation of the same fit |
 //! | a spare that no pool of this server wants, or an old one | stops it |
 //! | a spare that ends during its hand-out | launches its owner's context once more |
@@ -18,8 +19,9 @@ use crate::output::ClusterEvent;
 use crate::planted::planted;
 use crate::records::call::{CallOperation, CallRecord};
 use crate::records::context::{ContextRecord, ContextState};
+use crate::records::job::JobError;
 use crate::records::layout::Layout;
-use crate::records::spare::{HandOut, NOBODY, Pool, Spare, fit_of, slot_names};
+use crate::records::spare::{HandOut, NOBODY, Pool, REFUSALS_MAX, Spare, fit_of, slot_names};
 use crate::store::transaction::{Transaction, Version};
 use crate::store::{Versioned, encode};
 use crate::time::Time;
@@ -47,6 +49,8 @@ pub(super) struct Spares {
     /// When this server acquired the singleton.
     pub(super) since: Time,
     slots: BTreeMap<String, Slot>,
+    /// The last spares of each name, while all of them have refused to start warm (P7).
+    refused: BTreeMap<String, BTreeSet<ContextId>>,
     /// The spares that could be handed out when this step began, oldest first.
     ready: Vec<(Spare, Context)>,
     /// The event to emit once the decision about a creation is committed.
@@ -94,6 +98,7 @@ impl Spares {
     /// Resets the back-off of a slot whose spare did not fail, and delays its refill until
     /// `not_before`.
     fn vacate(&mut self, name: &str, not_before: Time) {
+        self.refused.remove(name);
         if let Some(slot) = self.slots.get_mut(name) {
             (slot.launches, slot.not_before) = (0, not_before);
         }
@@ -104,6 +109,7 @@ impl Supervisor {
     /// Sets the pools of this server's configuration. They apply while it holds the singleton (P1).
     pub(crate) fn set_pools(&mut self, pools: Vec<Pool>) {
         self.pools = pools.into();
+        self.spares.refused.clear();
         self.has_changes = true;
     }
 
@@ -232,6 +238,28 @@ impl Supervisor {
         true
     }
 
+    /// Counts the refusals of a name's spares (P7). It may be told of one end several times.
+    pub(super) fn note_spare_end(&mut self, node: &mut NodeHandle<'_>, context: &ContextRecord) {
+        let Some(spare) = context.spare() else {
+            return;
+        };
+        let is_wanted = |pool: &Pool| pool.name == spare.pool && pool.fit == spare.fit;
+        let error = context.error.as_ref();
+        let name = &context.name;
+        if !error.is_some_and(JobError::is_refusal_of_spare) || !self.pools.iter().any(is_wanted) {
+            self.spares.refused.remove(name);
+            return;
+        }
+        let refused = self.spares.refused.entry(name.clone()).or_default();
+        if refused.insert(context.id.clone()) && refused.len() == REFUSALS_MAX {
+            let text = format!(
+                "{name} is not started again until the configuration is reloaded: it has refused \
+                 to start warm {REFUSALS_MAX} times, and GET /spares shows why"
+            );
+            node.event(ClusterEvent::Warning { text });
+        }
+    }
+
     /// Creates the spares that are missing, and stops those that are not wanted (P1, P4).
     pub(super) fn keep_pools(&mut self, node: &mut NodeHandle<'_>) {
         let spares = self.view.spares.iter();
@@ -281,6 +309,11 @@ impl Supervisor {
     /// Creates a spare. Only one is created at a time, so that limits and placement see the
     /// previous one.
     fn fill(&mut self, node: &mut NodeHandle<'_>, pool: &Pool, name: &str) {
+        let refusals = self.spares.refused.get(name).map_or(0, BTreeSet::len);
+        planted!(RefusedSparesStartAgain => let refusals = 0);
+        if refusals >= REFUSALS_MAX {
+            return;
+        }
         let slot = self.spares.slots.entry(name.to_owned()).or_default();
         if slot.fit != pool.fit {
             *slot = Slot::default();

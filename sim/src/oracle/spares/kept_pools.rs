@@ -4,9 +4,10 @@
 //! | --- | --- |
 //! | a spare that no pool of the holder wants is stopped within [`STOPPED_WITHIN`] | a live holder; no fault in that time |
 //! | a spare that fails is not started again in a loop | nothing |
-//! | every pool is full in the end, unless the limit of contexts is reached | the faults end |
+//! | a holder creates no spare of a name whose last three have refused to start warm | nothing |
+//! | every pool is full in the end, except for such names, unless the limit of contexts is reached | the faults end |
 //!
-//! Rules P1, P4.
+//! Rules P1, P4, P7.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::Change;
@@ -17,7 +18,9 @@ use crate::trace::seen::Seen;
 use doyen_core::identity::Incarnation;
 use doyen_core::input::{Command, Input};
 use doyen_core::records::context::{ContextRecord, ContextState};
-use doyen_core::records::spare::{Pool, slot_names};
+use doyen_core::records::job::JobError;
+use doyen_core::records::singleton::Epoch;
+use doyen_core::records::spare::{Pool, REFUSALS_MAX, slot_names};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,6 +39,8 @@ pub(crate) struct KeptPools {
     pools: BTreeMap<Incarnation, Vec<Pool>>,
     /// When the last spares of each name were created.
     created: BTreeMap<String, Vec<Time>>,
+    /// How many spares have refused in a row, by the holder's epoch and their name.
+    refusals: BTreeMap<(Epoch, String), usize>,
     awaited: Option<String>,
 }
 
@@ -62,11 +67,20 @@ impl Oracle for KeptPools {
             _ if self.pools.is_empty() => {}
             Seen::Store(_) => {
                 for change in &facts.changes {
-                    if let Change::Context(_, step) = change
-                        && let (None, Some(context)) = (step.was(), step.now())
-                        && context.is_spare()
-                    {
-                        self.check_back_off(at, &context.name)?;
+                    let Change::Context(_, step) = change else {
+                        continue;
+                    };
+                    let is_spare = step.now().is_some_and(ContextRecord::is_spare);
+                    match (step.was(), step.now()) {
+                        (None, Some(new)) if is_spare => {
+                            self.check_back_off(at, &new.name)?;
+                            self.check_refusals(at, &new.name, facts)?;
+                        }
+                        // It has ended, or was handed out.
+                        (Some(old), _) if old.is_spare() && !is_spare => {
+                            self.count_refusal(old, facts);
+                        }
+                        _ => {}
                     }
                 }
             }
@@ -97,6 +111,44 @@ impl KeptPools {
             count <= CREATIONS_MAX,
             "loop",
             "the spare {name} was created {count} times within {WINDOW:?}"
+        );
+        Ok(())
+    }
+
+    fn count_refusal(&mut self, context: &ContextRecord, facts: &Facts) {
+        let Some(tenure) = facts.records.singleton.as_ref().map(|stored| &stored.value) else {
+            return;
+        };
+        let mut pools = self
+            .pools
+            .get(&tenure.holder.incarnation)
+            .into_iter()
+            .flatten();
+        let is_wanted = pools.any(|pool| context.spare().is_some_and(|it| it.fit == pool.fit));
+        let error = context.error.as_ref();
+        let count = self
+            .refusals
+            .entry((tenure.epoch, context.name.clone()))
+            .or_default();
+        *count = match is_wanted && error.is_some_and(JobError::is_refusal_of_spare) {
+            true => *count + 1,
+            false => 0,
+        };
+    }
+
+    fn is_stopped(&self, name: &str, facts: &Facts) -> bool {
+        let tenure = facts.records.singleton.as_ref();
+        let count = tenure.and_then(|it| self.refusals.get(&(it.value.epoch, name.to_owned())));
+        count.is_some_and(|count| *count >= REFUSALS_MAX)
+    }
+
+    fn check_refusals(&self, at: Time, name: &str, facts: &Facts) -> Result<(), Violation> {
+        ensure!(
+            NAME,
+            at,
+            !self.is_stopped(name, facts),
+            "refused",
+            "the spare {name} was created again after {REFUSALS_MAX} refusals"
         );
         Ok(())
     }
@@ -136,7 +188,7 @@ impl KeptPools {
             );
             self.awaited = Some(format!("spare {id} is in no pool, and has not ended"));
         }
-        if let Some(name) = missing.keys().next()
+        if let Some(name) = missing.keys().find(|name| !self.is_stopped(name, facts))
             && records.contexts.len() < facts.limits.contexts_max
         {
             self.awaited = Some(format!("there is no spare {name}"));

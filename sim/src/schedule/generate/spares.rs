@@ -5,7 +5,7 @@ use super::features::{around, ask};
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{At, Fault, FaultKind, Request, Schedule, Target};
-use crate::schedule::options::{POOL_NAME, PoolOption};
+use crate::schedule::options::{POOL_NAME, PoolOption, REFUSAL_PERCENT};
 use doyen_core::records::spare::slot_names;
 
 pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
@@ -48,6 +48,14 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
 fn add_pools(schedule: &mut Schedule, size: u32, stream: &mut Stream) {
     let (disagree, is_placed) = (stream.percent(50), stream.percent(60));
     let max_age = stream.percent(25).then_some(At::from_secs(20));
+    let refusals = match Stream::of(schedule.seed, "refusals of spares").below(16) {
+        0 => Some(60),
+        1 => Some(100),
+        _ => None,
+    };
+    let placement = is_placed.then(|| ("doyen.placement".to_owned(), "spread".into()));
+    let refusals = refusals.map(|percent| (REFUSAL_PERCENT.to_owned(), percent.into()));
+    let settings: toml::Table = placement.into_iter().chain(refusals).collect();
     for server in &mut schedule.servers {
         let (size, fit) = match stream.below(6) {
             0 if disagree => continue,
@@ -55,12 +63,11 @@ fn add_pools(schedule: &mut Schedule, size: u32, stream: &mut Stream) {
             2 if disagree => (size % 3 + 1, "a"),
             _ => (size, "a"),
         };
-        let placement = ("doyen.placement".to_owned(), "spread".into());
         let pool = PoolOption {
             size,
             fit: fit.to_owned(),
             max_age,
-            settings: is_placed.then(|| toml::Table::from_iter([placement])),
+            settings: (!settings.is_empty()).then(|| settings.clone()),
         };
         server.set_options(|options| options.spares = Some(pool));
     }

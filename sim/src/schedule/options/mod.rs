@@ -7,7 +7,8 @@ mod request;
 mod server;
 
 pub(crate) use request::{
-    Abuse, AskOptions, CALLBACK_ATTEMPTS, StatedLease, compile_time, has_executors,
+    Abuse, AskOptions, CALLBACK_ATTEMPTS, REFUSAL_PERCENT, StatedLease, compile_time,
+    has_executors, refusal_percent,
 };
 pub(crate) use server::{Container, DriverAccess, POOL_NAME, PoolOption, ServerOptions};
 

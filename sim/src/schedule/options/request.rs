@@ -187,3 +187,11 @@ pub(crate) fn compile_time(settings: &str) -> Option<Duration> {
     let parsed: Value = settings.parse().ok()?;
     parsed["compile-seconds"].as_u64().map(Duration::from_secs)
 }
+
+/// The setting of a pool that says how many of its spares refuse to start warm.
+pub(crate) const REFUSAL_PERCENT: &str = "refusal-percent";
+
+pub(crate) fn refusal_percent(settings: &str) -> Option<u64> {
+    let parsed: Value = settings.parse().ok()?;
+    parsed[REFUSAL_PERCENT].as_u64()
+}

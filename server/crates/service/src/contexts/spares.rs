@@ -110,13 +110,14 @@ pub(crate) fn start(service: &Arc<Service>) {
     });
 }
 
-/// Gives core the pools whenever they change, and after each new incarnation of this server.
+/// Gives core the pools whenever they change, and after each reload and each new incarnation of this server.
 async fn keep(service: Arc<Service>) {
     let (mut resolve_at, mut pools, mut told) = (Instant::now(), None, None);
     let mut settings = service.extras.spares.pools.subscribe();
     loop {
         if settings.borrow_and_update().has_changed() {
-            resolve_at = Instant::now();
+            // Also unchanged pools: core then tries those again that it has stopped (rule P7).
+            (resolve_at, told) = (Instant::now(), None);
         }
         if Instant::now() >= resolve_at
             && let Some(resolved) = resolve(&service).await

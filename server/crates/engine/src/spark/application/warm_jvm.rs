@@ -16,6 +16,7 @@ use crate::spark::command::line;
 use crate::spark::failed;
 use crate::spark::host::{Lines, Rendezvous, ended_early};
 use doyen_core::records::job::JobError;
+use doyen_core::records::spare::REFUSAL_PREFIX;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -98,9 +99,7 @@ impl WarmJvm {
                 self.connection = Some((lines, write));
                 Ok(())
             }
-            Some(Event::Unfit { reason }) => {
-                Err(failed(format!("applications cannot start warm: {reason}")))
-            }
+            Some(Event::Unfit { reason }) => Err(failed(format!("{REFUSAL_PREFIX}{reason}"))),
             Some(Event::Accepted | Event::Unknown) | None => {
                 let exit = timeout(EXIT_TIMEOUT, self.ended()).await;
                 Err(start_error(exit.unwrap_or_default(), pipes))
