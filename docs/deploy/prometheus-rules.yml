@@ -157,6 +157,14 @@ groups:
         annotations:
           summary: "A driver of {{ $labels.job }} is silent."
 
+      # The replacement of a spare may take 10 minutes to start.
+      - alert: DoyenPoolFailing
+        expr: max by (job) (doyen_problem{cause="pool-failing"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A pool of {{ $labels.job }} lacks warm spares; GET /spares says why."
+
       - alert: DoyenHostDrained
         expr: max by (job) (doyen_problem{cause="host-drained"}) == 1
         for: 6h

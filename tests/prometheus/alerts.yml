@@ -70,6 +70,7 @@ tests:
       - { series: 'doyen_problem{job="doyen",instance="a",cause="slow-lookup"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="host-broken"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="driver-silent"}', values: 1x30 }
+      - { series: 'doyen_problem{job="doyen",instance="a",cause="pool-failing"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="host-drained"}', values: 1x30 }
       - { series: 'doyen_http_requests_total{job="doyen",operation="get-job",code="503"}', values: 0+9x30 }
       - { series: 'doyen_context_consecutive_restarts{job="doyen"}', values: 3x30 }
@@ -105,6 +106,7 @@ tests:
           - { labels: '{alertname="DoyenSlowLookup"}', value: 1 }
           - { labels: '{alertname="DoyenHostBroken"}', value: 1 }
           - { labels: '{alertname="DoyenDriverSilent"}', value: 1 }
+          - { labels: '{alertname="DoyenPoolFailing"}', value: 1 }
           - { labels: '{alertname="DoyenStoreSlow"}', value: 1 }
           - { labels: '{alertname="DoyenStoreFilling"}', value: 1 }
           - { labels: '{alertname="DoyenBinaryStoreUnavailable"}', value: 1 }

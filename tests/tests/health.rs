@@ -95,6 +95,7 @@ async fn until_doctor_names(cluster: &Cluster, index: usize, cause: Cause, words
     };
     let verdict = match cause.severity() {
         Severity::Outage => "FAIL  server",
+        _ if cause == Cause::PoolFailing => "WARN  spares",
         _ => "WARN  server",
     };
     let parts = [verdict, cause.title(), words, cause.remedy()];
@@ -145,6 +146,7 @@ fn each_cause_fires_its_alert_and_no_other() {
     let case = |&cause: &Cause| {
         let seconds = match cause {
             Cause::BinaryStoreUnavailable => 120,
+            Cause::PoolFailing => 900,
             _ => 30,
         };
         let input = |&other: &Cause| {

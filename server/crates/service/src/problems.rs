@@ -1,5 +1,6 @@
 //! The problems that this server knows of: those that were reported, and those in its own state.
 
+use super::contexts::pool_failures::PoolFailures;
 use super::contexts::silence;
 use super::{Error, Service, drains};
 use doyen_core::time::Stamp;
@@ -55,6 +56,7 @@ pub(super) fn current(
 pub(super) fn start(service: &Arc<Service>) {
     let weak = Arc::downgrade(service);
     let task = async move {
+        let mut pool_failures = PoolFailures::default();
         loop {
             // This repeats look-ups, which keeps addresses current even if nobody asks `/readyz`.
             doyen_support::net::dial::lookup_problems();
@@ -62,14 +64,16 @@ pub(super) fn start(service: &Arc<Service>) {
             let Some(service) = weak.upgrade() else {
                 return;
             };
-            let (silent, drained, no_server) = tokio::join!(
+            let (silent, drained, no_server, pools) = tokio::join!(
                 silence::evidence(&service),
                 drains::evidence(&service),
                 drains::evidence_of_no_server(&service),
+                pool_failures.evidence(&service),
             );
             publish(Cause::DriverSilent, silent);
             publish(Cause::HostDrained, drained);
             publish(Cause::NoUsableServer, no_server);
+            publish(Cause::PoolFailing, pools);
         }
     };
     service.extras.tasks.spawn("the probe for problems", task);

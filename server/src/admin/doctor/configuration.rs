@@ -49,12 +49,5 @@ pub(super) fn check(args: &ConfigArgs) -> (Option<Configuration>, Vec<Finding>) 
         );
         findings.push(Finding::ok("strategy", evidence));
     }
-    for pool in read.iter().flat_map(|read| &read.contexts.spares) {
-        let evidence = format!(
-            "pool {} has the size {}; GET /spares shows its spares",
-            pool.name, pool.size
-        );
-        findings.push(Finding::ok("spares", evidence));
-    }
     (read, findings)
 }

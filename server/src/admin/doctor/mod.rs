@@ -112,8 +112,10 @@ impl Doctor {
         self.add(Vec::from_iter(isolation::check(&configuration)));
         let settings = &Arc::new(configuration.settings());
         let uses_tls = configuration.security.tls.https.is_some();
-        let servers =
-            async move |settings: &Settings| servers::check(settings, uses_tls, &connection).await;
+        let pools = configuration.contexts.spares.clone();
+        let servers = async move |settings: &Settings| {
+            servers::check(settings, uses_tls, &pools, &connection).await
+        };
         let has_connect = configuration.api.connect.is_some();
         let is_default = !configuration.contexts.defaults_to_processes();
         let spark =

@@ -5,11 +5,12 @@ use super::network::is_free;
 use crate::client::connection::{ConnectionArgs, is_exposed};
 use anyhow::anyhow;
 use doyen_config::Settings;
+use doyen_config::features::spares::PoolSettings;
 use doyen_core::config::Strategy;
 use doyen_core::identity::{Address, Role};
 use doyen_core::process::ClusterView;
 use doyen_support::errors::root_cause;
-use doyen_support::health::Severity;
+use doyen_support::health::{Cause, Severity};
 use doyen_support::net::request;
 use doyen_support::text;
 use futures_util::future::join_all;
@@ -25,6 +26,7 @@ use time::format_description::well_known::Rfc2822;
 use url::Url;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+const SPARES: &str = "spares";
 const TROUBLESHOOTING: &str = "look this message up on the manual's troubleshooting page";
 
 /// The body of `GET /readyz`.
@@ -42,6 +44,7 @@ struct Readiness {
 /// It stays text, since a newer server may know more causes.
 #[derive(Deserialize)]
 struct Problem {
+    cause: String,
     severity: String,
     title: String,
     evidence: String,
@@ -69,6 +72,7 @@ struct Server {
 pub(super) async fn check(
     settings: &Settings,
     uses_tls: bool,
+    pools: &[PoolSettings],
     args: &ConnectionArgs,
 ) -> Vec<Finding> {
     let urls = args.named_servers().unwrap_or_default();
@@ -91,6 +95,12 @@ pub(super) async fn check(
     asked.push(settings.cluster.address.clone());
     for server in servers {
         server.report(settings, &mut findings);
+    }
+    if findings.iter().all(|finding| finding.check != SPARES) {
+        findings.extend(pools.iter().map(|PoolSettings { name, size, .. }| {
+            let evidence = format!("pool {name} has the size {size}; GET /spares shows its spares");
+            Finding::ok(SPARES, evidence)
+        }));
     }
     let mut rest = settings.cluster.seeds.clone();
     rest.retain(|seed| !asked.contains(seed));
@@ -227,10 +237,14 @@ impl Server {
         });
         for problem in &readiness.problems {
             let evidence = format!("{name}: {}: {}", problem.title, problem.evidence);
+            let check = match problem.cause == Cause::PoolFailing.name() {
+                true => SPARES,
+                false => "server",
+            };
             findings.push(if problem.severity == Severity::Outage.name() {
-                Finding::failed("server", evidence, &problem.remedy)
+                Finding::failed(check, evidence, &problem.remedy)
             } else {
-                Finding::warning("server", evidence, &problem.remedy)
+                Finding::warning(check, evidence, &problem.remedy)
             });
         }
         // The older fields repeat the problems.

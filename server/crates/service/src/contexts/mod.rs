@@ -7,6 +7,7 @@ pub mod history;
 pub(super) mod lookup;
 pub(super) mod names;
 pub mod objects;
+pub(super) mod pool_failures;
 pub mod progress;
 pub mod reset;
 pub mod settings;
