@@ -141,11 +141,11 @@ private[doyen] final class WarmFit(template: List[String]) {
 
 private object WarmFit {
 
-  /** The releases of Spark whose static state was examined, with the Hadoop that they ship. */
-  private val Examined = Seq(
-    """3\.5\.[0-9]""" -> """3\.3\.\d""",
-    """4\.1\.3""" -> """3\.4\.\d""",
-    """4\.3\.0""" -> """3\.5\.\d""")
+  /**
+   * The lines of Spark whose static state was examined, with the line of Hadoop that each ships.
+   * `WarmLeftovers` checks the patch at hand.
+   */
+  private val Examined = Seq("3.5" -> "3.3", "4.1" -> "3.4", "4.3" -> "3.5")
 
   /** All that Spark's launcher turns into the JVM's command line. */
   private val LaunchKeys = words(
@@ -251,8 +251,13 @@ private object WarmFit {
 
   private def checkVersions(): Unit = {
     val hadoop = org.apache.hadoop.util.VersionInfo.getVersion
-    if (!Examined.exists(pair => SPARK_VERSION.matches(pair._1) && hadoop.matches(pair._2))) {
-      throw Unfit(s"Spark $SPARK_VERSION with Hadoop $hadoop was not examined for warm starts")
+    // A vendor's build or a preview has more after its patch.
+    val lineOf = (version: String) => version.replaceFirst("""^(\d+\.\d+)\.\d+$""", "$1")
+    if (!Examined.contains(lineOf(SPARK_VERSION) -> lineOf(hadoop))) {
+      val lines = Examined.map(pair => s"${pair._1} with Hadoop ${pair._2}").mkString(", ")
+      throw Unfit(
+        s"Spark $SPARK_VERSION with Hadoop $hadoop was not examined for warm starts: " +
+          s"use one of Spark $lines")
     }
   }
 

@@ -45,6 +45,8 @@ object WarmJvm {
 
   def namesOfLoadedCode(): WarmNames = new WarmNames(instrumentation.getAllLoadedClasses)
 
+  def checkStaticState(): Unit = WarmLeftovers.check(instrumentation.getAllLoadedClasses)
+
   private def await(driver: Channel, template: Array[String]): Array[String] = {
     def attempt[T](what: String)(step: => T): T =
       try step
@@ -66,6 +68,7 @@ object WarmJvm {
       fit.checkSettings(fit.settings, names)
       names
     }
+    attempt("the check of static state")(checkStaticState())
     // It gives memory back for the wait, and spares the run a collection.
     System.gc()
     driver.send("ready")

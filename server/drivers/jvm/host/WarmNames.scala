@@ -92,11 +92,11 @@ private object WarmNames {
   private def shell: Option[File] =
     sys.env.getOrElse("PATH", "/bin").split(":").map(new File(_, "bash")).find(_.isFile)
 
-  /** A library that was deleted after it was loaded cannot be read. */
+  /** Generated code has no name, and a library that was deleted after it was loaded has no file. */
   private def mappedLibraries: Set[File] = {
     val mappings = Files.readAllLines(Paths.get("/proc/self/maps"), ISO_8859_1).asScala
     val code = mappings.map(_.split(" +", 6)).filter(it => it.length == 6 && it(1).contains('x'))
-    code.map(it => new File(it(5))).filter(_.canRead).toSet
+    code.map(it => new File(it(5))).filter(file => file.isFile && file.canRead).toSet
   }
 
   /** The C strings of a program that are one word. */

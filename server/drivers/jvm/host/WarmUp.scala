@@ -19,7 +19,9 @@ import org.apache.spark.sql.doyen.WarmReset
 
 /** Runs `WarmQueries` on a local Spark that sees nothing of the site, and removes its traces. */
 private[doyen] object WarmUp {
-  private val Name = "doyen-warm-up"
+  /** Nothing of the site has this name. */
+  val Name = s"doyen-warm-up-${System.currentTimeMillis}"
+
   private val CallerContext = "hadoop.caller.context.enabled"
   private val Logging =
     """rootLogger.level = info
@@ -29,7 +31,7 @@ private[doyen] object WarmUp {
 
   private lazy val logging: LoggerContext = {
     val text = new ByteArrayInputStream(Logging.getBytes(UTF_8))
-    Configurator.initialize(null, new ConfigurationSource(text, new File(s"$Name.properties")))
+    Configurator.initialize(null, new ConfigurationSource(text, new File("warm-up.properties")))
   }
 
   /** Call it before anything logs, or Log4j opens the site's appenders. */
@@ -111,7 +113,7 @@ private[doyen] object WarmUp {
   }
 
   /** Hides the site's files for Hadoop and Hive, and the plug-ins of jars that it has added. */
-  private final class WithoutSite extends ClassLoader(ClassLoader.getSystemClassLoader) {
+  final class WithoutSite extends ClassLoader(ClassLoader.getSystemClassLoader) {
     private val Plugins = """META-INF/services/org\.apache\.(spark\.sql\..*|hadoop\.fs\.FileSystem)"""
     private val OwnJars = ".*/(spark-sql_|hadoop-client-api-|hadoop-common-)[^/]*!/.*"
 

@@ -136,6 +136,7 @@ const SOURCES: &[Source] = sources![
     "host/Warehouse.scala",
     "host/WarmFit.scala",
     "host/WarmJvm.scala",
+    "host/WarmLeftovers.scala",
     "host/WarmNames.scala",
     "host/WarmProperties.scala",
     "host/WarmQueries.scala",
