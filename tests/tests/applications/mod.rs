@@ -75,6 +75,9 @@ impl Site {
     }
 }
 
+const KILLS_ITSELF: &str = "import os; os.kill(os.getpid(), 9)";
+const KILLED: &str = "signal 9 (SIGKILL); the likely cause is that its host";
+
 /// Each way to fail before Spark has started.
 async fn failures_have_code_and_cause(api: &Api, jar: &str) {
     for (class, code, cause) in [
@@ -93,6 +96,7 @@ async fn failures_have_code_and_cause(api: &Api, jar: &str) {
         ("print('no Spark')", 0, "no Spark"),
         ("raise KeyError('k')", 1, "exit code 1: KeyError: 'k'"),
         ("def (", 1, "exit code 1: SyntaxError"),
+        (KILLS_ITSELF, 137, KILLED),
     ] {
         let file = upload(api, "main.py", script).await.unwrap();
         let ended = run(api, &json!({"file": file})).await.unwrap();
@@ -108,6 +112,7 @@ async fn in_contexts_of_their_own(site: &Site) {
     );
     let ended = check_class(api, &jar, None).await.unwrap();
     ended.has(7, &["failures 9"]);
+    assert!(!ended.log.contains("spark.local.dir"), "{}", ended.log);
     check_script(api, None).await.unwrap();
     failures_have_code_and_cause(api, &jar).await;
 }
@@ -183,6 +188,9 @@ async fn scripts_in_a_shared_context(site: &Site) {
         end(api, &job).await.unwrap().has(0, &texts);
     }
     files_that_a_script_leaves(api).await;
+    let file = upload(api, "main.py", KILLS_ITSELF).await.unwrap();
+    let killed = run(api, &json!({"file": file, "context": SHARED})).await;
+    killed.unwrap().has(137, &[KILLED]);
     let file = upload(api, "main.py", "raise KeyError('k')").await.unwrap();
     let mut application = json!({"file": file, "context": SHARED});
     let raised = run(api, &application).await.unwrap();

@@ -2,6 +2,8 @@
 
 use super::{create, full_pool, get, ids, pool_when};
 use crate::connect::mock::with_submit;
+use crate::health::{assert_gone, assert_named};
+use doyen_support::health::Cause;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{SOON, drivers};
@@ -9,9 +11,11 @@ use doyen_tests::http::Call;
 use doyen_tests::program::{Release, find_doyen};
 use doyen_tests::running::{self, Fault, Running};
 use doyen_tests::{livy, procfs, wait};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use tempfile::TempDir;
 
@@ -181,6 +185,8 @@ async fn a_run_starts_cold_only_until_the_jvm_accepts() {
     }
     site.run("import os; os.kill(os.getpid(), 9)", "", 137, WARM)
         .await;
+    let killed = get(&site.api, "/jobs").await[0].to_string();
+    assert!(killed.contains("(SIGKILL); the likely cause"), "{killed}");
     assert_eq!(site.read("runs"), "cold\ncold\ncold\nwarm\n");
 }
 
@@ -199,6 +205,40 @@ async fn a_jvm_that_dies_waiting_is_replaced() {
     })
     .await;
     site.run(SHOW, "", 0, "pool p had none ready").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refusing_pool_is_reported_and_stops() {
+    let site = Site::start(1).await;
+    let unfit = site.spark.path().join("unfit");
+    fs::write(&unfit, "").unwrap();
+    site.kill_jvm().await;
+    let reason = "pool p: applications cannot start warm: the mock refuses";
+    assert_named(&site.cluster, 0, Cause::PoolFailing, reason).await;
+    let has_stopped = || {
+        site.cluster
+            .logs(10_000)
+            .contains("~spare-p-1 is not started again")
+    };
+    until("the holder has stopped the pool", has_stopped).await;
+
+    fs::remove_file(unfit).unwrap();
+    let server = site.cluster.server(0).pid().unwrap().cast_signed();
+    kill_process(Pid::from_raw(server).unwrap(), Signal::HUP).unwrap();
+    site.spares().await;
+    assert_gone(&site.cluster, 0, Cause::PoolFailing).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unsupported_python_gets_a_warning() {
+    let site = Site::start(1).await;
+    let python = site.spark.path().join("python");
+    fs::write(&python, "#!/bin/sh\necho Python 3.7.2\n").unwrap();
+    fs::set_permissions(&python, fs::Permissions::from_mode(0o755)).unwrap();
+    let chosen = format!("--conf spark.pyspark.python={}", python.display());
+    let printed = site.run("print(task['warnings'])", &chosen, 0, WARM).await;
+    let warning = "this is Python 3.7, and Spark 3.5.6 supports 3.8 to 3.11";
+    assert!(printed.contains(warning), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""A spark-submit without Spark, warm or cold. Its application is a script that gets `conf`."""
+"""A spark-submit without Spark, warm or cold. Its application is a script that gets `conf`.
+
+A warm one also gets the agent's `task`.
+"""
 
 from __future__ import annotations
 
@@ -10,8 +13,10 @@ import shlex
 import socket
 import sys
 from pathlib import Path
+from typing import Any
 
 HOME = Path(os.environ["SPARK_HOME"])
+task: dict[str, Any] = {}
 
 
 def settings(arguments: list[str]) -> dict[str, str]:
@@ -32,8 +37,8 @@ def await_run(address: str) -> list[str]:
     run = json.loads(channel.readline())
     arguments: list[str] = run["arguments"]
     answer = settings(arguments).get("spark.mock.answer", "accepted")
+    task.update(json.loads(Path(run["agent"]).read_text()))
     if answer == "never":
-        task = json.loads(Path(run["agent"]).read_text())
         (HOME / "job").write_text(Path(task["python_site"]).parent.stem)
         channel.readline()
     if answer != "none":
@@ -50,7 +55,7 @@ def main() -> None:
     arguments = await_run(address) if address else sys.argv[1:]
     with (HOME / "runs").open("a") as runs:
         print("warm" if address else "cold", file=runs)
-    runpy.run_path(Path(arguments[-1]).name, {"conf": settings(arguments)})
+    runpy.run_path(Path(arguments[-1]).name, {"conf": settings(arguments), "task": task})
 
 
 main()

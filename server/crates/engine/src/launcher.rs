@@ -4,7 +4,9 @@ use super::attempt;
 use super::checks::{Check, Checks};
 use super::environment;
 use super::host_fault;
+use super::keeper::protocol::Exit;
 use super::paths::DriverFolder;
+use super::signals;
 use super::target::TargetPolicy;
 use super::variables;
 use async_trait::async_trait;
@@ -20,8 +22,10 @@ use doyen_support::reloadable::Reloadable;
 use doyen_support::rotated::append;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, Write};
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 use tokio::sync::{mpsc, watch};
 
 /// What a server knows of the cluster when it starts a driver; kept up to date by its host.
@@ -193,9 +197,28 @@ impl ServerLauncher {
             .kill_on_drop(false)
             .spawn()
             .map_err(|e| doyen_support::errors::named(&e, "cannot start", &self.program))?;
-        // Only to reap it, should it end before this server does.
-        tokio::spawn(async move { child.wait().await });
+        // Reaps it, should it end before this server does.
+        tokio::spawn(async move {
+            if let Ok(status) = child.wait().await {
+                note_signal(&folder, status);
+            }
+        });
         Ok(())
+    }
+}
+
+/// A killed driver cannot say why it ended. The end of its log becomes the stack of its jobs' errors.
+fn note_signal(folder: &DriverFolder, status: ExitStatus) {
+    let Some(signal) = status.signal() else {
+        return;
+    };
+    let how = signals::explained(&Exit {
+        signal: Some(signal),
+        ..Exit::default()
+    });
+    let log = folder.driver_log();
+    if let Err(error) = append(&log).and_then(|mut log| writeln!(log, "The driver {how}")) {
+        tracing::warn!(%error, "cannot write to {} that the driver {how}", log.display());
     }
 }
 

@@ -46,6 +46,7 @@ pub mod request_settings;
 mod result;
 mod shared_scan;
 pub mod shutdown;
+mod signals;
 pub mod spark;
 mod spark_view;
 mod store_wait;

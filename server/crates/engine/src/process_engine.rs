@@ -67,7 +67,7 @@ pub(super) async fn run(
 
 fn returned(exit: Exit) -> JobEnd {
     if !exit.is_success() {
-        let message = format!("the job's program {}", exit.in_words());
+        let message = format!("the job's program {}", crate::signals::explained(&exit));
         return JobEnd::failed("doyen.ProgramFailed", message, exit.last_output);
     }
     if exit.answer_bytes > RESULT_BYTES_MAX {
@@ -104,7 +104,10 @@ async fn validate(
             Step::Exited(exit) => {
                 let said = exit.last_output.trim().to_owned();
                 let message = if said.is_empty() {
-                    format!("`--validate` {} and said nothing", exit.in_words())
+                    format!(
+                        "`--validate` said nothing and {}",
+                        crate::signals::explained(&exit)
+                    )
                 } else {
                     said
                 };

@@ -31,28 +31,17 @@ private[doyen] object SparkSettings {
     if (Internals.siteDefaults.get(mode).contains("cluster") && conf.get(mode, "") != "cluster") {
       warn(s"$mode of spark-defaults.conf is ignored: set it in Doyen's configuration")
     }
-    val proxiesUi = start.flag("proxies_ui") && conf.get("spark.master", "") != "yarn"
-    if (proxiesUi) {
-      conf.setIfMissing("spark.ui.enabled", "true")
-      // A server admits a kill by a cookie, which a sandboxed page sends only with a GET.
-      conf.set("spark.ui.actionsViaGetEnabled", "true")
-      // These would replace the prefix that a server gives the UI's links.
-      conf.set("spark.ui.reverseProxy", "false")
-      for ((key, _) <- conf.getAll if key.startsWith("spark.ui.proxy")) {
-        conf.remove(key)
-        sys.props -= key
-      }
-    }
     for ((key, value) <- start.map("defaults")) conf.setIfMissing(key, value)
     // An application has Spark to itself, and logs as under spark-submit.
     val runsJobs = !start.flag("application")
     if (runsJobs) JobOutput.defaultLevel.foreach(conf.setIfMissing("spark.log.level", _))
-    if (conf.get("spark.master").matches("local(\\[.*)?")) {
-      // Nothing listens beyond loopback unless configured.
-      for (key <- Seq("host", "bindAddress")) conf.setIfMissing(s"spark.driver.$key", "127.0.0.1")
+    val master = conf.get("spark.master")
+    start.messages("adjustments").foreach(adjust(conf, master, _))
+    confineUi(conf, start.flag("proxies_ui") && master != "yarn", warn)
+    // Standalone has no setting for it.
+    for (tag <- start.optional("tag") if master.startsWith("spark://")) {
+      sys.props(SharedSparkContext.TagProperty) = tag
     }
-    confineUi(conf, proxiesUi, warn)
-    start.optional("tag").foreach(tag(conf, _))
     start.texts("explicit").foreach(check(conf, _))
 
     val classPath = start.texts("class_path").flatMap(download(_, conf, warn))
@@ -73,8 +62,9 @@ private[doyen] object SparkSettings {
     sys.props(SharedSparkContext.PackagesProperty) = start.text("packages")
     if (start.flag("spare")) sys.props(Warehouse.SpareProperty) = "true"
     start.optional("warehouse").foreach(sys.props(Warehouse.FolderProperty) = _)
-    Warehouse.driverFolders = new File(start.text("packages")).getAbsoluteFile.getParentFile ::
-      start.map("defaults").get("spark.local.dir").map(new File(_)).toList
+    Warehouse.driverFolders = List(
+      new File(start.text("packages")).getAbsoluteFile.getParentFile,
+      new File(start.text("temporary")))
     conf
   }
 
@@ -119,13 +109,22 @@ private[doyen] object SparkSettings {
     }
   }
 
-  /** Lets a later attempt find this one's executors at the cluster manager. */
-  private def tag(conf: SparkConf, tag: String): Unit = conf.get("spark.master") match {
-    case "yarn" => append(conf, "spark.yarn.tags", Seq("doyen", tag))
-    case master if master.startsWith("k8s://") =>
-      conf.set("spark.kubernetes.executor.label.doyen-executor-of", tag)
-    case master if master.startsWith("spark://") => sys.props(SharedSparkContext.TagProperty) = tag
-    case _ =>
+  /** Applies an entry of the driver's list, `adjustments.rs`, which also serves applications. */
+  private def adjust(conf: SparkConf, master: String, adjustment: Message): Unit = {
+    val isAmong = (list: String) => adjustment.texts(list).exists(master.startsWith)
+    if (isAmong("masters") && !isAmong("except")) {
+      val key = adjustment.text("key")
+      adjustment.text("action") match {
+        case "default" => conf.setIfMissing(key, adjustment.text("value"))
+        case "set" => conf.set(key, adjustment.text("value"))
+        case "append" => append(conf, key, adjustment.texts("value"))
+        case "remove-prefix" =>
+          for ((name, _) <- conf.getAll if name.startsWith(key)) {
+            conf.remove(name)
+            sys.props -= name
+          }
+      }
+    }
   }
 
   /** Spark reads many settings only when a job needs them, and does not always name a bad one. */

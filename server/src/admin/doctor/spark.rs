@@ -52,6 +52,12 @@ pub(super) async fn spark(server: &Settings, is_default: bool, has_connect: bool
         let remedy = "use Spark 3.5, 4.1 or 4.3 with Java 17";
         findings.push(Finding::warning("spark", warning, remedy));
     }
+    let python = first_line(Path::new(&default_python(server)), &["--version"]).await;
+    // The check `python` reports one that does not work.
+    if let Some(warning) = python.ok().and_then(|it| spark.python_warning(&it)) {
+        let remedy = format!("set {PYTHON_KEY} to one of those");
+        findings.push(Finding::warning("python", warning, &remedy));
+    }
     for warning in site_files::warnings(&spark.home, &environment) {
         let remedy = "save it as UTF-8 without a byte order mark, with LF line ends";
         findings.push(Finding::warning("spark", warning, remedy));

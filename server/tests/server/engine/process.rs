@@ -83,7 +83,10 @@ async fn a_failed_job_shows_its_exit_code_and_last_output() {
         .await;
     assert_eq!(trial.next().await, running("b"));
     let error = failure(trial.next().await);
-    assert_eq!(error.message, "the job's program was ended by signal 11");
+    assert_eq!(
+        error.message,
+        "the job's program was ended by signal 11 (SIGSEGV); the likely cause is a crash in native code"
+    );
     trial.stop().await;
 }
 

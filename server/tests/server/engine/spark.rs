@@ -197,7 +197,11 @@ async fn failures_are_told(trial: &Trial) {
         error.message
     );
     let error = failure(run(trial, "b3", "trials.SuddenEndJob", json!({})).await);
-    assert!(error.message.contains("signal 9"), "{}", error.message);
+    assert!(
+        error.message.contains("signal 9 (SIGKILL)"),
+        "{}",
+        error.message
+    );
     assert!(
         error.stack.contains("about to end suddenly"),
         "{}",
@@ -317,7 +321,7 @@ async fn kills_take_the_rung_that_they_need_and_a_dead_jvm_ends_the_engine() {
         );
     }
     assert!(
-        !orderly && message.contains("JVM was ended by signal 9"),
+        !orderly && message.contains("JVM was ended by signal 9 (SIGKILL); the likely"),
         "{message}"
     );
     trial.expect_nothing_left().await;

@@ -7,6 +7,7 @@ use crate::keeper::log::{LAST_BYTES, newest_of};
 use crate::keeper::protocol::{Exit, LINE_BYTES_MAX};
 use crate::keeper_client::ChildHandle;
 use crate::paths::tail_of;
+use crate::signals;
 use crate::spark_view::SparkView;
 use crate::{held, job};
 use doyen_auth::engine_user::{Access, share};
@@ -343,8 +344,8 @@ impl Follower {
             }
         }
         let exit = exit_of(&mut jvm).await;
-        let message =
-            out_of_memory(&exit).unwrap_or_else(|| format!("Spark's JVM {}", exit.in_words()));
+        let message = out_of_memory(&exit)
+            .unwrap_or_else(|| format!("Spark's JVM {}", signals::explained(&exit)));
         JobError {
             stack: exit.last_output,
             ..JobError::new("doyen.EngineEnded", message)
@@ -448,8 +449,10 @@ pub(super) fn ended_early(exit: Exit) -> JobError {
         .or_else(|| lines.clone().find(is_cause))
         .or_else(|| lines.next_back());
     let cause = out_of_memory(&exit).or_else(|| crash_at_start(&exit));
-    let cause = cause.or(line.map(str::to_owned));
-    let cause = cause.unwrap_or_else(|| format!("spark-submit {}", exit.in_words()));
+    // What a killed process has printed last is not why it ended.
+    let is_killed = exit.signal.is_some() || exit.code.and_then(signals::of_code).is_some();
+    let cause = cause.or(line.filter(|_| !is_killed).map(str::to_owned));
+    let cause = cause.unwrap_or_else(|| format!("spark-submit {}", signals::explained(&exit)));
     JobError {
         stack: exit.last_output,
         ..super::failed(format!("Spark did not start: {cause}"))
@@ -473,6 +476,16 @@ mod tests {
             });
             assert_eq!(error.message, format!("Spark did not start: {cause}"));
         }
+    }
+
+    #[test]
+    fn a_killed_start_names_its_signal() {
+        let error = ended_early(Exit {
+            signal: Some(9),
+            last_output: "WARN Utils: Error binding a port\n".to_owned(),
+            ..Exit::default()
+        });
+        assert!(error.message.contains("SIGKILL"), "{}", error.message);
     }
 
     #[test]

@@ -20,6 +20,11 @@ const PRINT_DIST_CLASS_PATH: &str =
 /// The Hadoop in Spark 3.5 and 4.1 calls a method that Java 23 and later refuse.
 const JAVA_MAX: u32 = 22;
 
+/// The lines of Spark that Doyen's tests run on, with the minor versions of Python 3 that each
+/// lists in its package's metadata.
+const TESTED: [((u32, u32), RangeInclusive<u32>); 3] =
+    [((3, 5), 8..=11), ((4, 1), 10..=14), ((4, 3), 11..=14)];
+
 /// An installed Spark with the Java that starts it.
 #[derive(Clone, Debug)]
 pub struct Installation {
@@ -108,7 +113,7 @@ impl Installation {
 
     /// Whether Doyen's tests run on this line of Spark.
     pub(super) fn is_tested(&self) -> bool {
-        matches!(self.line(), (3, 5) | (4, 1 | 3))
+        TESTED.iter().any(|(line, _)| *line == self.line())
     }
 
     /// What starts, but is outside of what Spark's own documentation supports.
@@ -132,6 +137,24 @@ impl Installation {
             ));
         }
         warnings
+    }
+
+    /// A warning if this Spark does not support the Python that has printed this for `--version`.
+    pub fn python_warning(&self, printed: &str) -> Option<String> {
+        let (_, supported) = TESTED.iter().find(|(line, _)| *line == self.line())?;
+        let (_, rest) = printed.rsplit_once("Python 3.")?;
+        let minor = rest.split(|c: char| !c.is_ascii_digit()).next()?;
+        let minor = minor.parse().ok().filter(|it| !supported.contains(it))?;
+        let effect = match self.line() < (4, 0) && minor > *supported.end() {
+            true => "toPandas() needs setuptools here, and other calls may fail",
+            false => "calls may fail",
+        };
+        Some(format!(
+            "this is Python 3.{minor}, and Spark {} supports 3.{} to 3.{}: {effect}",
+            self.version,
+            supported.start(),
+            supported.end()
+        ))
     }
 
     /// Spark's own jars, sorted.
@@ -346,6 +369,22 @@ mod tests {
             &environment.into(),
         )
         .await
+    }
+
+    #[tokio::test]
+    async fn a_python_outside_the_range_gets_a_warning() {
+        for (core, supported) in [
+            ("2.12-3.5.10", 8..=11),
+            ("2.13-4.1.4", 10..=14),
+            ("2.13-4.3.0", 11..=14),
+        ] {
+            let spark = find(core, "17").await.unwrap();
+            for minor in 7..=15 {
+                let warning = spark.python_warning(&format!("Python 3.{minor}.2\n"));
+                assert_eq!(warning.is_none(), supported.contains(&minor), "{warning:?}");
+            }
+            assert_eq!(spark.python_warning("unknown option"), None);
+        }
     }
 
     #[tokio::test]

@@ -7,6 +7,7 @@
 //!                     └─ one process a Python job, with a gateway of its own to the JVM
 //! ```
 
+mod adjustments;
 mod application;
 mod application_files;
 pub mod class_archive;

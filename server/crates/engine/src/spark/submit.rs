@@ -9,7 +9,7 @@ use super::jvm_part::JvmPart;
 use super::python::Python;
 use super::secrets::{REDACTION, check_in_client_mode, is_file_system_secret, is_late};
 use super::site_files::SiteDefaults;
-use super::{JAR, context_config, failed, is_for_application};
+use super::{JAR, adjustments, context_config, failed, is_for_application};
 use crate::base::EngineBase;
 use crate::environment::{DATA_FILES, POD, PROGRAM};
 use crate::java_options::{java_property, kerberos_option};
@@ -179,6 +179,7 @@ impl Submission<'_> {
             explicit: conf.explicit.keys().cloned().collect(),
             late_conf: late,
             defaults: self.defaults(),
+            adjustments: adjustments::of(base),
             default_master: conf.get("spark.master").is_none().then_some(DEFAULT_MASTER),
             class_path,
             files: context_files::fetch(base).await?,
@@ -190,6 +191,7 @@ impl Submission<'_> {
             keeps_caches: settings.flag("doyen.sql.keep-caches"),
             packages: base.folder.packages(),
             work: base.folder.work(),
+            temporary: base.folder.temporary(),
             link_folder: settings.flag(LINK_FILES).then(|| base.folder.work()),
             program: base.environment.get(PROGRAM).cloned(),
             data_files: base.environment.get(DATA_FILES).cloned(),
@@ -199,17 +201,12 @@ impl Submission<'_> {
         })
     }
 
+    /// Not `spark.local.dir`, which Spark warns of. Without it Spark uses `java.io.tmpdir`.
     pub(super) fn defaults(&self) -> BTreeMap<String, String> {
-        let temporary = text_of(&self.base.folder.temporary());
         let factory = self.base.settings.factory();
         let runs_python = factory.is_none_or(|factory| factory.starts_with(PYTHON_FACTORIES));
         let has_pyspark = self.spark.home.join("python/lib/pyspark.zip").is_file();
-        let mut defaults = vec![
-            ("spark.ui.enabled", "false"),
-            ("spark.ui.port", "0"),
-            ("spark.redaction.regex", REDACTION),
-            ("spark.local.dir", temporary.as_str()),
-        ];
+        let mut defaults = vec![("spark.ui.port", "0"), ("spark.redaction.regex", REDACTION)];
         if self.base.view.proxies_ui() {
             // With it, every viewer could force full garbage collections.
             defaults.push(("spark.ui.heapHistogramEnabled", "false"));

@@ -1,6 +1,7 @@
 //! What a pod's status says about the driver or executor in it.
 
 use crate::managers::manager::{BOOTSTRAP_CLASS, State};
+use crate::signals;
 use doyen_core::jobs::application::executors::ExecutorState;
 use serde_json::Value;
 
@@ -11,7 +12,15 @@ pub(super) fn state(pod: &Value) -> (State, String) {
     let node = pod["spec"]["nodeName"].as_str();
     if let Some(ended) = seen_exit(container) {
         let exit = format!("its container exited with status {}", ended["exitCode"]);
-        return (State::Exited, explained(&exit, ended));
+        let code = ended["exitCode"].as_i64().and_then(|it| it.try_into().ok());
+        // The kubelet's own reason is better than a guess.
+        let signal = code.filter(|_| ended["reason"] != "OOMKilled");
+        let detail = [
+            Some(explained(&exit, ended)),
+            signal.and_then(signals::of_code),
+        ];
+        let detail: Vec<String> = detail.into_iter().flatten().collect();
+        return (State::Exited, detail.join(": "));
     }
     match (status["phase"].as_str(), node) {
         (Some("Failed" | "Succeeded"), Some(_)) => {

@@ -97,6 +97,9 @@ impl Report {
             State::Waiting => format!("a container in YARN's queue {}", self.queue),
             _ => self.state.clone(),
         };
+        if let Some(signal) = self.exit_status().and_then(crate::signals::of_code) {
+            detail = format!("{detail} ({signal})");
+        }
         if !diagnostics.is_empty() {
             detail = format!("{detail}: {diagnostics}");
         }

@@ -13,10 +13,11 @@ use crate::job::{JobChild, JobControl, JobEnd, JobFiles, unless_over};
 use crate::keeper::protocol::{ChildOutput, ChildSpec, Exit};
 use crate::keeper_client::ChildHandle;
 use crate::managers::spark_submit::{is_padded, properties_text};
+use crate::spark::adjustments::{self, append};
 use crate::spark::class_archive::Sharing;
 use crate::spark::command::{AgentSetup, line};
 use crate::spark::conf::SparkConf;
-use crate::spark::python::Python;
+use crate::spark::python::{self, Python};
 use crate::spark::secrets::{check_in_client_mode, is_late};
 use crate::spark::site_files::SiteDefaults;
 use crate::spark::submit::{
@@ -155,11 +156,15 @@ impl Submitter {
                 Ok(archives) => archives,
                 Err(end) => return end,
             };
+            let mut warnings = self.own.warnings.clone();
+            if launch.spec.is_python() {
+                warnings.extend(self.python_warning(base, &launch).await);
+            }
             let terminated = base.folder.temporary().join(TERMINATED);
             let setup = AgentSetup {
                 proxies_ui: self.proxies_ui,
                 report: launch.report,
-                warnings: &self.own.warnings,
+                warnings: &warnings,
                 is_python: launch.spec.is_python(),
                 grace_ms: control.grace_ms(),
                 terminated: &terminated,
@@ -196,6 +201,22 @@ impl Submitter {
             child.run_to_exit(running, end_of).await
         };
         self.own.run(base, job, files, &control, submit).await
+    }
+
+    /// For the interpreter that Spark chooses, unless `spark-env.sh` names another.
+    async fn python_warning(&self, base: &EngineBase, launch: &Launch<'_>) -> Option<String> {
+        let mut environment = self.environment.clone();
+        environment.extend(launch.spec.env.clone());
+        let program = (self.properties.get("spark.pyspark.driver.python"))
+            .or_else(|| self.properties.get("spark.pyspark.python"))
+            .or_else(|| environment.get("PYSPARK_DRIVER_PYTHON"))
+            .or_else(|| environment.get("PYSPARK_PYTHON"))?
+            .into();
+        let spec = ChildSpec {
+            environment,
+            ..engine_child(base, program, Vec::new())
+        };
+        python::version::warning(&base.keeper, spec, &self.own.spark).await
     }
 
     /// A `spark-submit` that warms up, and then gets its application from the driver at `address`.
@@ -352,15 +373,12 @@ fn write_properties(file: &Path, properties: Properties) -> io::Result<(Vec<Stri
 
 /// With `--properties-file`, Spark does not read `spark-defaults.conf`.
 fn properties(submission: &Submission<'_>) -> anyhow::Result<Properties> {
-    const UI: &str = "spark.ui.enabled";
     const MODE: &str = "spark.submit.deployMode";
     let Submission { base, conf, .. } = submission;
     if let Some(mode) = conf.get(MODE).filter(|mode| *mode != "client") {
         bail!("the setting {MODE} is {mode}: expected client or cluster");
     }
     let mut properties = submission.defaults();
-    // Its default depends on the master.
-    properties.remove(UI);
     properties.extend(SiteDefaults::read(&submission.spark.home, &base.environment)?.properties);
     let explicit = conf.explicit.iter();
     properties.extend(explicit.map(|(key, explicit)| (key.clone(), explicit.value.clone())));
@@ -370,51 +388,10 @@ fn properties(submission: &Submission<'_>) -> anyhow::Result<Properties> {
     for (key, explicit) in &conf.explicit {
         check_in_client_mode(key, &explicit.value, &master)?;
     }
-    // As `doyen.host.SparkSettings` does for other contexts.
-    let proxies_ui = base.view.proxies_ui() && master != "yarn";
-    properties
-        .entry(UI.into())
-        .or_insert_with(|| proxies_ui.to_string());
-    if proxies_ui {
-        properties.retain(|key, _| !key.starts_with("spark.ui.proxy"));
-        properties.insert("spark.ui.reverseProxy".into(), "false".into());
-    }
-    // By these a server finds the executors of a driver that is lost (rule E14).
-    match base.succession.map(|succession| succession.tag.to_string()) {
-        Some(tag) if master == "yarn" => {
-            append(
-                &mut properties,
-                "spark.yarn.tags",
-                &["doyen".to_owned(), tag],
-            );
-        }
-        Some(tag) if master.starts_with("k8s://") => {
-            properties.insert(
-                "spark.kubernetes.executor.label.doyen-executor-of".into(),
-                tag,
-            );
-        }
-        _ => {}
-    }
-    if master == "local" || master.starts_with("local[") {
-        // Nothing listens beyond loopback unless configured.
-        for key in ["spark.driver.host", "spark.driver.bindAddress"] {
-            properties
-                .entry(key.into())
-                .or_insert_with(|| "127.0.0.1".into());
-        }
+    for adjustment in adjustments::of(base) {
+        adjustment.apply(&master, &mut properties);
     }
     Ok(properties)
-}
-
-/// Adds to a list, where an option of `spark-submit` would replace the site's entries.
-fn append(properties: &mut Properties, key: &str, more: &[String]) {
-    if !more.is_empty() {
-        let known = properties.get(key).filter(|known| !known.is_empty());
-        let all: Vec<&str> = known.into_iter().chain(more).map(String::as_str).collect();
-        let all = all.join(",");
-        properties.insert(key.to_owned(), all);
-    }
 }
 
 /// Removes what was written for a warm JVM that has ended.

@@ -4,6 +4,7 @@ use crate::job::{JobEnd, JobFiles};
 use crate::keeper::log::newest_of;
 use crate::keeper::protocol::Exit;
 use crate::paths::tail_of;
+use crate::signals;
 use crate::spark::python::ended_silently;
 use doyen_core::records::job::JobError;
 use doyen_support::text::cut;
@@ -38,7 +39,7 @@ pub(super) fn of_exit(exit: &Exit, files: &JobFiles) -> JobEnd {
         None => {
             let (code, cause) = (
                 128 + exit.signal.unwrap_or(0),
-                format!("it {}", exit.in_words()),
+                format!("it {}", signals::explained(exit)),
             );
             failure(code, Some(&cause), last_output(files))
         }
@@ -98,7 +99,7 @@ fn of_code(code: i32, files: &JobFiles) -> JobEnd {
             let cause = cut(&cause, CAUSE_CHARACTERS_MAX);
             failure(code, Some(&cause), both_ends(stack))
         }
-        None => failure(code, None, last),
+        None => failure(code, signals::of_code(code).as_deref(), last),
     }
 }
 

@@ -8,6 +8,7 @@ use super::warm_jvm::{WarmJvm, announce_cold};
 use crate::base::EngineBase;
 use crate::job::{JobControl, JobEnd, JobFiles, unless_over};
 use crate::output::{Capture, OutputQueue};
+use crate::signals;
 use crate::spark::failed;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal};
 use doyen_core::records::spare::START_TIMEOUT;
@@ -141,7 +142,7 @@ impl Waiting {
         let mut replacements = 0..REPLACEMENTS_MAX;
         loop {
             let jvm = self.jvm.as_mut().expect("only the owner takes the JVM");
-            let end = format!("the warm JVM {}", jvm.ended().await.in_words());
+            let end = format!("the warm JVM {}", signals::explained(&jvm.ended().await));
             if replacements.next().is_none() {
                 return JobError::new("doyen.EngineEnded", end);
             }

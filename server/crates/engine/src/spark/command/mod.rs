@@ -3,6 +3,7 @@
 //! The readers are in `server/drivers`. Nothing here has `Debug`, since settings and code may hold
 //! secrets.
 
+use super::adjustments::Adjustment;
 use super::application_files::Located;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobRecord;
@@ -235,6 +236,7 @@ pub(super) struct Start {
     /// Those of its settings that were not passed to `spark-submit`.
     pub(super) late_conf: Properties,
     pub(super) defaults: Properties,
+    pub(super) adjustments: Vec<Adjustment>,
     pub(super) default_master: Option<&'static str>,
     pub(super) class_path: Vec<String>,
     /// The paths of stored files, by Spark's settings.
@@ -250,6 +252,8 @@ pub(super) struct Start {
     pub(super) packages: PathBuf,
     /// The context's working folder.
     pub(super) work: PathBuf,
+    /// The folder for its temporary files.
+    pub(super) temporary: PathBuf,
     /// Where all files of the context are linked.
     pub(super) link_folder: Option<PathBuf>,
     /// With `data_files`, how a job runs `doyen data-file`.

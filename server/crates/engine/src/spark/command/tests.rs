@@ -217,7 +217,7 @@ fn the_start_of_a_jvm() {
         "context_config": "", "explicit": [], "late_conf": {}, "defaults": {},
         "default_master": null, "class_path": [], "files": {}, "factory": null,
         "factory_is_default": false, "job_api_missing": null, "hive": null, "keeps_caches": false,
-        "restarts": false,
+        "restarts": false, "adjustments": [], "temporary": "",
         "packages": "", "work": "", "link_folder": null, "program": null, "data_files": null,
         "warehouse": null, "named_timeout_ms": 0, "result_bytes_max": 0,
     });

@@ -1,10 +1,12 @@
 //! The driver's side of `sparkjobserver.forkserver`, which has imported PySpark and forks.
 
 use super::interpreter::Python;
+use super::version;
 use crate::base::EngineBase;
 use crate::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec, Exit, LOCK_FD};
 use crate::keeper_client::{ChildEvent, ChildHandle, Keeper};
 use crate::paths::DriverFolder;
+use crate::signals;
 use crate::spark::command::{Fork, ForkServerSetup, line};
 use crate::spark::installation::Installation;
 use crate::spark::{context_config, failed};
@@ -50,9 +52,7 @@ struct Request {
 #[derive(Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 enum Event {
-    Ready {
-        warning: Option<String>,
-    },
+    Ready,
     Failed {
         message: String,
     },
@@ -109,12 +109,13 @@ impl ForkServer {
     /// Returns when PySpark is imported.
     pub(super) async fn start(number: u64, launch: &Launch) -> Result<Self, JobError> {
         let mut child = launch.keeper.child(launch.child(number)).await;
+        let warning = version::warning(&launch.keeper, launch.child(number), &launch.spark).await;
         let (python, version) = (&launch.python, &launch.spark.version);
         let (why, stack) = loop {
             match child.next().await {
                 Some(ChildEvent::Started) => {}
                 Some(ChildEvent::Line(line)) => match serde_json::from_str(&line) {
-                    Ok(Event::Ready { warning }) => {
+                    Ok(Event::Ready) => {
                         let (requests, queue) = mpsc::channel(1);
                         tokio::spawn(serve(child, queue));
                         return Ok(Self { requests, warning });
@@ -132,7 +133,10 @@ impl ForkServer {
                     }
                 }
                 Some(ChildEvent::Exited(exit)) => {
-                    break (format!("{python} {}", exit.in_words()), exit.last_output);
+                    break (
+                        format!("{python} {}", signals::explained(&exit)),
+                        exit.last_output,
+                    );
                 }
                 None => return Err(failed("the keeper of the driver died")),
             }

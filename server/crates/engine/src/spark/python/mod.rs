@@ -5,6 +5,7 @@ mod interpreter;
 mod package;
 mod process;
 mod session;
+pub(super) mod version;
 
 pub(super) use interpreter::Python;
 pub(super) use session::PythonSession;
@@ -16,6 +17,7 @@ use crate::base::EngineBase;
 use crate::held;
 use crate::job::{JobChild, JobControl, JobEnd, JobFiles, Step, unless_over};
 use crate::keeper::protocol::Exit;
+use crate::signals;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
 use fork_server::{ForkServer, Launch};
@@ -214,8 +216,8 @@ async fn follow(
 
 pub(super) fn ended_silently(exit: Exit) -> JobEnd {
     let message = format!(
-        "the job's Python process {} without a result",
-        exit.in_words()
+        "the job's Python process gave no result: it {}",
+        signals::explained(&exit)
     );
     JobEnd::failed("doyen.JobProcessEnded", message, exit.last_output)
 }

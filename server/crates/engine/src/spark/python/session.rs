@@ -159,7 +159,10 @@ fn killed() -> JobError {
 }
 
 fn ended(exit: Exit) -> JobError {
-    let error = lost(format!("its Python process {}", exit.in_words()));
+    let error = lost(format!(
+        "its Python process {}",
+        crate::signals::explained(&exit)
+    ));
     JobError {
         stack: exit.last_output,
         ..error
