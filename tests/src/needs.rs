@@ -56,6 +56,13 @@ define! {
     Connect4,
     /// The same for Spark 4.3, in `DOYEN_TEST_CONNECT_PYTHON_4_3`.
     Connect4_3,
+    /// As `Connect`, with the newest patch of Spark 3.5, in `DOYEN_TEST_NEWEST_PYTHON_3_5`. Its Java
+    /// is [`Need::newest_java`].
+    Newest3_5,
+    /// The same for Spark 4.1, in `DOYEN_TEST_NEWEST_PYTHON_4_1`.
+    Newest4_1,
+    /// The same for Spark 4.3, in `DOYEN_TEST_NEWEST_PYTHON_4_3`.
+    Newest4_3,
     /// The packages of `tests/tests/clients/notebook.txt` in `DOYEN_TEST_NOTEBOOK_PYTHON`.
     Notebook,
     /// The packages of `tests/tests/clients/dbt.txt` in `DOYEN_TEST_DBT_PYTHON`.
@@ -155,6 +162,7 @@ impl Need {
             Self::ConnectClient | Self::Connect4 | Self::Connect4_3 => {
                 self.find_program().and(Self::Java.check(say))
             }
+            Self::Newest3_5 | Self::Newest4_1 | Self::Newest4_3 => self.check_newest(say),
             Self::Airflow | Self::Notebook | Self::Dbt => self.find_program().map(drop),
             Self::Release0_1_0 => Release::V0_1_0.program().map(drop),
             Self::Release0_2_0 => Release::V0_2_0.program().map(drop),
@@ -191,16 +199,12 @@ impl Need {
             Self::BookTools => conda::has_micromamba()
                 .or_else(|_| works("mdbook", "--version").and(works("lychee", "--version")))
                 .map_err(remedy("install micromamba, or mdbook and lychee")),
-            Self::Systemd => {
-                works("systemd-analyze", "--version").map_err(remedy("apt-get install systemd"))
-            }
-            Self::Dpkg => {
-                works("dpkg-shlibdeps", "--version").map_err(remedy("apt-get install dpkg-dev"))
-            }
+            Self::Systemd => is_installed("systemd-analyze", "systemd"),
+            Self::Dpkg => is_installed("dpkg-shlibdeps", "dpkg-dev"),
             Self::Postgres => postgres::initdb(say).map(drop),
             Self::PgBouncer => debian::tool("pgbouncer", "pgbouncer", say).map(drop),
             Self::Kerberos => kerberos::kdc(say).map(drop),
-            Self::Git => works("git", "--version").map_err(remedy("apt-get install git")),
+            Self::Git => is_installed("git", "git"),
             Self::OpenSsl => works("openssl", "version").map_err(remedy("apt-get install openssl")),
             Self::Curl => debian::tool("curl", "curl", say).map(drop),
             Self::KerberosPython => kerberos::python(say).map(drop),
@@ -218,6 +222,31 @@ impl Need {
             Self::Compose => conda::program("docker-compose", "docker-compose", say).map(drop),
             Self::Actionlint => conda::program("actionlint", "actionlint", say).map(drop),
         }
+    }
+
+    /// For the newest patch of a Spark: conda-forge's package of the newest Java that it supports.
+    #[must_use]
+    pub const fn newest_java(self) -> Option<&'static str> {
+        match self {
+            Self::Newest3_5 => Some("openjdk=17"),
+            Self::Newest4_1 => Some(conda::JAVA_21),
+            Self::Newest4_3 => Some("openjdk=25"),
+            _ => None,
+        }
+    }
+
+    /// Installs its [`Self::newest_java`], if it has one.
+    ///
+    /// # Errors
+    /// `micromamba` is missing or fails.
+    pub fn check_newest_java(self, say: &mut dyn FnMut(&str)) -> Result<()> {
+        let install = |package| conda::environment(package, say).map(drop);
+        self.newest_java().map_or(Ok(()), install)
+    }
+
+    fn check_newest(self, say: &mut dyn FnMut(&str)) -> Result<()> {
+        self.find_program()?;
+        self.check_newest_java(say)
     }
 
     /// What `#[needs]` calls.
@@ -248,6 +277,9 @@ impl Need {
             Self::Connect | Self::ConnectClient => Some("DOYEN_TEST_CONNECT_PYTHON"),
             Self::Connect4 => Some("DOYEN_TEST_CONNECT_PYTHON_4"),
             Self::Connect4_3 => Some("DOYEN_TEST_CONNECT_PYTHON_4_3"),
+            Self::Newest3_5 => Some("DOYEN_TEST_NEWEST_PYTHON_3_5"),
+            Self::Newest4_1 => Some("DOYEN_TEST_NEWEST_PYTHON_4_1"),
+            Self::Newest4_3 => Some("DOYEN_TEST_NEWEST_PYTHON_4_3"),
             Self::Notebook => Some("DOYEN_TEST_NOTEBOOK_PYTHON"),
             Self::Optimised => Some("DOYEN_TEST_OPTIMISED"),
             Self::Dbt => Some("DOYEN_TEST_DBT_PYTHON"),
@@ -290,6 +322,10 @@ fn holds(condition: bool, otherwise: &str) -> Result<()> {
 
 fn works(program: &str, arguments: &str) -> Result<()> {
     run(Command::new(program).args(arguments.split(' '))).map(drop)
+}
+
+fn is_installed(program: &str, package: &str) -> Result<()> {
+    works(program, "--version").map_err(remedy(&format!("apt-get install {package}")))
 }
 
 fn has_javac() -> Result<()> {

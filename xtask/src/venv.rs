@@ -74,19 +74,41 @@ impl Environment {
         if self.is_installed() {
             return Ok(());
         }
-        let remedy = format!("remove {} and try again", folder.display());
         let mut venv = Command::new(self.base_python()?);
         venv.args(["-m", "venv", "--clear"]).arg(&folder);
-        follow(venv, progress, &remedy)?;
+        follow(venv, progress, &self.remedy())?;
         let offline =
             "pip needs its package index; without it: `demo --engine process`, `cargo test`";
         follow(self.pip(&folder)?, progress, offline)?;
-        if let [program, arguments @ ..] = self.check {
-            let mut check = Command::new(self.programs().join(program));
-            check.args(arguments);
-            follow(check, progress, &remedy)?;
-        }
+        self.run_check(progress)?;
         fs::write(folder.join(MARKER), self.requirements)
+    }
+
+    /// Gives an installed one the newest versions that its requirements allow. Returns the last
+    /// line that its check prints.
+    ///
+    /// # Errors
+    /// pip or the check fails.
+    pub fn upgrade(&self, progress: &dyn Fn(&str)) -> Result<String> {
+        let lock = File::create(self.path().with_extension("lock"))?;
+        lock.lock()?;
+        let mut pip = self.pip(&self.path())?;
+        pip.arg("--upgrade");
+        follow(pip, progress, "pip needs its package index")?;
+        self.run_check(progress)
+    }
+
+    fn run_check(&self, progress: &dyn Fn(&str)) -> Result<String> {
+        let [program, arguments @ ..] = self.check else {
+            return Ok(String::new());
+        };
+        let mut check = Command::new(self.programs().join(program));
+        check.args(arguments);
+        follow(check, progress, &self.remedy())
+    }
+
+    fn remedy(&self) -> String {
+        format!("remove {} and try again", self.path().display())
     }
 
     fn path(&self) -> PathBuf {
@@ -132,8 +154,8 @@ impl Environment {
     }
 }
 
-/// Runs a command, and passes its lines on. An error has the remedy and the last lines.
-fn follow(mut command: Command, progress: &dyn Fn(&str), remedy: &str) -> Result<()> {
+/// Runs a command, and passes its lines on. Returns the last one. An error has the remedy and the last lines.
+fn follow(mut command: Command, progress: &dyn Fn(&str), remedy: &str) -> Result<String> {
     let name = command.get_program().display().to_string();
     // Standard output and error go into one pipe.
     let (reader, writer) = std::io::pipe()?;
@@ -153,7 +175,7 @@ fn follow(mut command: Command, progress: &dyn Fn(&str), remedy: &str) -> Result
     }
     let status = child.wait()?;
     if status.success() {
-        return Ok(());
+        return Ok(last.pop().unwrap_or_default());
     }
     let words = last[last.len().saturating_sub(8)..].join("\n");
     Err(Error::other(format!(

@@ -36,6 +36,17 @@ pub fn program(package: &str, name: &str, say: &mut dyn FnMut(&str)) -> Result<P
     )
 }
 
+/// The `JAVA_HOME` of a package of Java.
+///
+/// # Errors
+/// As [`program`].
+pub fn java_home(package: &str) -> Result<PathBuf> {
+    let mut home = fs::canonicalize(program(package, "java", &mut |_| ())?)?;
+    home.pop();
+    home.pop();
+    Ok(home)
+}
+
 /// Whether packages can be installed.
 ///
 /// # Errors

@@ -1,5 +1,6 @@
 //! Compares every way into a context with plain Spark. `compare.py` has the checks and their options.
 
+mod newest;
 mod runs;
 mod warm;
 
@@ -32,14 +33,20 @@ fn delta_option() -> String {
     format!("--delta={}", jars.display())
 }
 
-async fn compare(mut options: Options, arguments: &[&str]) {
+async fn compare(options: Options, arguments: &[&str]) {
+    compare_with(options, arguments, &[]).await;
+}
+
+/// The plain Spark gets these variables.
+async fn compare_with(mut options: Options, arguments: &[&str], variables: &[(String, String)]) {
     let folder = tempfile::tempdir().unwrap();
-    let python = options.python.clone().unwrap();
+    let mut python = Command::new(options.python.as_ref().unwrap());
+    python.envs(variables.iter().cloned());
     options.extra += "spark.context-settings.context-init-timeout = 300s\n";
     let (cluster, gateways) = start_servers(options).await;
     let gateway = format!("--gateway={}", gateways[0]);
     let all = [arguments, &[gateway.as_str()]].concat();
-    run_checks(&cluster, &python, "compare.py", &all, folder.path()).await;
+    run_checks(&cluster, python, "compare.py", &all, folder.path()).await;
     // The check `runs` deletes its own contexts.
     let context = (!arguments.contains(&"runs")).then_some("compared");
     stop_clean(cluster, context.as_slice()).await;
@@ -47,19 +54,18 @@ async fn compare(mut options: Options, arguments: &[&str]) {
 
 async fn run_checks(
     cluster: &Cluster,
-    python: &Path,
+    mut python: Command,
     script: &str,
     arguments: &[&str],
     folder: &Path,
 ) {
-    let mut command = Command::new(python);
-    command.arg("-B");
-    command.arg(root().join("tests/tests/plain_spark").join(script));
-    command.args(arguments).current_dir(folder);
-    command.arg(format!("--url=http://{}", cluster.server(0).http_address()));
-    command.arg("--doyen").arg(find_doyen());
-    command.env("PYTHONPATH", root().join("server/clients/python"));
-    let mut script = Running::start(command, folder, "compare").unwrap();
+    python.arg("-B");
+    python.arg(root().join("tests/tests/plain_spark").join(script));
+    python.args(arguments).current_dir(folder);
+    python.arg(format!("--url=http://{}", cluster.server(0).http_address()));
+    python.arg("--doyen").arg(find_doyen());
+    python.env("PYTHONPATH", root().join("server/clients/python"));
+    let mut script = Running::start(python, folder, "compare").unwrap();
     let status = script.wait(WITHIN).await;
     let has_passed = status.is_ok_and(|status| status.success());
     assert!(has_passed, "{}\n{}", script.stdout(), script.stderr());
@@ -123,11 +129,10 @@ async fn values_agree_on_a_spark_3_without_hadoop_and_with_java_21() {
     let mut options = options(Need::Connect);
     let home = folder.path().join("spark");
     copy_without_hadoop(&spark::home(&Need::Connect.python()).unwrap(), &home);
-    let java = conda::program(conda::JAVA_21, "java", &mut |_| ()).unwrap();
-    let java = fs::canonicalize(java).unwrap();
+    let java = conda::java_home(conda::JAVA_21).unwrap();
     for (name, path) in [
         ("SPARK_HOME", home.as_path()),
-        ("JAVA_HOME", java.ancestors().nth(2).unwrap()),
+        ("JAVA_HOME", java.as_path()),
     ] {
         let variable = (name.to_owned(), path.display().to_string());
         options.environment.push(variable);

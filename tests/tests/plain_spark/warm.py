@@ -35,12 +35,6 @@ EXAMPLES = [
     ["pagerank.py", str(SPARK / "data/mllib/pagerank_data.txt"), "2"],
     ["ml/pipeline_example.py"],
 ]
-# What may hold something of the warm-up, by the path from a static field or a thread.
-HARMLESS = [
-    r"Leftovers\.PLANTED",
-    # A copy of the system properties, of which Jetty reads only its own.
-    r"jetty\.util\.log\.Log\.__props",
-]
 IVY = """<ivysettings><settings defaultResolver="here"/><resolvers><filesystem name="here">
 <artifact pattern="%s/[artifact]-[revision].[ext]"/></filesystem></resolvers></ivysettings>"""
 
@@ -110,13 +104,18 @@ class Checks:
 
     def leftovers(self) -> None:
         arguments = ["--class", "Leftovers", probes_jar()]
-        warm, plain = self._warm(arguments, 1), execute([*self._submit, *arguments], 1)
-        held = [line for line in warm.lines if line.startswith("held by ")]
-        assert any("PLANTED" in line for line in held), held
-        unknown = [line for line in held if not re.search("|".join(HARMLESS), line)]
-        assert not unknown, "\n".join(unknown)
+        warm, plain = self._warm([*arguments, "check"], 1), execute([*self._submit, *arguments], 1)
+        clean, planted = [line for line in warm.lines if line.startswith("check: ")]
+        assert clean == "check: passed", clean
+        assert "a part of the warm-up: Leftovers.planted" in planted, planted
         assert warm.lines[-2:] == plain.lines[-2:] == ["after main", "hook"], warm.lines
         assert_equal(*(re.findall("Exception in thread.*", it.errors)[:1] for it in (warm, plain)))
+
+    def kill(self) -> None:
+        """The server must relay Spark's UI."""
+        printed = self._warm(["--conf", "spark.ui.enabled=true", str(PROBES / "kill.py")])
+        if "JAVA_HOME" in os.environ:
+            assert os.path.realpath(os.environ["JAVA_HOME"]) in printed.lines, printed
 
     def reasons(self) -> None:
         self._warm([str(PROBES / "fit.py")])
@@ -177,7 +176,7 @@ class Checks:
                 pools = response.read().decode()
             if '"READY"' in pools:
                 return
-            assert time.monotonic() < deadline, pools
+            assert time.monotonic() < deadline and '"error"' not in pools, pools
             time.sleep(0.5)
 
 

@@ -1,12 +1,15 @@
 //! Compares applications in warm JVMs with cold ones. `warm.py` has the checks.
 
-use super::{delta_option, options, run_checks};
+use super::{WITHIN, delta_option, options, run_checks};
+use anyhow::ensure;
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::hosts::Host;
+use doyen_tests::jvm::JobApi;
 use doyen_tests::needs::Need;
-use doyen_tests::program::root;
+use doyen_tests::program::{find_doyen, root};
 use doyen_tests::running::run;
 use doyen_tests::services::spark;
+use doyen_tests::{ports, wait, wheel};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -33,13 +36,26 @@ fn write_site(folder: &Path) -> String {
     folder.join("site").display().to_string()
 }
 
-async fn compare(mut options: Options, arguments: &[&str]) {
+async fn compare(options: Options, arguments: &[&str]) {
+    compare_with(options, arguments, &[]).await;
+}
+
+/// The plain Spark gets these variables.
+pub(super) async fn compare_with(
+    mut options: Options,
+    arguments: &[&str],
+    variables: &[(String, String)],
+) {
     let folder = tempfile::tempdir().unwrap();
-    let python = options.python.clone().unwrap();
+    let mut python = Command::new(options.python.as_ref().unwrap());
+    python.envs(variables.iter().cloned());
     options.extra += POOL;
     if arguments.contains(&"state") {
         let site = ("SPARK_CONF_DIR".to_owned(), write_site(folder.path()));
         options.environment.push(site);
+    }
+    if arguments.contains(&"kill") {
+        options.extra += &format!("doyen.spark-ui.port = {}\n", ports::free(1).unwrap()[0]);
     }
     let mut cluster = Cluster::prepare(options).unwrap();
     // For `doyen.engine-user`.
@@ -49,7 +65,7 @@ async fn compare(mut options: Options, arguments: &[&str]) {
     fs::set_permissions(&cluster.server(0).config, Permissions::from_mode(0o600)).unwrap();
     cluster.start_server(0).unwrap();
     cluster.wait_up(&[0]).await.unwrap();
-    run_checks(&cluster, &python, "warm.py", arguments, folder.path()).await;
+    run_checks(&cluster, python, "warm.py", arguments, folder.path()).await;
 }
 
 #[needs(Heavy, Connect, Jdk, Root)]
@@ -65,6 +81,36 @@ async fn state_agrees_under_an_engine_user() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_left_and_misfits_start_cold() {
     compare(options(Need::Connect), &["leftovers", "reasons"]).await;
+}
+
+#[needs(Heavy, Spark, Jdk)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_library_that_keeps_the_warm_up_is_refused() {
+    let (folder, python) = (tempfile::tempdir().unwrap(), Need::Spark.python());
+    let job_api = JobApi::without_archive(find_doyen(), &python).unwrap();
+    let mut files = job_api.compile("tests/jobs/Keeper.java").unwrap();
+    let codecs = "META-INF/services/org.apache.hadoop.io.compress.CompressionCodec";
+    files.push((codecs.to_owned(), b"Keeper".to_vec()));
+    let jar = folder.path().join("keeper.jar");
+    fs::write(&jar, wheel::zip(&files).unwrap()).unwrap();
+    let mut options = Options::new(find_doyen(), 1);
+    options.python = Some(python);
+    options.extra += POOL;
+    options.extra += &format!("doyen.spares.warm.settings.spark.driver.extraClassPath = {jar:?}\n");
+    let mut cluster = Cluster::prepare(options).unwrap();
+    cluster.start_server(0).unwrap();
+    cluster.wait_up(&[0]).await.unwrap();
+    let api = cluster.api(0);
+    let pools = wait::until("the first spare has started", WITHIN, async || {
+        let pools = api.get("/spares").await?.text();
+        ensure!(pools.contains("READY") || pools.contains("error"), pools);
+        Ok(pools)
+    });
+    let pools = pools.await.unwrap();
+    assert!(
+        pools.contains("a part of the warm-up: Keeper.FIRST"),
+        "{pools}"
+    );
 }
 
 #[needs(Heavy, Connect)]
@@ -105,7 +151,7 @@ async fn whole_runs_agree_on_spark_4_1() {
 #[needs(Connect4_3, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_agrees_on_spark_4_3() {
-    compare(options(Need::Connect4_3), &["state", "leftovers"]).await;
+    compare(options(Need::Connect4_3), &["state", "leftovers", "kill"]).await;
 }
 
 #[needs(Connect4_3)]

@@ -1,6 +1,7 @@
 //! The Python environment that provides each need.
 
 use crate::python::{self, CONNECT};
+use crate::say::Step;
 use anyhow::Result;
 use doyen_tests::needs::Need;
 use std::path::PathBuf;
@@ -30,6 +31,43 @@ const CONNECT_4_3: Environment = Environment {
     folder: "connect43-venv",
     ..CONNECT_4
 };
+
+/// The newest patch of a Spark, and the packages of its Connect client.
+const NEWEST_3_5: [Environment; 2] = [
+    Environment {
+        folder: "newest35-spark-venv",
+        requirements: "pyspark==3.5.*",
+        ..PYSPARK
+    },
+    Environment {
+        folder: "newest35-venv",
+        ..CONNECT
+    },
+];
+
+const NEWEST_4_1: [Environment; 2] = [
+    Environment {
+        folder: "newest41-spark-venv",
+        requirements: "pyspark==4.1.*",
+        ..PYSPARK_4
+    },
+    Environment {
+        folder: "newest41-venv",
+        ..CONNECT_4
+    },
+];
+
+const NEWEST_4_3: [Environment; 2] = [
+    Environment {
+        folder: "newest43-spark-venv",
+        requirements: "pyspark==4.3.*",
+        ..PYSPARK_4_3
+    },
+    Environment {
+        folder: "newest43-venv",
+        ..CONNECT_4
+    },
+];
 
 /// What the tests of clients and of the OpenAPI document run.
 const CLIENT_TESTS: Environment = Environment {
@@ -75,12 +113,16 @@ pub(super) struct Packages {
 impl Packages {
     /// `None` if the need is not one of Python packages.
     pub(super) fn of(need: Need) -> Option<Self> {
+        let newest = |[spark, own]: [Environment; 2]| (own, Some(spark));
         let (own, spark) = match need {
             Need::Spark => (PYSPARK, None),
             Need::Spark4 => (PYSPARK_4, None),
             Need::Connect | Need::ConnectClient => (CONNECT, Some(PYSPARK)),
             Need::Connect4 => (CONNECT_4, Some(PYSPARK_4)),
             Need::Connect4_3 => (CONNECT_4_3, Some(PYSPARK_4_3)),
+            Need::Newest3_5 => newest(NEWEST_3_5),
+            Need::Newest4_1 => newest(NEWEST_4_1),
+            Need::Newest4_3 => newest(NEWEST_4_3),
             Need::Clients => (CLIENT_TESTS, None),
             Need::Airflow => (AIRFLOW, None),
             Need::Notebook => (NOTEBOOK, None),
@@ -93,8 +135,27 @@ impl Packages {
     /// Returns their Python.
     pub(super) fn install(&self) -> Result<PathBuf> {
         match &self.spark {
-            Some(spark) => python::with_spark(&self.own, &python::install(spark)?.join("python")),
+            Some(spark) => {
+                let programs = python::install(spark)?;
+                if spark.requirements.ends_with('*') {
+                    upgrade(spark)?;
+                }
+                python::with_spark(&self.own, &programs.join("python"))
+            }
             None => Ok(python::install(&self.own)?.join("python")),
         }
     }
+}
+
+/// Says which patch that has found.
+fn upgrade(spark: &Environment) -> Result<()> {
+    let step = Step::begin(format!("the newest {}", spark.requirements));
+    match spark.upgrade(&|line| step.progress(line)) {
+        Ok(version) => _ = step.done(&version),
+        Err(error) => {
+            step.failed();
+            return Err(error.into());
+        }
+    }
+    Ok(())
 }

@@ -116,13 +116,14 @@ const fn is_spark(need: Need) -> bool {
     matches!(
         need,
         Spark | Spark4 | ConnectClient | Connect | Connect4 | Connect4_3
-    )
+    ) || need.newest_java().is_some()
 }
 
 fn check_versions(need: Need, packages: &Packages) -> Result<()> {
     if need == Need::Connect {
         Need::Java17.check(&mut |_| ())?;
     }
+    need.check_newest_java(&mut |_| ())?;
     packages.own.require_python()?;
     Ok(())
 }

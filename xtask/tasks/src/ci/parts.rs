@@ -89,6 +89,8 @@ pub(super) enum Part {
     SparkSubmit,
     /// Comparisons of applications in warm JVMs with cold ones
     WarmJvms,
+    /// The newest patch of each supported Spark, on the newest Java that it supports
+    Newest,
     /// Rolling upgrades from release 0.1.0, and back
     #[value(name = "upgrade-0.1.0")]
     Upgrade0_1_0,
@@ -141,6 +143,7 @@ impl Part {
             (true, _) if needs(Need::Release0_4_0) => Self::Upgrade0_4_0,
             (true, _) if needs(Need::Release0_5_0) => Self::Upgrade0_5_0,
             (true, _) if needs(Need::Optimised) => Self::LargeSite,
+            (true, _) if test.needs.iter().any(|it| it.newest_java().is_some()) => Self::Newest,
             (true, _) if is_in("plain_spark") && is_in("runs") => Self::SparkSubmit,
             (true, _) if is_in("plain_spark") && is_in("warm") => Self::WarmJvms,
             (true, _) if is_in("plain_spark") => Self::PlainSpark,
@@ -187,6 +190,7 @@ impl Part {
             | Self::PlainSpark
             | Self::SparkSubmit
             | Self::WarmJvms
+            | Self::Newest
             | Self::Applications
             | Self::Upgrade0_1_0
             | Self::Upgrade0_2_0
@@ -308,6 +312,7 @@ mod tests {
             ("cluster_managers::a", &[Heavy, Spark], "cluster-managers"),
             ("cluster_managers::a", &[Heavy, Need::Kerberos], "kerberos"),
             ("cluster_mode::a", &[Spark, Spark4], "spark-4"),
+            ("plain_spark::a", &[Heavy, Need::Newest4_3], "newest"),
             ("a", &[Heavy, Spark, Release0_2_0], "upgrade-0.2.0"),
             ("a", &[Heavy, Need::Release0_3_0], "upgrade-0.3.0"),
             ("a", &[Heavy, Need::Release1b809747], "upgrade-1b809747"),

@@ -1,0 +1,61 @@
+//! The newest patch of each supported Spark, on the newest Java that it supports.
+
+use super::{compare_with, options, warm};
+use doyen_tests::cluster::Options;
+use doyen_tests::needs::Need;
+use doyen_tests::program::find_doyen;
+use doyen_tests::services::conda;
+
+fn java_of(need: Need) -> [(String, String); 1] {
+    let home = conda::java_home(need.newest_java().unwrap()).unwrap();
+    [("JAVA_HOME".to_owned(), home.display().to_string())]
+}
+
+async fn starts_warm(need: Need) {
+    let mut options = Options::new(find_doyen(), 1);
+    options.python = Some(need.python());
+    options.environment.extend(java_of(need));
+    warm::compare_with(options, &["state", "leftovers", "kill"], &java_of(need)).await;
+}
+
+async fn agrees(need: Need) {
+    let mut options = options(need);
+    options.environment.extend(java_of(need));
+    compare_with(options, &["--short", "sequences", "values"], &java_of(need)).await;
+}
+
+#[needs(Heavy, Newest3_5, Jdk)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spark_3_5_starts_warm() {
+    starts_warm(Need::Newest3_5).await;
+}
+
+#[needs(Heavy, Newest3_5)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spark_3_5_agrees() {
+    agrees(Need::Newest3_5).await;
+}
+
+#[needs(Heavy, Newest4_1, Jdk)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spark_4_1_starts_warm() {
+    starts_warm(Need::Newest4_1).await;
+}
+
+#[needs(Heavy, Newest4_1)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spark_4_1_agrees() {
+    agrees(Need::Newest4_1).await;
+}
+
+#[needs(Heavy, Newest4_3, Jdk)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spark_4_3_starts_warm() {
+    starts_warm(Need::Newest4_3).await;
+}
+
+#[needs(Heavy, Newest4_3)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spark_4_3_agrees() {
+    agrees(Need::Newest4_3).await;
+}
