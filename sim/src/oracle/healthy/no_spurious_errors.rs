@@ -3,7 +3,7 @@
 //! | check | assumes |
 //! | --- | --- |
 //! | no upload, grant or request of Livy's API reports a failed or damaged store | a healthy site |
-//! | no process logs a warning | the same; equal seed lists, and room in the cluster |
+//! | no process logs a warning | the same; equal seed lists, and room in the cluster; it is not about a spare that has refused to start warm |
 //! | no member is unreachable or challenged, and no process loses the store | a healthy site; a challenger has not just joined; for a relayed driver, no joiner has just restarted |
 //! | the store refuses no write of an owner's driver status, which nobody else writes | the same |
 
@@ -19,6 +19,7 @@ use doyen_core::identity::Role;
 use doyen_core::jobs::catalog::ChangeError;
 use doyen_core::jobs::livy::OperationError;
 use doyen_core::output::{ClusterEvent, Output};
+use doyen_core::records::job::JobError;
 use doyen_core::store::transaction::CommitOutcome;
 use doyen_core::time::Time;
 
@@ -93,8 +94,17 @@ impl Oracle for NoSpuriousErrors {
     }
 }
 
+/// The schedule's pool has caused that, and the operator must be told (P7).
+fn names_refusing_spare(text: &str, facts: &Facts) -> bool {
+    facts.records.contexts.values().any(|stored| {
+        let error = stored.value.error.as_ref();
+        error.is_some_and(JobError::is_refusal_of_spare) && text.starts_with(&stored.value.name)
+    })
+}
+
 fn is_alarm(node: NodeId, event: &ClusterEvent, facts: &Facts) -> bool {
     match event {
+        ClusterEvent::Warning { text } if names_refusing_spare(text, facts) => false,
         ClusterEvent::Warning { .. } => {
             let lists = facts.seeds.values();
             lists.len() <= facts.limits.members_max && lists.clone().min() == lists.max()
