@@ -208,6 +208,14 @@ fn a_spark_and_java_that_cannot_serve_the_site_fail() {
     check(&old[..1], 17, &[engine]).has("spark", "fail", "SPARK_DIST_CLASSPATH");
     let process = "spark.context-settings.doyen.engine=process";
     check(&old[..1], 17, &[engine, process]).has("spark", "warn", "SPARK_DIST_CLASSPATH");
+    let python = site.path().join("python");
+    fs::write(&python, "#!/bin/sh\necho Python 3.10.4\n").unwrap();
+    fs::set_permissions(&python, fs::Permissions::from_mode(0o755)).unwrap();
+    let python = format!(
+        "spark.context-settings.python.executable={}",
+        python.display()
+    );
+    check(&new, 25, &[&python]).has("python", "warn", "Spark 4.3.0 supports 3.11 to");
     let newest = check(&new, 25, &[&connect]).0.to_string();
     for complaint in ["supports Java", "is tested with", "Spark Connect cannot"] {
         assert!(!newest.contains(complaint), "{newest}");
