@@ -47,6 +47,7 @@ pub mod request_settings;
 mod result;
 mod shared_scan;
 pub mod shutdown;
+mod signals;
 pub mod spark;
 mod spark_view;
 mod store_wait;

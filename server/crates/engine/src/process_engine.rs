@@ -69,7 +69,7 @@ pub(super) async fn run(
 
 fn returned(exit: Exit) -> JobEnd {
     if !exit.is_success() {
-        let message = format!("the job's program {}", exit.in_words());
+        let message = format!("the job's program {}", crate::signals::explained(&exit));
         return JobEnd::failed("doyen.ProgramFailed", message, exit.last_output);
     }
     let why = match exit.answer_bytes {
@@ -108,7 +108,10 @@ async fn validate(
             Step::Exited(exit) => {
                 let said = exit.last_output.trim().to_owned();
                 let message = if said.is_empty() {
-                    format!("`--validate` {} and said nothing", exit.in_words())
+                    format!(
+                        "`--validate` said nothing and {}",
+                        crate::signals::explained(&exit)
+                    )
                 } else {
                     said
                 };
