@@ -2,6 +2,12 @@
 //!
 //! A server starts with any certificate that it can load, since a site may work in part with it, and
 //! only logs these flaws. `doyen config check` and `doyen doctor` fail on those of the cluster port.
+//!
+//! A certificate needs a subject alternative name for its host, a chain without SHA-1, and no
+//! `CA:TRUE`. An extended key usage must have `serverAuth`, and on the cluster port also
+//! `clientAuth`. A key usage must have `digitalSignature` on the HTTP port. There the name is
+//! checked only against `doyen.host-names` and `doyen.console-url`. The further rules of single
+//! clients are not checked; `openssl verify -x509_strict` applies those of Python 3.13.
 
 use doyen_config::{Configuration, Problem};
 use doyen_support::net::tls::flaw::Flaw;

@@ -1,5 +1,8 @@
 //! Probes PostgreSQL with a new connection, and reports what open ones do not show: in `/readyz`, and
 //! as the error of a launch. A driver cannot report that itself, since it reports through the store.
+//!
+//! While no connection is left and drivers connect directly, a new context fails with that message.
+//! So does a restart, which counts against its policy.
 
 use super::server::Site;
 use async_trait::async_trait;

@@ -1,6 +1,9 @@
 //! SIGHUP: applies the quotas, roles, locks, masters and pools of the configuration file, all or none.
 //!
 //! Drivers keep getting the texts that the server started with.
+//!
+//! A reload is refused if it switches logins on or off, if an included file has gone missing since
+//! the start, or if the file is a pipe. `--set` and the environment keep their values.
 
 use super::server::Site;
 use doyen_config::Configuration;

@@ -3,6 +3,11 @@
 //!
 //! An outdated or missing file only notices less. So the file is not synced, and the servers of one
 //! data folder may overwrite each other's.
+//!
+//! A loss goes unnoticed if it includes no write of the cluster's five records, of which one is
+//! written every 2 s. It also does if all servers were stopped, and the first to start has no file,
+//! or got an old one with the store. A later server still notices, but only for as long as the lost
+//! time: if the store went back an hour, it must start within an hour of the first.
 
 use doyen_core::cluster::Watermark;
 use std::fs;

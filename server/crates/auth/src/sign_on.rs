@@ -2,6 +2,25 @@
 //!
 //! It yields the provider's tokens, which are checked again when they are used. So whoever learns
 //! the cluster's secret still cannot make a login. "Core" is OpenID Connect Core 1.0.
+//!
+//! Doyen is not certified. This is how it follows the specifications:
+//!
+//! | clause | here |
+//! | --- | --- |
+//! | Discovery 4.3 | Deviates: another `issuer` in the document fails `doctor` and is a warning in `/readyz`, but the document is used. Tokens must have the configured one. |
+//! | Core 2, 3.1.3.7 | Requires `iss`, `sub`, `aud`, `exp`, `iat`, `nonce` and a public-key signature. Unknown audiences pass only if `azp` is the client. Checks `auth_time` for the parameter `max_age`; `acr` is left to `required-claims`. No encrypted tokens. |
+//! | Core 3.1.2.7, RFC 9207 | Checks `state`, and `iss` if it is sent. |
+//! | Core 3.1.3.8 | Does not check the optional `at_hash`. |
+//! | Core 5.3.2, 5.6.2 | UserInfo must be JSON with the ID token's `sub`. Distributed claims are not fetched. |
+//! | Core 9 | `client_secret_basic`, or `client_secret_post` if the provider lists only that, or a public client. |
+//! | Core 10.1.1 | An unknown key causes a fetch, at most one a second. |
+//! | Core 11 | Where `offline_access` needs it, the operator sets `console.parameters.prompt = consent`. |
+//! | Core 12.2 | A renewed ID token is checked again, and must have the stored one's `sub`. Where the access token gives the user, an invalid one is dropped. |
+//! | RP-Initiated Logout | Sends `client_id`, and an `id_token_hint` that is not too long. No front-channel or back-channel logout. |
+//!
+//! With `claims-from = access-token`, an access token that is no JWT of the issuer is replaced by
+//! the ID token, which must pass the API's checks. With the other values, `audience`, `clients` and
+//! `token-type` concern only the API. UserInfo is fetched again after `cache-ttl`.
 
 use crate::oidc::{Accepted, CLOCK_SKEW, Claims, Oidc, unverified_claims};
 use crate::settings::{ClaimSource, Grants, SignOnSettings};

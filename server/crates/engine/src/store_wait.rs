@@ -1,4 +1,12 @@
 //! A job's wait for a binary store that does not take its result or its rows.
+//!
+//! | the store | a query | another job |
+//! | --- | --- | --- |
+//! | is unreachable | waits | waits, and its context starts no further job |
+//! | refuses: a full disk, a quota, a denied write | fails after 30 s, and its rows are deleted | waits likewise, and fails after 10 minutes |
+//!
+//! The job stays `RUNNING` meanwhile. Its log says what it waits for, unless more than 4 KiB of its
+//! output wait for that store too; the context's `driver.log` always does.
 
 use crate::job::JobFiles;
 use doyen_stores::binaries::is_transient;

@@ -1,4 +1,6 @@
 //! Repeats the logouts that the store did not take. Their browsers no longer have the cookie.
+//!
+//! They wait in memory. If the server restarts first, a copy of the cookie stays valid.
 
 use crate::browser_logins::BrowserLogin;
 use crate::{Error, Service};

@@ -1,5 +1,10 @@
 //! With `doyen.access.uploads = private`: checks the data files and the files of applications that a
 //! request names.
+//!
+//! Code that works out a data file's name at run time gets the file only if its user owns it or has
+//! a personal grant. That check is for the whole context: each job can read what the context or any
+//! of its unfinished jobs may read. Servers make it for a relayed driver. A driver with direct
+//! access makes it itself, by the setting at its start, and in cluster mode not at all.
 
 use super::catalog::charged_change;
 use super::{Error, Service, data, upload};

@@ -1,4 +1,20 @@
 //! Sharing: an owner gives users and roles the right to see or to use an object, or hands it over.
+//!
+//! A grant holds at every server at once, and survives new versions, restarts, and a backup and
+//! restore. It ends with its object, so after a context's end each user sees only their own jobs of
+//! it. The new owner of a hand-over still reads it. Contexts without an owner, ad-hoc contexts and
+//! a Livy session's own context cannot be handed over.
+//!
+//! | after a revocation | outcome |
+//! | --- | --- |
+//! | a new request, also a statement of an attached session | refused at once |
+//! | a followed log, a stream of events, a Spark Connect connection | ends within about a second; also if the grant cannot be read for 30 s |
+//! | jobs that run or wait, and contexts with the binary in their class path | go on |
+//! | an attached Livy session | ends with its statements, unless its user, or a role that they had when attaching, may still use the context; a thread that it started runs on |
+//!
+//! A stale response may repeat what the grantee had read before. Livy's batches and sessions are
+//! not shared, but a statement is a job of its context, whose owner can end attached sessions. Of a
+//! job's callback, others in the context see only the scheme, host and port.
 
 use super::catalog::{FailedChange, change};
 use super::contexts::names::{self, Usage};

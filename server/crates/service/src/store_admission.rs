@@ -1,4 +1,12 @@
 //! Drives core's [`Admission`]: a request waits here until the store has capacity for it (rules A).
+//!
+//! Idle drivers and servers also use the store, and are never refused. Each server admits the first
+//! seconds of a flood before it learns that the context is busy, so with many servers on a slow
+//! store, goodput can need 10 s to return. With 256 seats of up to eight round trips each, a server
+//! whose store is 200 ms away carries at least 160 requests a second.
+//!
+//! A job holds its slot for two round trips beside its own time, or three under a restart policy.
+//! So with a round trip of 600 ms, such a context with 8 slots runs at most 4 jobs a second.
 
 use super::{Error, Overload, Service};
 use doyen_auth::caller::Caller;

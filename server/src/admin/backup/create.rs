@@ -2,6 +2,11 @@
 //!
 //! The objects that a record names are copied before the record. If one is gone, the record is read
 //! again: either it was deleted or changed meanwhile, or the site itself lacks the object.
+//!
+//! It is no snapshot. A job that ends meanwhile is restored once, with its outcome or as
+//! unfinished, and what is deleted meanwhile is in it whole or not at all. Records, fields and
+//! objects of a later release are copied too. Memory grows only with the number of objects,
+//! contexts, unfinished jobs and idempotency keys.
 
 use super::Site;
 use super::format::{

@@ -2,6 +2,14 @@
 //!
 //! The [`Marker`] is written first and becomes the `cluster` record last, so the site is there whole
 //! or not at all. A run that finds the marker deletes the records of the run before and starts over.
+//!
+//! | at the time of the backup | in the new site |
+//! | --- | --- |
+//! | a context was live | `KILLED`, or `FINISHED` if it was being deleted; one that starts again has a new id |
+//! | a context operation was undecided | forgotten |
+//! | a callback was pending | `FAILED`, unless it is to be sent; it may then contradict what the original has sent |
+//! | a batch of Livy's had not ended | `dead`; new ids are a million higher, since the original may have used the next ones |
+//! | a server was drained, or a pool had spares | neither is kept |
 
 use super::Site;
 use super::format::{Entry, Reader};

@@ -2,6 +2,11 @@
 //!
 //! Each check has a thread of its own, which is left behind at the deadline: a name lookup, a
 //! network file system or the Kerberos library may block it for any time. No check writes anything.
+//!
+//! So it cannot tell whether ZooKeeper, HDFS or S3 would accept a write, nor read ZooKeeper's
+//! clock. It tests the console's client secret by a request with an invalid code. The configuration
+//! does not say where other servers listen for HTTP, so it compares seed lists and clocks only with
+//! `--url`.
 
 mod certificates;
 mod configuration;

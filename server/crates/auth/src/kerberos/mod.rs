@@ -1,5 +1,12 @@
 //! Kerberos logins over HTTP (SPNEGO, RFC 4559). Each request brings a token of its own, so any
 //! server can take it.
+//!
+//! A response authenticates the server, as sparkmagic requires, except on a route that needs no
+//! login and in the 500 of a request that timed out. There is no session cookie, and a stream ends
+//! when its ticket expires. NTLM and anonymous tickets are refused, and delegated ones are dropped.
+//!
+//! The library refuses a token that it has seen, by a cache in `/var/tmp` or `KRB5RCACHEDIR` that
+//! hosts do not share. An outdated key shows only as 401, with its cause in the audit log.
 
 mod gssapi;
 

@@ -1,4 +1,7 @@
 //! The sections `[users]` and `[roles]`.
+//!
+//! Shiro takes almost any line for a user, even `//bob = secret`. Such a line is refused here, and
+//! so is a password that is a permission, a placeholder or a salted hash.
 
 use super::ini::{self, Item, Line};
 use super::objects::{Class, Object, Objects};

@@ -1,4 +1,12 @@
 //! LDAP realms: a bind as the user checks the password, and searches find the user's groups.
+//!
+//! A directory accepts `Alice` for `alice`, so one spelling is chosen. With a template
+//! `ATTRIBUTE={0},…` it is that of the entry. With another, such as `{0}@corp.example`, it is the
+//! answer to "Who am I?" (RFC 4532), and the entry is the one with the account's `sAMAccountName`
+//! or `userPrincipalName`. Without either, the name is in lower case, and that user also owns what
+//! is recorded under other spellings. All other logins compare names exactly.
+//!
+//! Without a system account, the user's own bind does the searches.
 
 use super::objects::{Class, Object, Objects, overridden_by};
 use super::warnings::Warnings;

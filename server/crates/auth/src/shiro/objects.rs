@@ -1,6 +1,16 @@
 //! The `[main]` section: named Java objects with properties.
 //!
 //! Doyen knows a few classes. Any other class or property is an error, because it might restrict logins.
+//!
+//! | class | properties |
+//! | --- | --- |
+//! | `JndiLdapRealm`, `DefaultLdapRealm` | `userDnTemplate`; `contextFactory.url`, `.systemUsername`, `.systemPassword` |
+//! | `LdapGroupRealm` | the same, and `ldap.searchBase`, `ldap.allowedGroups`, `userSearchFilter`, `groupSearchFilter` |
+//! | `JndiLdapContextFactory` | those of `contextFactory`, for `realm.contextFactory = $name` |
+//! | `Sha256CredentialsMatcher` | `storedCredentialsHexEncoded`; as `iniRealm.credentialsMatcher`, users have unsalted hashes |
+//!
+//! `securityManager.realms` selects realms, and a value `${NAME}` is an environment variable.
+//! Settings of caches, sessions, pools, timeouts and referrals are ignored with a warning.
 
 use anyhow::Context as _;
 

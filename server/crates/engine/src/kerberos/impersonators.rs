@@ -1,4 +1,12 @@
 //! Finds keytabs with which a job could act as other users of Hadoop.
+//!
+//! It judges by a principal's first component: `hive/host@EXAMPLE.ORG` can impersonate if this
+//! host's `core-site.xml` has `hadoop.proxyuser.hive.*`, or in cluster mode if the server's
+//! impersonation principal begins alike. It sees neither rules that only Hadoop's servers have, nor
+//! Hadoop's `auth_to_local`, nor a keytab in `KRB5_CLIENT_KTNAME`.
+//!
+//! Such a keytab in `spark.kerberos.keytab` keeps the context from starting. So does that of the
+//! binary store, with direct access in cluster mode; in client mode jobs only lack that login.
 
 use super::{KEYTAB, PRINCIPAL, Properties, STORE_KEYTAB};
 use anyhow::{Context, bail};

@@ -7,6 +7,12 @@
 //! | neither, and direct access | the keytab of the binary store | are replaced by Spark |
 //!
 //! Jobs can read what Spark gets, so `Impersonators` refuses a keytab that may impersonate others.
+//!
+//! Spark does not get the binary store's keytab if `worker-files` names it, or with
+//! `spark.kerberos.renewal.credentials = ccache` or a `tokenSecret` of Kubernetes. Outside YARN,
+//! the reported expiry of tokens assumes that the driver's
+//! `dfs.namenode.delegation.token.renew-interval` is the NameNode's, and that nobody renews them. A
+//! context does not restart for a `tokenSecret`.
 
 mod impersonators;
 

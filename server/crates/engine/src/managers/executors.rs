@@ -3,6 +3,23 @@
 //! Before a restart this is done by whoever starts Spark: in cluster mode the launching server,
 //! since the old executors may hold the cores that the new driver needs, and in client mode the
 //! new driver.
+//!
+//! The wait for the confirmation lasts at most 30 s, and at most a third of `context-init-timeout`
+//! (client mode) or `forked-jvm-init-timeout` (cluster mode). Without a confirmation the attempt
+//! starts with a warning. The old tasks then run until they finish, until their executor gives up
+//! its driver (`spark.executor.heartbeat.maxFailures`, ten minutes or more), or:
+//!
+//! | reason | until |
+//! | --- | --- |
+//! | the manager is unavailable or refuses the kill | a kill succeeds: after a lost driver, servers repeat it every 5 s, if the manager lists the tag |
+//! | the manager has lost an executor's host, or has forgotten the application | that host is back, if it still runs |
+//! | a worker's web UI does not answer | the kill takes effect, on a healthy worker within 10 s |
+//! | `spark.master-provider` chose another master | Spark ends them |
+//!
+//! On YARN only the application master's exit is confirmed, and other nodes get 3 s more. On
+//! Kubernetes the pods with the label `doyen-executor-of` are deleted, with a grace period of 2 s.
+//! On a standalone master, the application of a `SparkContext` that a factory made is not found if
+//! its driver died before it was ready. It holds cores, but has run no job.
 
 use super::manager::{Manager, Tag, Target};
 use anyhow::{anyhow, bail};

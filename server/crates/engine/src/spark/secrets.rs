@@ -1,5 +1,18 @@
 //! How each Spark setting that holds a secret reaches Spark, off command lines and out of the
 //! objects that a cluster manager shows.
+//!
+//! | secret setting, in cluster mode | its way |
+//! | --- | --- |
+//! | `spark.kubernetes.driverEnv.*` | a Secret that the pod refers to |
+//! | `spark.yarn.appMasterEnv.*` | the container's environment, which YARN copies into its logs; with a warning |
+//! | `spark.executorEnv.*` | on Kubernetes the same Secret; elsewhere through the cluster manager, with a warning |
+//! | `spark.*.extraJavaOptions`, `spark.driver.extra*`, `spark.jars*` | on command lines, with a warning |
+//! | others that only the submission reads | withheld, with a warning |
+//! | a pod's annotations and labels | withheld with a warning, unless the name has the word `secret`, as those of injectors do |
+//! | all others | from the driver to the JVM |
+//!
+//! In client mode on Kubernetes a launch has no Secret, so a secret in `spark.executorEnv.*` is
+//! refused.
 
 use anyhow::anyhow;
 use doyen_config::spark_settings::{holds_secret, is_secret};

@@ -1,4 +1,20 @@
 //! The masters, logins and programs that the operator has named, and the checks of settings by them.
+//!
+//! Masters count as named if they are in `spark.master`, `spark.context-settings`,
+//! `spark.contexts`, a pool of spares, a fixed lock, `spark-defaults.conf` or
+//! `doyen.allowed-masters`. `yarn` is allowed unless a request overrides the ResourceManager's
+//! address. On another master a context in cluster mode does not start. One in client mode runs,
+//! but the executors of a lost driver may be left, with a warning.
+//!
+//! With `doyen.engine-user`, root's rights serve nothing that a request names:
+//!
+//! | a request names | outcome |
+//! | --- | --- |
+//! | `python.executable`, `spark.home`, `doyen.jvm-dir` | refused; a stored context restarts with the server's |
+//! | `python.paths` | not searched for Spark |
+//! | a `file:` in a class path | read with the account's rights |
+//! | an `hdfs:` URI in a class path, with Kerberos | read only if the account may read the server's keytab or ticket cache |
+//! | a keytab, or a file below `spark.kubernetes.authenticate` | Spark reads it under the account; a kill uses it only if the configuration has the same value |
 
 use super::{Properties, Purpose};
 use crate::kerberos::is_login_setting;

@@ -1,4 +1,7 @@
 //! One connection of the store process.
+//!
+//! A client that stalls inside a request or its response is disconnected. One that is paused
+//! between two requests is kept: it holds no lock, and may resume.
 
 use super::events::{Events, Frame, PartWatch};
 use super::frame::{

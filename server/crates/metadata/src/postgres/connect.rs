@@ -1,4 +1,20 @@
 //! Finds the primary among the hosts of the URL, and sets up a connection to it.
+//!
+//! All hosts are tried at once, and the one that accepts writes and was promoted last is taken. So
+//! a process is on the new primary within about 3 s of a promotion, even if the old one hangs, plus
+//! about 21 round trips for the connection. It never returns to a former primary that lacks commits
+//! which it has seen.
+//!
+//! A late response alone closes no connection. A process reconnects if nothing is answered for a
+//! second store timeout, if one response is missing for five, or if the server turns read-only.
+//!
+//! While a synchronous standby is dead, one batch of commits and up to four writes of binaries keep
+//! waiting. If somebody cancels them, or the primary restarts, PostgreSQL shows commits that no
+//! standby has. The writer then takes its outcome as unknown, and no new connection reads records
+//! until the standby has caught up. A connection that is still open can read them.
+//!
+//! A pooler in transaction or statement mode is refused, because `LISTEN` and the settings need a
+//! session. The attempt leaves those settings on sessions of the pool.
 
 use super::diagnosis::{STANDBY_MISSING, waits_for_standby};
 use super::login::{Login, Transport};

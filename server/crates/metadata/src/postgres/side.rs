@@ -2,6 +2,9 @@
 //! no read and passes on no notification.
 //!
 //! Sites are sized for one connection a process, so this one is held only while many are free.
+//!
+//! That means: while at most half of each of PostgreSQL's limits is in use, and never behind
+//! PgBouncer.
 
 use super::Primary;
 use super::connect::{Connection, text};

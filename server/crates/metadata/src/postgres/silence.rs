@@ -3,6 +3,22 @@
 //! TCP finds a dead host, but a paused client or a pooler still answers its keepalives.
 //! `idle_session_timeout` finds those between two statements. PostgreSQL has no timeout between the
 //! messages of one statement, nor ours before the first, so there the other clients end the session.
+//!
+//! That frees a silent client's snapshot and its place in the queue of notifications. A write calls
+//! a procedure that takes its locks once PostgreSQL has all the values, and commits without another
+//! message, so a silent client holds no lock. A role that may not create or call the procedures
+//! uses plain statements, which hold their locks until their last message.
+//!
+//! | the client is silent | its session is ended by |
+//! | --- | --- |
+//! | because its host is dead | TCP keepalives and `tcp_user_timeout` |
+//! | between two statements | `idle_session_timeout`; PostgreSQL 13 lacks it, and keeps the session of a paused or pooled client |
+//! | before its first statement, within one, or without reading | a server with the same role, database and `application_name`, within 10 s more |
+//! | within a plain statement | a server, or a driver that waits for it, after a fifth of the timeout |
+//! | during the login | `authentication_timeout`, or PgBouncer's `client_login_timeout` |
+//!
+//! PgBouncer needs timeouts of its own for a client that leaves a large response unread, or that
+//! has sent no query yet and so has no session in PostgreSQL.
 
 use std::convert::Infallible;
 use std::time::Duration;

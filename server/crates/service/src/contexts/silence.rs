@@ -1,4 +1,6 @@
 //! The list of silent drivers: the holder stores it, and every server reads it (rule E19).
+//!
+//! Only the 2,000 longest silences are listed.
 
 use crate::{Error, Service};
 use doyen_core::records::context::ContextRecord;

@@ -1,4 +1,13 @@
 //! What the requests at one server share: their number, memory, disk, and a thread for parsing.
+//!
+//! A job reserves four times the length of its body, and a statement three times. Parsing needs
+//! about 340 bytes more for each value and 2,600 for each object, except for a job's own keys in
+//! JSON. One request may have 31/32 of the budget. When it is used up, a body or a list of Livy's
+//! waits for half of the request timeout. Logs, results, rows, data files and statements are
+//! streamed.
+//!
+//! Outside the budget are small bodies, about 128 KiB of buffers for a stalled connection, and
+//! 256 KiB for a stalled follower of a log.
 
 pub mod deadline;
 pub mod hang_up;

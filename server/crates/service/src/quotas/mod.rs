@@ -1,5 +1,17 @@
 //! Quotas: which ones apply to a request, and the words of a refusal. Core decides
 //! ([`doyen_core::jobs::quota`]).
+//!
+//! These count for nobody: the contexts of `spark.contexts`, whatever was created without a login,
+//! versions of binaries without an uploader, files that Livy's requests name on a server's disk,
+//! logs, results, and Spark Connect. An application's file counts for a day at most, and only a
+//! user's last 1,000 do. Equal content in a user's binaries and applications' files counts once.
+//!
+//! An ad-hoc job needs room for its context and for itself. If another job takes the last place
+//! while that context starts, the job is refused, and the context stops by itself. An upload with a
+//! `Content-Length` is refused before it is read.
+//!
+//! Requests under one quota are admitted one at a time, which can take most of a second each on an
+//! overloaded store. With a short `operation-timeout`, the last ones of a burst time out.
 
 pub mod usage;
 

@@ -2,6 +2,10 @@
 //!
 //! A user has a fixed number of slots, so logins cannot fill the store. They lie in one folder of
 //! reports whose name is not hexadecimal, and which the cleanup of reports therefore does not visit.
+//!
+//! A login beyond the slots replaces the user's oldest. While the store is unavailable or
+//! read-only, browsers get 503 and no login begins. While any server lacks single sign-on, a new
+//! login keeps tokens of up to 8 KB in its cookies instead.
 
 mod renewal;
 

@@ -1,4 +1,10 @@
 //! Runs core's [`Accountant`] at the singleton holder, and reads what it publishes at every server.
+//!
+//! A job keeps about 1.3 KB in the store, 0.7 KB more with an idempotency key, and up to 2 KB more
+//! with a log, besides its error and summary. From half of the budget, payloads of 1 KiB or more
+//! move to the binary store. The store can exceed its budget by the writes of a few seconds, and by
+//! the results of accepted jobs. A new holder reads all records once, in the background; until then
+//! the last size counts. A restore does not check the budget.
 
 use super::sweep::layout_if_holder;
 use crate::headroom::Headroom;

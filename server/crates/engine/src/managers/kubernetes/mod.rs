@@ -1,4 +1,9 @@
 //! Kubernetes: `spark-submit` creates the driver's pod, and the API server lists and deletes it.
+//!
+//! The pod's name is always Doyen's, so that a launch cannot get two pods. A kill deletes the pod
+//! with its grace period. A pod that has ended stays with its log, as for any Spark application.
+//! One that another container, such as an injected proxy, keeps running after its driver's exit is
+//! deleted (rule M4).
 
 mod client;
 mod jar_parts;

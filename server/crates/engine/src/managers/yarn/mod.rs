@@ -1,4 +1,17 @@
 //! YARN: `spark-submit` submits, and the ResourceManager's REST API lists and kills.
+//!
+//! Applications have the tags `doyen` and `doyen_<launch>`. `spark.yarn.maxAppAttempts` is 1,
+//! because a restart is a new application. Requests have `user.name` set to `HADOOP_USER_NAME` or
+//! the server's account, and that user is added to `spark.ui.view.acls`. A kill is sent as the
+//! application's owner. YARN heeds `user.name` only with pseudo authentication, which it turns on
+//! unless Kerberos is on or `hadoop.http.filter.initializers` is set.
+//!
+//! | the ResourceManager's web port | cluster mode |
+//! | --- | --- |
+//! | has pseudo authentication | works, also with `yarn.acl.enable` and `yarn.webapp.filter-entity-list-by-user` |
+//! | ignores `user.name` | works. A denied kill goes over RPC. ACLs hide the driver's node, so only an exit code proves a death |
+//! | the same, with ACLs and that filter | a creation fails, because its application is not listed. The application exits when YARN starts it |
+//! | requires a login (SPNEGO) | a creation fails, and submits nothing |
 
 mod addresses;
 mod executors;

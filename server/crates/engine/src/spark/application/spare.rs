@@ -2,6 +2,20 @@
 //!
 //! The run is then prepared from its owner's settings alone, as a cold one is. The JVM is optional:
 //! if it has died or refuses the run, this driver starts a new one.
+//!
+//! The warm-up listens only on loopback, does not log in to Hadoop, and uses none of the site's
+//! executors, event logs, listeners, extensions, metastore or Log4j appenders. `WarmFit.scala`
+//! lists what makes a run cold. These differences from a cold run remain:
+//!
+//! | subject | in a warm run |
+//! | --- | --- |
+//! | ids of expressions, plans, accumulators and threads | they start higher; those of jobs, stages and SQL executions start at 0 |
+//! | lines that a JVM logs once | some are missing |
+//! | the JVM's uptime, processor time and garbage collection | they include the warm-up |
+//! | the system property `jetty.git.hash` | it is set if the pool has Spark's UI on |
+//! | the JVM's command line | it does not name the application |
+//! | `--env` | native code lacks the variables; the run is warned if it loads a library that names one, unless that file was deleted |
+//! | a system property that the application sets, and a library reads once | it may come too late, with a warning |
 
 use super::client::Submitter;
 use super::warm_jvm::{WarmJvm, announce_cold};

@@ -1,4 +1,24 @@
 //! Enforces `doyen.locks`: refuses what a request sets against a rule, and sets what it leaves out.
+//!
+//! A role's rule replaces the default rule of that setting. A user whose roles fix different values
+//! may name either, and otherwise gets that of the role that is first by name. A rerun gets today's
+//! values for what rules had supplied. Configured contexts and pools keep what they set.
+//!
+//! | a maximum for | supplies, if neither request nor server sets it |
+//! | --- | --- |
+//! | `spark.cores.max` | the default of `num-cpu-cores`, up to the maximum |
+//! | `spark.dynamicAllocation.maxExecutors`, `spark.executor.pyspark.memory` | the maximum |
+//! | `spark.executor.cores` | 1, because a standalone cluster would give all of a worker's |
+//! | instances, and the other cores and memory of executors, driver and YARN's master; `maxResultSize` | the default, up to the maximum |
+//! | overheads, off-heap size, the minimum and initial number of executors | nothing |
+//!
+//! A rule for `spark.executor.instances` also covers the counts of dynamic allocation that have no
+//! rule. One for `spark.cores.max` covers a request's `local[N]`, and refuses `local[*]`, unless
+//! the master is fixed. A size without a unit is in MiB, but in bytes for `maxResultSize` and
+//! `offHeap.size`. Negative numbers, `${...}` and a 0 that lifts a limit are refused, and so are
+//! overrides by `-D`, `spark.master-provider`, `spark.remote`, `spark.kubernetes.*.request.cores`
+//! and `*.memoryOverheadFactor`. An application's files are added to a fixed `spark.jars` or its
+//! like.
 
 use super::{Layer, NAME_CHARS_MAX, PROXY_USER};
 use crate::Error;

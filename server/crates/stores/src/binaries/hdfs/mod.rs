@@ -20,6 +20,20 @@
 //! | reading past the end panics | only what is there is asked for |
 //! | the library of Kerberos stops its thread, for a minute when a KDC hangs | `apart.rs` beside this folder: threads of its own |
 //! | exceptions with their stack traces | `trouble.rs`: one line, the place, the remedy |
+//!
+//! | failure | effect |
+//! | --- | --- |
+//! | HDFS is unavailable at a server's start | the server is not ready until HDFS has answered |
+//! | HDFS becomes unavailable later | the server stays ready; jobs with cached binaries and small results continue |
+//! | blocks of a binary are lost or corrupt | a job that needs it fails after 60 s with HDFS's error |
+//! | the NameNode restarts | uploads wait for at least 20 s, and then fail |
+//! | a NameNode hangs | each request times out after 10 s, and is retried once |
+//! | a DataNode dies, or hangs for 10 s | reads and uploads continue with the others; a single replica is written again |
+//!
+//! `objects` is full at `dfs.namenode.fs-limits.max-directory-items`, by default 1,048,576 files.
+//! New files follow `dfs.replication` and `dfs.blocksize`. An open file counts a whole block for
+//! each replica against a quota. The client delegates forwardable Kerberos tickets to the NameNode;
+//! `kadmin.local modprinc -allow_forwardable PRINCIPAL` prevents that.
 
 mod dial;
 mod file;

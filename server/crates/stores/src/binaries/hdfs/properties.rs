@@ -1,6 +1,9 @@
 //! Reads `core-site.xml` and `hdfs-site.xml` as Hadoop's class `Configuration` does: with
 //! `xi:include`, external entities, `final` and `${variable}`. The client library knows only entities,
 //! so it is given the result instead of the files.
+//!
+//! Only local files are included. A variable is a property, `${env.NAME}` or
+//! `${env.NAME:-default}`. Of Java's system properties, only `user.name` and `user.home` are known.
 
 use super::HdfsConfigError;
 use anyhow::anyhow;

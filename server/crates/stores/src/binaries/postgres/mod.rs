@@ -3,6 +3,9 @@
 //! Every statement is a transaction of its own, so a slow client holds no lock and no connection.
 //! An upload writes its chunks under a random id and becomes visible when that row gets its name.
 //! The connection is not the metadata store's, whose heartbeats must not wait behind chunks.
+//!
+//! A transfer continues on a new connection if its own breaks. A client that needs over 10 s for
+//! one chunk counts as silent. At most four writes run at once in a database.
 
 mod session;
 

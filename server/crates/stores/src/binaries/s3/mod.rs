@@ -7,6 +7,10 @@
 //!   locks/<escaped name>     held while an object is renewed, or deleted for its age
 //!   probe                    written and read by servers, for `/readyz`
 //! ```
+//!
+//! With an endpoint, requests name the bucket in the path. Regions that begin with `cn-` use
+//! `amazonaws.com.cn`. No request has a customer's key (SSE-C), an ACL or a tag, or pays as a
+//! requester. A bucket with versioning keeps about five times the size of a log that grew slowly.
 
 mod bucket;
 mod credentials;

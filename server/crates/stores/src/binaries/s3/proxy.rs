@@ -2,6 +2,10 @@
 //!
 //! A driver is given these variables privately, since a proxy's URL may hold a password. So the
 //! HTTP client cannot find them by itself.
+//!
+//! Jobs do not get them. In cluster mode, if the worker sets any of them, its variables replace all
+//! of the server's. The metadata service and a container's credential endpoint are reached
+//! directly.
 
 use anyhow::anyhow;
 use url::Url;
