@@ -75,7 +75,8 @@ drivers:
   namespace: ""
   # Spark's image, with the servers' version of Spark. Required with a namespace.
   image: ""
-  # The chart then neither creates the namespace nor sets its pod security level.
+  # The chart then neither creates the namespace nor sets its pod security level: have `restricted`
+  # enforced there.
   existingNamespace: false
   # As for an IAM role. For Python jobs, also name its variables in doyen.job-environment.
   serviceAccountAnnotations: {}
@@ -91,12 +92,14 @@ spark:
 extraConfig: ""
 
 # In client mode the JVMs of contexts count towards these. A kill for lack of memory ends all of them,
-# and the server.
+# and the server, unless the kubelet has singleProcessOOMKill. A restart policy then carries the context
+# that caused it to the next server.
 resources:
   requests: { cpu: 500m, memory: 2Gi }
 
 # For slow nodes: periodSeconds, timeoutSeconds and failureThreshold of each probe. By default a server
 # has 2 minutes to start, is restarted after a minute without a response, and gets no requests after 4 s.
+# If logs say that the store times out, also raise doyen.times in extraConfig.
 probes: { startup: {}, liveness: {}, readiness: {} }
 # A stopped pod serves for 5 s more, leaves the cluster within 10 s, and ends its drivers within 15 s.
 terminationGracePeriodSeconds: 40
@@ -133,7 +136,10 @@ ingress:
   sparkUiAnnotations: {}
 
 networkPolicy:
-  # Limits the connections to the servers, and to Spark's pods in drivers.namespace.
+  # Limits the connections to the servers, and to Spark's pods in drivers.namespace. That namespace may
+  # reach the servers' ports 2552 and 2553, and its own pods; servers may reach its drivers' port 15100.
+  # It needs a network plugin that enforces it. It limits no outgoing connection, so the stores must ask
+  # for a login.
   enabled: false
   # Who may reach the Service's ports, as the `from` of a NetworkPolicy. Include the Ingress
   # controller and Prometheus. Default: everyone.
@@ -148,6 +154,8 @@ serviceAccount:
 rbac:
   # Lets the servers and their drivers manage Spark's pods in this namespace, and makes it the
   # default of spark.kubernetes.namespace. Jobs can then read all its Secrets: prefer drivers.namespace.
+  # For client mode with executors' pods, also set spark.master to k8s://https://kubernetes.default.svc, and
+  # name an image with the servers' minor version of Python in extraConfig. A server's pod owns its executors.
   create: false
 
 podDisruptionBudget:
