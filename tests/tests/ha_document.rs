@@ -1,4 +1,4 @@
-//! The site of the book's page "Several hosts", followed to the letter, and broken piece by piece
+//! The book's "A site with two servers", followed to the letter, and broken piece by piece
 //! while a customer gives jobs to its proxy.
 
 mod cluster_mode;
@@ -25,7 +25,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-const PAGE: &str = "docs/src/operations/high-availability.md";
+const PAGE: &str = "docs/src/operations/zookeeper.md";
 /// Each of three kinds of calls so often. The page leaves a context its 8 slots: at four orders a
 /// second they suffice also on a day when a job takes two seconds.
 const EVERY: Duration = Duration::from_millis(250);
@@ -218,7 +218,7 @@ fn config(network: &Network, index: usize, places: &[(&str, String)]) -> String 
         ("10.0.0.11", address(0)),
         ("10.0.0.12", address(1)),
     ];
-    let mut text = hocon_after("## Configuration");
+    let mut text = hocon_after("## A site with two servers");
     for (of_page, here) in addresses.iter().chain(places) {
         assert!(text.contains(of_page), "the page has no `{of_page}`");
         text = text.replace(of_page, here);

@@ -118,7 +118,7 @@ async fn until_doctor_names(cluster: &Cluster, index: usize, cause: Cause, words
 
 #[test]
 fn each_cause_is_in_the_manual() {
-    let troubleshooting = read("docs/src/operations/troubleshooting.md");
+    let alerts = read("docs/src/reference/alerts.md");
     assert!(Cause::ALL.is_sorted_by_key(|cause| cause.severity()));
     let rows = Cause::ALL.iter().map(|&cause| {
         [
@@ -129,13 +129,10 @@ fn each_cause_is_in_the_manual() {
         ]
     });
     let table = reference::table(["cause", "severity", "title", "alert"], rows);
-    reference::check("operations/monitoring.md", "problems", &table);
+    reference::check("reference/metrics.md", "problems", &table);
     for &cause in Cause::ALL {
         let entry = format!("\n| `{}` |", alert(cause));
-        assert!(
-            troubleshooting.contains(&entry),
-            "troubleshooting.md needs{entry}"
-        );
+        assert!(alerts.contains(&entry), "alerts.md needs{entry}");
     }
 }
 

@@ -72,7 +72,7 @@ pub(crate) fn check_manual(part: &str, scrape: &str, prefix: &str) {
         rows.push([code(name), kind.to_owned(), labels, help.to_owned()]);
     }
     let table = reference::table(["metric", "type", "labels", "meaning"], rows);
-    reference::check("operations/monitoring.md", part, &table);
+    reference::check("reference/metrics.md", part, &table);
 }
 
 fn check_against_the_shipped_files(scrape: &str) {
@@ -188,13 +188,13 @@ async fn a_server_without_its_store_can_be_scraped() {
 
 #[needs(Promtool)]
 #[test]
-fn the_rules_fire_and_each_has_its_troubleshooting_entry() {
+fn the_rules_fire_and_each_is_in_the_manual() {
     promtool(&["check", "rules", RULES], Stdio::null());
     promtool(
         &["test", "rules", "tests/prometheus/alerts.yml"],
         Stdio::null(),
     );
-    let (rules, page) = (read(RULES), read("docs/src/operations/troubleshooting.md"));
+    let (rules, page) = (read(RULES), read("docs/src/reference/alerts.md"));
     let cases = read("tests/prometheus/alerts.yml");
     let alerts = rules
         .lines()

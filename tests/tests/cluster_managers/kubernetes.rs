@@ -18,7 +18,7 @@ use std::fs;
 use std::time::Duration;
 use tempfile::TempDir;
 
-const PAGE: &str = "docs/src/operations/kubernetes.md";
+const PAGE: &str = "docs/src/operations/cluster-mode.md";
 const NAMESPACE: &str = "/api/v1/namespaces/spark";
 const IMAGE: (&str, &str) = ("spark.kubernetes.container.image", "spark:3.5.6");
 

@@ -1,4 +1,5 @@
 # What pages.py runs after the commands of a section, in the same shell.
+# `before PAGE` runs before the server of that page starts.
 
 ## guide/start.md: Configure
 install -d -m 700 data
@@ -60,6 +61,58 @@ code=0
 doyen jobs --token-file prometheus/doyen.token || code=$?
 [ $code = 77 ]
 
-## guide/backup.md: Rehearse a restore
+## operations/backup.md: Rehearse a restore
 [ "$(stat -c %a monday.backup)" = 600 ]
 cmp rehearsal-tokens site/common/tokens
+
+## operations/running.md: Reload
+until grep -q config-reloaded server.log; do sleep 0.1; done
+
+## before operations/security.md
+log_in admin --permissions '*'
+
+## operations/authentication.md: Tokens
+until [ "$(curl -s -o /dev/null -w '%{http_code}' -u etl:$TOKEN localhost:8090/jobs)" = 401 ]; do sleep 0.1; done
+
+## operations/authentication.md: Shiro and LDAP
+sed -e '/userDnTemplate/{r filters.ini' -e 'd}' shiro.ini >uid.ini
+for file in shiro.ini uid.ini; do
+  doyen config check --config block.conf --set access-control.shiro.config.path=$file
+done
+
+## before operations/permissions.md
+log_in admin --permissions '*'
+unset DOYEN_TOKEN
+
+## operations/permissions.md
+until doyen contexts --token-file bob.token; do sleep 0.1; done
+
+## operations/permissions.md: Handing over
+doyen contexts show etl --json --token-file bob.token | grep role:analysts
+
+## before operations/quotas.md
+log_in ann --permissions jobs,contexts --roles analysts
+
+## before operations/spares.md
+echo 'doyen.spares.small.size = 1' >>site.conf
+
+## operations/spares.md: Watch and change a pool
+until curl -fsS localhost:8090/spares | grep READY; do sleep 0.2; done
+[ "$(doyen contexts --json)" = '[]' ]
+
+## operations/contexts.md
+until doyen contexts | grep 'reports.*RUNNING'; do sleep 0.1; done
+
+## before operations/troubleshooting.md
+printf 'doyen.stop-drivers = false\ndoyen.spares.left.size = 1\n' >>site.conf
+
+## operations/troubleshooting.md
+until curl -fsS localhost:8090/spares | grep READY; do sleep 0.2; done
+doyen contexts create etl --set num-cpu-cores=1
+stop_server
+echo 'doyen.spares.left.size = 0' >>site.conf
+start_server
+
+## operations/troubleshooting.md: Processes remain after the servers stop
+until [ "$(curl -fsS localhost:8090/spares)" = '[]' ]; do sleep 0.2; done
+for lock in data/drivers/*/*lock; do flock -w 10 $lock true; done

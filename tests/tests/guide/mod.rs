@@ -1,4 +1,4 @@
-//! Runs the commands of the book's guide, unchanged, and compares the outputs that it shows.
+//! Runs the commands of the book's guide and of its part "Operate", and compares the shown outputs.
 //! `pages.py` reads the chapters, and says how their blocks are marked.
 
 mod site;
@@ -71,11 +71,22 @@ async fn a_user_runs_a_script_a_query_and_a_notebook() {
     follow("user", &python, &variables).await;
 }
 
-#[needs(Heavy, Hosts, Curl)]
-#[tokio::test]
-async fn a_job_survives_its_server() {
+/// Runs a part that needs no other tool than curl.
+async fn follow_without_spark(part: &str) {
     let curl = debian::tool("curl", "curl", &mut |_| ()).unwrap();
     let libraries = curl.environment();
     let libraries = libraries.map(|(name, folder)| (name, folder.as_os_str()));
-    follow("failover", curl.program(), libraries.as_slice()).await;
+    follow(part, curl.program(), libraries.as_slice()).await;
+}
+
+#[needs(Heavy, Hosts, Curl)]
+#[tokio::test]
+async fn a_job_survives_its_server() {
+    follow_without_spark("failover").await;
+}
+
+#[needs(Hosts, Curl)]
+#[tokio::test]
+async fn the_examples_for_operators_work() {
+    follow_without_spark("operate").await;
 }

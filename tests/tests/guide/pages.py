@@ -1,13 +1,18 @@
-"""Turns chapters of the guide into a Bash script that checks the outputs which they show.
+"""Turns pages of the book into a Bash script that checks the outputs which they show.
 
     script PART       print the script of one of `PARTS`
-    audit             fail if a chapter is in no part, or a block is neither run nor excused
+    audit             fail if a page of the guide or of "Operate" is in no part,
+                      or a block is neither run nor excused
     cells PAGE        run a page's cells in IPython
     compare EXPECTED  compare standard input with a shown output
 
 A block `sh` runs. A block `text` is the standard output of the block before it, where `…` stands
 for any text, and alone on a line for any lines. Any other block needs a comment on the line above:
 `<!-- file: NAME -->`, `<!-- cell -->` or `<!-- not run: REASON -->`.
+
+In the part `operate`, each page with commands gets a new server from `server.sh`. A block `hocon`
+must pass `doyen config check` on top of that server's file, or with `<!-- continued -->` on top of
+the block before it. With `<!-- applied -->` it is added to that file, and the server restarts.
 """
 
 from __future__ import annotations
@@ -22,12 +27,18 @@ from pathlib import Path
 
 PROGRAM = Path(__file__).resolve()
 BOOK = PROGRAM.parents[3] / "docs/src"
-# The chapters that share a shell. `mod.rs` has a test for each part.
+OPERATIONS = """
+    high-availability restart running proxies postgresql zookeeper cluster-mode containers security
+    authentication permissions tls quotas spares contexts sizing upgrade troubleshooting
+"""
+# The pages that share a shell. `mod.rs` has a test for each part.
 PARTS = {
     "user": [f"guide/{name}.md" for name in ["start", "script", "schedule", "query", "notebook"]],
     "failover": ["guide/failover.md"],
-    "site": ["operations/secured-site.md", "guide/monitor.md", "guide/backup.md"],
+    "site": ["operations/secured-site.md", "guide/monitor.md", "operations/backup.md"],
+    "operate": [f"operations/{name}.md" for name in OPERATIONS.split()],
 }
+SETTINGS = ("hocon", "continued", "applied")
 TOKEN = re.compile(
     r"^## (?P<title>[^\n]+)"
     r"|^(?:<!-- (?P<mark>[^\n]+) -->\n)?```(?P<language>\w*)\n(?P<text>.*?)^```$",
@@ -60,7 +71,11 @@ def sections(page: str) -> dict[str, list[Step]]:
             assert has_command, f"{place}: this output follows no command that runs"
             steps[-1].output = token["text"]
         else:
-            is_known = kind in ("sh", "cell") or (kind in ("file", "not run") and argument.strip())
+            is_known = (
+                kind in ("sh", "cell")
+                or (kind in ("file", "not run") and argument.strip())
+                or (kind in SETTINGS and page in PARTS["operate"])
+            )
             assert is_known, f"{place}: no test runs this block; mark it <!-- not run: REASON -->"
             steps.append(Step(kind, place, token["text"], argument))
     return found
@@ -74,13 +89,24 @@ def checks() -> dict[str, str]:
 def script(part: str) -> str:
     program = shlex.quote(str(PROGRAM))
     lines = ['set -eux -o pipefail; cd "$LAB"']
+    if part == "operate":
+        lines.append(PROGRAM.with_name("server.sh").read_text(encoding="utf-8"))
     for page in PARTS[part]:
         cells_ran = False
+        if part == "operate":
+            lines += ["new_site", checks().get(f"before {page}", "")]
+        has_server = part == "operate" and any(
+            step.kind == "sh" for steps in sections(page).values() for step in steps
+        )
+        if has_server:
+            lines.append("start_server")
         for title, steps in sections(page).items():
             for step in steps:
                 lines.append(f": {step.place}")
                 if step.kind == "file":
                     lines.append(f"printf %s {shlex.quote(step.text)} >{step.argument}")
+                elif step.kind in SETTINGS:
+                    lines.append(f"{step.kind} {shlex.quote(step.text)}")
                 elif step.kind == "cell" and not cells_ran:
                     lines.append(f'"$NOTEBOOK_PYTHON" {program} cells {page}')
                     cells_ran = True
@@ -91,6 +117,8 @@ def script(part: str) -> str:
                     expected = shlex.quote(step.output)
                     lines.append(f'python3 {program} compare {expected} <"$LAB/shown"')
             lines.append(checks().get(title, ""))
+        if has_server:
+            lines.append("stop_server")
     return "\n".join(lines)
 
 
@@ -129,8 +157,11 @@ def cells(page: str) -> None:
 def audit() -> None:
     pages = {page for part in PARTS.values() for page in part}
     chapters = {str(path.relative_to(BOOK)) for path in (BOOK / "guide").rglob("*.md")}
+    summary = (BOOK / "SUMMARY.md").read_text(encoding="utf-8")
+    chapters.update(re.findall(r"\]\((.+)\)", summary.split("\n# Operate\n")[1].split("\n# ")[0]))
     assert chapters <= pages, f"no test runs {chapters - pages}"
     titles = {title for page in pages for title in sections(page)}
+    titles.update(f"before {page}" for page in PARTS["operate"])
     assert set(checks()) <= titles, f"the guide lacks the sections {set(checks()) - titles}"
     assert matches("…\na … c", "first\n a  b c\n")
     assert not matches("a … c", "a b c\nmore\n")

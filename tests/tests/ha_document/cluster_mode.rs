@@ -83,7 +83,7 @@ impl Scene {
         let spark = spark.await.unwrap();
         let extra = format!(
             "{}{}{SLOTS}\n{LEASE}\nspark.context-settings.doyen.jvm-dir = \"{}\"\n",
-            hocon_after("## Cluster mode"),
+            hocon_after("### In cluster mode"),
             spark.settings(),
             jvm::folder().display()
         );

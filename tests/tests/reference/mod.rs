@@ -1,6 +1,7 @@
 //! The generated parts of the book. A test fails if its part is stale, and with `UPDATE_BOOK=1`
 //! writes it.
 
+mod alerts;
 mod commands;
 mod keys;
 mod routes;

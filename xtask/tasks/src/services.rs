@@ -23,7 +23,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The servers of the book's page "Several servers on one host", which HAProxy is put before.
+/// The servers that `docs/deploy/haproxy.cfg` lists, which HAProxy is put before.
 const BACKENDS: [u16; 3] = [8091, 8092, 8093];
 const REMOVED_WITHIN: Duration = Duration::from_secs(10);
 

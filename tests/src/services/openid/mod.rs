@@ -61,7 +61,7 @@ impl Provider {
     pub fn settings(&self) -> String {
         let state = self.state.lock().unwrap();
         let page =
-            fs::read_to_string(root().join("docs/src/operations/single-sign-on.md")).unwrap();
+            fs::read_to_string(root().join("docs/src/operations/authentication.md")).unwrap();
         let (_, section) = page
             .split_once(&format!("### {}\n", state.vendor.heading()))
             .unwrap();

@@ -52,8 +52,9 @@ struct Secured {
 
 /// The blocks of configuration on the manual's page: the servers' login, the jobs', and proxy users.
 fn manual() -> Vec<String> {
-    let page = fs::read_to_string(root().join("docs/src/operations/kerberos.md")).unwrap();
-    let blocks = page.split("```hocon\n").skip(1);
+    let page = fs::read_to_string(root().join("docs/src/operations/tls.md")).unwrap();
+    let (_, section) = page.split_once("\n## Kerberos\n").unwrap();
+    let blocks = section.split("```hocon\n").skip(1);
     let text = |block: &str| block.split_once("```").unwrap().0.to_owned();
     blocks.map(text).collect()
 }
