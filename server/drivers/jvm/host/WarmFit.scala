@@ -13,7 +13,7 @@ import org.apache.spark.sql.doyen.{SessionInternals, WarmReset}
 
 /**
  * Decides whether a run in this JVM would equal a cold one. The constructor and `check` throw
- * `Unfit`. The book repeats the lists in `operations/warm-applications.md`.
+ * `Unfit`.
  *
  * A setting or a variable fits if it is on a list of examined ones, or if `WarmNames` shows that
  * nothing which has run knows it.

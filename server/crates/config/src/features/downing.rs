@@ -3,6 +3,23 @@
 //! Release 0.1.0 ignored these keys and refused Akka's provider class. A value that cannot be used is
 //! therefore an error with that class, and otherwise a warning: such a server starts with keep-oldest,
 //! as it did before.
+//!
+//! The strategies have Akka's names, but the store decides (rules R4, R9), so outcomes differ:
+//!
+//! | situation | Akka | here |
+//! | --- | --- | --- |
+//! | the preferred side has crashed | the rest downs itself | the rest survives, one `downing-delay` later |
+//! | the preferred side has lost the store | it survives | the largest side that has the store survives |
+//! | no side is preferred | all are downed | the largest survives |
+//! | two sides can have a quorum | all are downed | the first with a quorum to write survives |
+//! | one broken link, so that the sides overlap | both of its ends are downed | one end is downed |
+//! | servers have different strategies | two clusters may form, or none | the first to write survives |
+//! | the partition keeps changing | all are downed | nobody is downed until it is stable |
+//!
+//! With default times, the right side survives if a change was noticed (7 s, and 5 s more for a
+//! link that breaks one way), no side stalls for over 1.5 s, sides get the store back within 5 s of
+//! each other, and faults keep none from writing for 21 s. That assumes sides that do not overlap,
+//! equal settings, and a store that responds within about 100 ms.
 
 use crate::checks::Context;
 use crate::hocon::Document;
