@@ -1,20 +1,20 @@
 //! Lists and deletes the files that a user has uploaded for applications.
 
 use super::catalog::change;
+use super::reads::first_record;
 use super::{Error, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::jobs::catalog::{ChangeError, Edit};
 use doyen_core::records::uploads::{UploadedFile, UploadsRecord};
 use doyen_core::store::transaction::Query;
-use doyen_stores::records::record;
 
 /// The caller's files of the last day, newest first.
 pub async fn list(service: &Service, caller: &Caller) -> Result<Vec<UploadedFile>, Error> {
     caller.require(Permission::BinariesRead)?;
     let key = service.layout()?.uploads_of(caller.owner());
     let found = service.read(Query::keys([key.clone()])).await?;
-    let own = record::<UploadsRecord>(&found, &key, "a user's uploads");
+    let own = first_record::<UploadsRecord>(&found, &[key], "a user's uploads")?;
     let files = own.iter().flat_map(|own| own.value.current(found.stamp));
     Ok(files.cloned().collect())
 }

@@ -3,6 +3,7 @@
 use super::catalog::{change, charged_change};
 use super::grants::Kind;
 use super::owners::owner_name;
+use super::reads::first_record;
 use super::{Error, NAME_BYTES_MAX, Service, quotas, upload};
 use bytes::Bytes;
 use doyen_auth::Permission;
@@ -13,7 +14,6 @@ use doyen_core::records::job::{BinaryRecord, BinaryType, BinaryVersion};
 use doyen_core::records::ownership::UploadPolicy;
 use doyen_core::store::transaction::Query;
 use doyen_core::time::Stamp;
-use doyen_stores::records::record;
 use doyen_support::script;
 use futures_util::Stream;
 use std::collections::BTreeMap;
@@ -160,7 +160,7 @@ async fn find(
 ) -> Result<Result<(BinaryRecord, Right), Absent>, Error> {
     let key = service.layout()?.binary(name);
     let snapshot = service.read(Query::keys([key.clone()])).await?;
-    let Some(found) = record::<BinaryRecord>(&snapshot, &key, "a binary") else {
+    let Some(found) = first_record::<BinaryRecord>(&snapshot, &[key], "a binary")? else {
         return Ok(Err(Absent::Missing));
     };
     let right = service.extras.upload_policy.right_to(&found.value, caller);

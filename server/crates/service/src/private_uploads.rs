@@ -7,6 +7,7 @@
 //! access makes it itself, by the setting at its start, and in cluster mode not at all.
 
 use super::catalog::charged_change;
+use super::reads::first_record;
 use super::{Error, Service, data, upload};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
@@ -18,7 +19,6 @@ use doyen_core::records::quota::Account;
 use doyen_core::records::uploads::UploadsRecord;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Query;
-use doyen_stores::records::record;
 use std::collections::BTreeMap;
 
 const FILES_PER_READ: usize = 64;
@@ -75,7 +75,8 @@ async fn check_data_files(
                      file: GET /data lists yours"
                 ))
             };
-            let file = record::<DataRecord>(&found, key, "a data file").ok_or_else(missing)?;
+            let file =
+                first_record::<DataRecord>(&found, &[key], "a data file")?.ok_or_else(missing)?;
             data::check_right(caller, &file.value, Right::Use, missing)?;
         }
     }
@@ -113,7 +114,7 @@ pub(super) async fn check_owner(
     let key = service.layout()?.uploads_of(caller.owner());
     let found = service.read_within(Query::keys([key.clone()]), service.settings.gateway_hold);
     let found = found.await?;
-    let own = record::<UploadsRecord>(&found, &key, "a user's uploads");
+    let own = first_record::<UploadsRecord>(&found, &[key], "a user's uploads")?;
     match own.is_some_and(|own| own.value.current(found.stamp).any(|file| file.hash == hash)) {
         true => Ok(()),
         false => Err(Error::not_found(format!(

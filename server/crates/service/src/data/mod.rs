@@ -4,6 +4,7 @@
 mod changes;
 
 use super::grants::Kind;
+use super::reads::first_record;
 use super::{Error, Service, quotas, upload};
 use bytes::Bytes;
 use doyen_auth::Permission;
@@ -156,7 +157,7 @@ pub(super) async fn find(
     let found = service
         .read_within(query, service.settings.short_timeout)
         .await?;
-    let file = record::<DataRecord>(&found, &key, "a data file").map(|file| file.value);
+    let file = first_record::<DataRecord>(&found, &[&key], "a data file")?.map(|file| file.value);
     let file = file.filter(|file| file.name == name).ok_or_else(missing)?;
     check_right(caller, &file, needed, missing)?;
     Ok((key, file))

@@ -1,11 +1,11 @@
 //! What the record of an application's log adds to the job's report.
 
+use crate::reads::first_record;
 use crate::{Error, Service};
 use doyen_core::records::job::JobRecord;
 use doyen_core::store::transaction::Query;
 use doyen_stores::logs::log::LogRecord;
 use doyen_stores::logs::streams::Stream;
-use doyen_stores::records::record;
 
 #[derive(Default)]
 pub struct OutputReport {
@@ -24,8 +24,16 @@ pub async fn output_report(service: &Service, job: &JobRecord) -> Result<OutputR
     let found = service
         .patiently(service.settings.short_timeout, read)
         .await?;
-    let log = record::<LogRecord>(&found, &key, "a log");
-    let log = log.map(|log| log.value).unwrap_or_default();
+    let log = match first_record::<LogRecord>(&found, &[key], "a log") {
+        Ok(log) => log.map(|log| log.value).unwrap_or_default(),
+        // The job's own report is still of use.
+        Err(error) => {
+            return Ok(OutputReport {
+                warnings: vec![error.to_string()],
+                stdout_bytes: None,
+            });
+        }
+    };
     let streams = log.stream_index();
     let is_known =
         job.state.is_final() && log.closed && !streams.is_mixed() && streams.loss.is_none();

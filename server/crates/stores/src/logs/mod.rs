@@ -27,12 +27,12 @@ pub mod warnings;
 
 use anyhow::anyhow;
 use doyen_core::records::layout::Layout;
-use doyen_core::store::content::Record;
+use doyen_core::store::content::{Content, Record};
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, Snapshot, Transaction, TransactionId, Version,
 };
-use doyen_core::store::{Versioned, decode, encode};
+use doyen_core::store::{Versioned, decode};
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use std::sync::Arc;
 
@@ -80,7 +80,7 @@ impl SharedStores {
         record: Option<&T>,
     ) -> anyhow::Result<Option<Version>> {
         let (empty, key) = (Transaction::new(transaction_id()), key.clone());
-        let (transaction, version) = match (read, record.map(encode)) {
+        let (transaction, version) = match (read, record.map(Content::try_of).transpose()?) {
             (None, None) => return Ok(None),
             (None, Some(content)) => (empty.create(key, content), Some(Version(0))),
             (Some(read), Some(content)) => (empty.put(key, content, read), Some(read.next())),
