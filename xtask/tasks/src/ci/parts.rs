@@ -50,6 +50,8 @@ pub(super) enum Part {
     Heavy,
     /// Heavy tests of the simulator, with crates outside the workspace that use it
     HeavySim,
+    /// Thousands of seeded byte streams without Spark, and 200 runs with large writes on Spark
+    Streams,
     /// Heavy tests on Spark 3.5 in client mode
     HeavySpark,
     /// Heavy tests of the job APIs, Livy and SQL on Spark 3.5 in client mode
@@ -144,6 +146,7 @@ impl Part {
             (true, _) if needs(Need::Release0_5_0) => Self::Upgrade0_5_0,
             (true, _) if needs(Need::Optimised) => Self::LargeSite,
             (true, _) if test.needs.iter().any(|it| it.newest_java().is_some()) => Self::Newest,
+            (true, _) if test.name.starts_with("streams::") => Self::Streams,
             (true, _) if is_in("plain_spark") && is_in("runs") => Self::SparkSubmit,
             (true, _) if is_in("plain_spark") && is_in("warm") => Self::WarmJvms,
             (true, _) if is_in("plain_spark") => Self::PlainSpark,
@@ -179,6 +182,7 @@ impl Part {
             Self::Programs
             | Self::Heavy
             | Self::HeavySim
+            | Self::Streams
             | Self::HeavySpark
             | Self::HeavyJobs
             | Self::ClusterMode
@@ -307,6 +311,7 @@ mod tests {
             ("cluster_mode::a", &[Spark], "spark"),
             ("a", &[Heavy, Java], "heavy"),
             ("a", &[Heavy, Spark], "heavy-spark"),
+            ("streams::a", &[Heavy, Spark], "streams"),
             ("jvm::a", &[Heavy, Spark], "heavy-jobs"),
             ("a::cluster_mode::b", &[Heavy, Spark], "cluster-mode"),
             ("cluster_managers::a", &[Heavy, Spark], "cluster-managers"),
