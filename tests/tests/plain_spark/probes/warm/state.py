@@ -28,6 +28,8 @@ SETTINGS: dict[str, Any] = {
 # They differ between any two runs, or say how a cold start was forced.
 UNEQUAL = r"PYSPARK_GATEWAY_.*|DOYEN_(ATTEMPT|DATA_FILES)|SPARK_SUBMIT_OPTS|spark.app.submitTime"
 UNEQUAL += r"|spark.driver.memory"
+# The manual names this difference of a pool that has Spark's UI on.
+UNEQUAL += r"|jetty.git.hash"
 
 
 def see(what: str, value: object) -> None:
