@@ -62,9 +62,8 @@ private[doyen] object SparkSettings {
     sys.props(SharedSparkContext.PackagesProperty) = start.text("packages")
     if (start.flag("spare")) sys.props(Warehouse.SpareProperty) = "true"
     start.optional("warehouse").foreach(sys.props(Warehouse.FolderProperty) = _)
-    Warehouse.driverFolders = List(
-      new File(start.text("packages")).getAbsoluteFile.getParentFile,
-      new File(start.text("temporary")))
+    Warehouse.driverFolders = new File(start.text("packages")).getAbsoluteFile.getParentFile ::
+      start.optional("temporary").map(new File(_)).toList
     conf
   }
 
