@@ -50,7 +50,7 @@ impl Sink for Events {
 fn schedule(request: &str, point: &str) -> String {
     format!(
         r#"format = 1
-rules = 29
+rules = 30
 seed = 1
 phases = {{ heal = "10s", end = "200s" }}
 servers = [{{ name = "s1" }}]

@@ -18,7 +18,7 @@ where
 {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("test.toml");
-    std::fs::write(&file, format!("format = 1\nrules = 29\nseed = 1\n{lines}")).unwrap();
+    std::fs::write(&file, format!("format = 1\nrules = 30\nseed = 1\n{lines}")).unwrap();
     simulation.folder(folder.path()).replay(file)
 }
 
