@@ -38,7 +38,7 @@ def main() -> int:
         traceback.print_exc()
         events.send("failed", message=f"{type(error).__name__}: {error}")
         return 1
-    events.send("ready", warning=_unsupported(start["spark_version"]))
+    events.send("ready")
     _serve(commands, events)
     return 0
 
@@ -83,18 +83,6 @@ def _installed_version() -> str | None:
         version = re.search(r"__version__.*?([0-9][^'\"]*)", file.read())
         return version.group(1) if version else None
     return None
-
-
-def _unsupported(spark: str) -> str | None:
-    """A warning if Spark does not support this Python."""
-    python = sys.version_info[:2]
-    if spark.startswith("3.") and python > (3, 11):
-        supported = "3.8 to 3.11: toPandas() needs setuptools here, and other calls may fail"
-    elif not spark.startswith(("3.", "4.0")) and python < (3, 10):
-        supported = "3.10 or later"
-    else:
-        return None
-    return f"this is Python {python[0]}.{python[1]}, and Spark {spark} supports {supported}"
 
 
 def _serve(commands: _Commands, events: Events) -> None:
