@@ -186,6 +186,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A pool of {{ $labels.job }} lacks warm spares; GET /spares says why."
+          description: "Its spares keep failing, so work starts cold. Correct the cause that `GET /spares` shows, and reload the servers."
 
       - alert: DoyenHostDrained
         expr: max by (job) (doyen_problem{cause="host-drained"}) == 1
