@@ -155,11 +155,13 @@ fn is_secret_argument(argument: &str) -> bool {
     !is_option && mentions_secret(argument)
 }
 
-/// Whether the next argument is the value of a secret, as after `--password` or `token:`.
+/// Whether the next argument is the value of a secret, as after `--password`, `{"token":` or `Bearer`.
 fn announces_secret(argument: &str) -> bool {
     let name = argument.trim_end_matches(['=', ':', ' ']);
     let is_option = name.starts_with('-') && !name.contains('=');
-    (is_option || name.chars().all(is_in_name)) && mentions_secret(name)
+    let awaits_value = name.len() < argument.len();
+    let is_name = is_option || awaits_value || name.chars().all(is_in_name);
+    is_name && mentions_secret(name) || ["Bearer", "Basic"].contains(&name)
 }
 
 fn is_in_name(c: char) -> bool {
@@ -314,6 +316,8 @@ mod tests {
             ("--password= x y", "* * y"),
             ("--set db.password x y", "--set * * y"),
             ("-H Authorization: x y", "-H * * y"),
+            ("-H Authorization: Bearer x y", "-H * * * y"),
+            (r#"--config {"password": "x"} y"#, "--config * * y"),
             ("--use-token --password x y", "--use-token * * y"),
             ("--password=x y", "* y"),
             ("/in/tokens /out", "* /out"),
