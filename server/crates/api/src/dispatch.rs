@@ -19,6 +19,7 @@ use doyen_auth::caller::Caller;
 use doyen_service::contexts::progress;
 use doyen_service::limits::{deadline, hang_up};
 use doyen_service::{Error, NAME_BYTES_MAX};
+use doyen_stores::binaries::copying::Copying;
 use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
@@ -91,7 +92,7 @@ async fn as_task(app: Arc<App>, mut request: Request<Body>) -> Response {
         }))
     });
     let (method, uri) = (request.method().clone(), request.uri().clone());
-    let copying = deadline::Copying::default();
+    let copying = Copying::default();
     let handler = async move { handle(&app, request).await };
     let mut work = tokio::spawn(copying.clone().follow(handler));
     let deadline = async {

@@ -1,12 +1,12 @@
 //! An upload is spooled to a file while it is hashed, and then copied to the binary store.
 
-use super::limits::deadline::Copying;
 use super::limits::{SMALL_BYTES, Share, SpoolFile};
 use super::{Error, Service, quotas};
 use bytes::Bytes;
 use doyen_auth::ANONYMOUS;
 use doyen_core::records::quota::Account;
 use doyen_runtime::store::{BinaryError, Content};
+use doyen_stores::binaries::copying::Copying;
 use doyen_support::hex::hex;
 use doyen_support::script::HEAD_BYTES;
 use futures_util::{Stream, StreamExt};

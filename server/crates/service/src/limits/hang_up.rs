@@ -17,6 +17,11 @@ pub fn watch<F: Future>(
     ABANDONED.scope(abandoned, request)
 }
 
+pub(crate) fn is_abandoned() -> bool {
+    ABANDONED.try_with(|token| token.as_ref().is_some_and(CancellationToken::is_cancelled))
+        == Ok(true)
+}
+
 /// Ends a wait when the client hangs up. What needs no more than `grace` is carried out even then.
 pub async fn unless_abandoned<T>(
     grace: Duration,

@@ -19,7 +19,7 @@ mod stored_code;
 pub(super) use reconciler::start;
 
 use super::catalog::transaction_id;
-use super::limits::deadline;
+use super::limits::{deadline, hang_up};
 use super::turns::Turns;
 use super::{Error, IN_PROGRESS_RETRY, NAME_BYTES_MAX, Service, quotas};
 use crate::reads::first_record;
@@ -32,6 +32,7 @@ use doyen_core::jobs::livy::{
 use doyen_core::records::grants::{ContextGrants, Right};
 use doyen_core::records::livy::{Kind, NumberRecord, ObjectId, ObjectRecord, Outcome};
 use doyen_core::store::transaction::Query;
+use doyen_stores::binaries::copying::Copying;
 use doyen_support::lock::lock;
 use doyen_support::retry::RetryPolicy;
 use std::collections::BTreeMap;
@@ -152,7 +153,11 @@ impl<'a> Client<'a> {
 
     fn time_left(&self) -> Duration {
         let left = self.deadline.saturating_duration_since(Instant::now());
-        left.max(deadline::Copying::current().left_of(self.timeout))
+        // A proxy that has given up on a long copy has told its client that the request failed.
+        match hang_up::is_abandoned() {
+            true => left,
+            false => left.max(Copying::current().left_of(self.timeout)),
+        }
     }
 
     fn check_proxy_user(&self, user: &str) -> Result<(), Error> {
@@ -462,5 +467,30 @@ pub(crate) fn failure(kind: Kind, id: &str, error: OperationError) -> Error {
             tracing::error!(error = ?other, "a request of Livy's API has failed");
             Error::Internal(format!("{what} {id} cannot be read: {other:?}"))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio_util::sync::CancellationToken;
+
+    #[tokio::test]
+    async fn copying_extends_only_an_awaited_request() {
+        let client = Client {
+            caller: &Caller::default(),
+            do_as: None,
+            deadline: Instant::now(),
+            timeout: Duration::from_secs(3600),
+            owned_contexts: Vec::new(),
+        };
+        let abandoned = CancellationToken::new();
+        let request = hang_up::watch(Some(abandoned.clone()), async {
+            Copying::current().note_piece();
+            assert!(!client.time_left().is_zero());
+            abandoned.cancel();
+            assert!(client.time_left().is_zero());
+        });
+        Copying::default().follow(request).await;
     }
 }

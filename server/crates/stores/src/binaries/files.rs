@@ -2,6 +2,7 @@
 //! folder that several hosts mount.
 
 use super::checked::hash_in;
+use super::copying::Copying;
 use super::removal::ObjectFile;
 use super::temporary::{self, Temporary, at, blocking};
 use async_trait::async_trait;
@@ -72,7 +73,8 @@ impl BinaryDao for FileBinaries {
     async fn put(&self, name: &str, content: Content) -> Result<u64, BinaryError> {
         let path = self.path(name)?;
         let name = name.to_owned();
-        let renewed = with_object(&path, move |object| renew(object, &name));
+        let copying = Copying::current();
+        let renewed = with_object(&path, move |object| renew(object, &name, &copying));
         if let Some(length) = renewed.await?.flatten() {
             return Ok(length);
         }
@@ -157,14 +159,14 @@ impl BinaryDao for FileBinaries {
 }
 
 /// Resets the age of an object and returns its length. A damaged one makes room for the new one.
-fn renew(mut object: ObjectFile, name: &str) -> io::Result<Option<u64>> {
-    if is_damaged(&mut object.file, name)? {
+fn renew(mut object: ObjectFile, name: &str, copying: &Copying) -> io::Result<Option<u64>> {
+    if is_damaged(&mut object.file, name, copying)? {
         return object.discard().map(|()| None);
     }
     object.renew()
 }
 
-fn is_damaged(file: &mut File, name: &str) -> io::Result<bool> {
+fn is_damaged(file: &mut File, name: &str, copying: &Copying) -> io::Result<bool> {
     let Some(hash) = hash_in(name) else {
         return Ok(false);
     };
@@ -176,6 +178,7 @@ fn is_damaged(file: &mut File, name: &str) -> io::Result<bool> {
             break;
         }
         digest.update(&piece[..length]);
+        copying.note_piece();
     }
     let found = hex(&digest.finalize());
     if found != hash {
@@ -284,6 +287,18 @@ mod tests {
         check_binaries(|| Arc::new(FileBinaries::open(temporary.path()).unwrap())).await;
         let left = fs::read_dir(temporary.path().join("binaries/tmp")).unwrap();
         assert_eq!(left.count(), 0, "temporaries are left");
+    }
+
+    #[tokio::test]
+    async fn checking_a_known_object_is_progress() {
+        let temporary = tempfile::tempdir().unwrap();
+        let store = FileBinaries::open(temporary.path()).unwrap();
+        let name = hex(&Sha256::digest("same"));
+        store.put(&name, content("same")).await.unwrap();
+        let copying = Copying::default();
+        let again = copying.clone().follow(store.put(&name, content("same")));
+        again.await.unwrap();
+        assert!(!copying.left_of(Duration::from_secs(3600)).is_zero());
     }
 
     #[tokio::test]

@@ -4,6 +4,7 @@ pub mod apart;
 pub mod cache;
 pub mod checked;
 mod chunks;
+pub mod copying;
 pub mod environment;
 pub mod files;
 pub mod hdfs;

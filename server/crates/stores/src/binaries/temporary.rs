@@ -11,6 +11,8 @@ use tokio::io::AsyncWriteExt;
 
 /// Age from which a temporary file belongs to nobody: no upload lasts so long.
 const LEFTOVER_AFTER: Duration = Duration::from_secs(3600);
+/// One sync of a whole large file could outlast its request's timeout.
+const UNSYNCED_BYTES_MAX: u64 = 64 << 20;
 
 /// A file under a temporary name; removed when dropped before [`Temporary::publish`].
 pub(super) struct Temporary {
@@ -79,11 +81,16 @@ pub(super) async fn write(
     mut look: impl FnMut(&[u8]) + Send,
 ) -> Result<u64, BinaryError> {
     let mut length = 0;
+    let mut synced = 0;
     while let Some(piece) = content.next().await {
         let piece = piece?;
         look(&piece);
         file.write_all(&piece).await?;
         length += piece.len() as u64;
+        if length - synced >= UNSYNCED_BYTES_MAX {
+            file.sync_data().await?;
+            synced = length;
+        }
     }
     file.flush().await?;
     file.sync_all().await?;
