@@ -91,6 +91,26 @@ def a_loss_is_refused_until_allowed() -> None:
     spark.sql(CREATE)
 
 
+def a_source_without_files_is_not_refused() -> None:
+    spark, url = connect("alice"), "jdbc:derby:memory:remote;create=true"
+    writer = spark.range(2).write.format("jdbc").options(url=url, dbtable="saved").mode("append")
+    for name in ["dataset.table", "project:dataset.table"]:
+        writer.save(name)
+    spark.sql(f"create table remote using jdbc options (url '{url}', dbtable 'saved')")
+    assert spark.table("remote").count() == 4
+
+
+def a_table_in_a_safe_place_is_not_refused() -> None:
+    spark, create = connect("alice"), "create table if not exists safe (id long) using parquet"
+    spark.sql(f"{create} location '{FOLDER / 'safe'}'")
+    spark.sql(create)
+    writer = spark.range(2).write
+    writer.mode("append").saveAsTable("safe")
+    assert spark.table("safe").count() == 2
+    # This would make it again in the warehouse.
+    fails(lambda: writer.mode("overwrite").saveAsTable("safe"), f"{ALLOW_LOSS}=true")
+
+
 def a_cache_belongs_to_its_session(other: Any) -> None:
     spark, folder = connect("alice"), str(FOLDER / "rows")
     spark.range(1).write.csv(folder)
@@ -171,11 +191,13 @@ def main() -> None:
     udfs_get_their_own_artifacts()
     only_a_server_reaches_the_driver(alice)
     a_loss_is_refused_until_allowed()
+    a_source_without_files_is_not_refused()
     a_cache_belongs_to_its_session(alice)
     pause("job")
     if "failover" in sys.argv:
         large = "x" * 3_000_000
         fails(lambda: alice.sql(f"select '{large}'"), "above the limit of 2097152")
+        a_table_in_a_safe_place_is_not_refused()
         a_stream_calls_back(alice)
         each_row_arrives_once(alice)
         a_restart_ends_the_session()

@@ -5,18 +5,21 @@ import java.lang.management.ManagementFactory
 import java.net.URI
 import java.nio.file.{Files, Paths}
 
+import scala.util.Try
 import scala.util.control.NonFatal
 
 import org.apache.hadoop.fs.Path
 import org.apache.spark.SparkThrowable
 import org.apache.spark.sql.{SaveMode, SparkSession}
 import org.apache.spark.sql.catalyst.TableIdentifier
-import org.apache.spark.sql.catalyst.analysis.{PersistedView, ResolvedIdentifier}
+import org.apache.spark.sql.catalyst.analysis.{NoSuchTableException, PersistedView, ResolvedIdentifier}
 import org.apache.spark.sql.catalyst.catalog.{CatalogStorageFormat, CatalogTable, CatalogTableType}
 import org.apache.spark.sql.catalyst.plans.logical._
 import org.apache.spark.sql.catalyst.streaming.WriteToStream
 import org.apache.spark.sql.execution.command._
-import org.apache.spark.sql.execution.datasources.{InsertIntoHadoopFsRelationCommand, SaveIntoDataSourceCommand}
+import org.apache.spark.sql.execution.datasources.{
+  DataSource, FileFormat, InsertIntoHadoopFsRelationCommand, SaveIntoDataSourceCommand}
+import org.apache.spark.sql.execution.datasources.v2.FileDataSourceV2
 import org.apache.spark.sql.types.StructType
 
 /**
@@ -56,7 +59,7 @@ private final class TableCheck(session: SparkSession, warn: String => Unit) {
   private def checkPlace(command: LogicalPlan): Unit = command match {
     case create: V2CreateTablePlan =>
       for (name <- resolved(create.name)) inSessionCatalog(name) match {
-        case Some(table) => checkTable(table, locationOf(create))
+        case Some(table) => checkTarget(table, locationOf(create), specOf(create).flatMap(_.provider))
         case None =>
           val (plugin, table) = (name.catalog.name, name.identifier)
           // Delta takes a path for a name.
@@ -64,29 +67,53 @@ private final class TableCheck(session: SparkSession, warn: String => Unit) {
             .orElse(session.conf.getOption(s"spark.sql.catalog.$plugin.warehouse"))
           report(s"the table $plugin.$table", None, locationOf(create).orElse(folder.map(uri)))
       }
-    case like: CreateTableLikeCommand => checkTable(like.targetTable, like.fileFormat.locationUri)
-    case alter: AlterTableSetLocationCommand => checkTable(alter.tableName, Some(uri(alter.location)))
+    case like: CreateTableLikeCommand =>
+      val provider = like.provider.orElse(existing(like.sourceTable).flatMap(_.provider))
+      checkTarget(like.targetTable, like.fileFormat.locationUri, provider)
+    case alter: AlterTableSetLocationCommand => checkTable(alter.tableName, Some(uri(alter.location)), None)
     case add: AlterTableAddPartitionCommand =>
       val locations = add.partitionSpecsAndLocs.flatMap(_._2).filter(new Path(_).isAbsolute)
-      locations.foreach(location => checkTable(add.tableName, Some(uri(location))))
+      locations.foreach(location => checkTable(add.tableName, Some(uri(location)), None))
     case view: CreateViewCommand if view.viewType == PersistedView =>
       report(s"the view ${title(view.name)}", warehouse.catalogRisk, None)
     // Spark's and Hive's other commands that create or fill a table or a directory.
     case _ => command.productIterator.foreach {
-      case table: CatalogTable => checkTable(table.identifier, table.storage.locationUri)
-      case Some(table: CatalogTable) => checkTable(table.identifier, table.storage.locationUri)
+      // An overwrite drops the table, and makes it again as the command describes it.
+      case table: CatalogTable if !command.productIterator.contains(SaveMode.Overwrite) =>
+        checkTarget(table.identifier, table.storage.locationUri, table.provider)
+      case table: CatalogTable => checkTable(table)
+      case Some(table: CatalogTable) => checkTable(table)
       case storage: CatalogStorageFormat => report("the directory", None, storage.locationUri)
       case _ =>
     }
   }
 
+  /** A table that exists stays where it is, as in an append or `CREATE TABLE IF NOT EXISTS`. */
+  private def checkTarget(table: TableIdentifier, location: Option[URI], provider: Option[String]): Unit =
+    (if (location.isEmpty) existing(table) else None) match {
+      case Some(found) => checkTable(found)
+      case None => checkTable(table, location, provider)
+    }
+
+  private def checkTable(table: CatalogTable): Unit =
+    checkTable(table.identifier, table.storage.locationUri, table.provider)
+
   /** A relative location lies in the database's folder. Spark reports an unknown database. */
-  private def checkTable(table: TableIdentifier, location: Option[URI]): Unit = {
+  private def checkTable(table: TableIdentifier, location: Option[URI], provider: Option[String]): Unit = {
     val absolute = location.filter(found => found.isAbsolute || new Path(found).isAbsolute)
     for (folder <- absolute.orElse(defaultFolder(table))) {
-      report(s"the table ${title(table)}", warehouse.catalogRisk, Some(folder))
+      report(s"the table ${title(table)}", warehouse.catalogRisk, Some(folder).filter(_ => provider.forall(storesFiles)))
     }
   }
+
+  private def existing(table: TableIdentifier): Option[CatalogTable] =
+    try defaultFolder(table).filter(_ => catalog.tableExists(table)).map(_ => catalog.getTableMetadata(table))
+    catch { case _: NoSuchTableException => None }
+
+  /** A catalog plug-in may know a provider that Spark cannot find. */
+  private def storesFiles(provider: String): Boolean =
+    isTableFormat(provider) ||
+      Try(DataSource.lookupDataSource(provider, session.sessionState.conf)).toOption.forall(isFileSource)
 
   /** A catalog that forgets a table destroys no rows, and plain Spark's does the same. */
   private def report(subject: String, catalogRisk: Option[String], location: Option[URI]): Unit = {
@@ -100,7 +127,8 @@ private final class TableCheck(session: SparkSession, warn: String => Unit) {
   private def checkPaths(command: LogicalPlan): Unit = {
     val paths = command match {
       case insert: InsertIntoHadoopFsRelationCommand => List(insert.outputPath.toString)
-      case save: SaveIntoDataSourceCommand => save.options.get("path").toList
+      case save: SaveIntoDataSourceCommand if isFileSource(save.dataSource.getClass) =>
+        save.options.get("path").toList
       case stream: WriteToStream =>
         Some(stream.resolvedCheckpointLocation).filterNot(_ => stream.deleteCheckpointOnStop).toList ++
           Some(stream.sink.toString).collect { case FileSink(path) => path }
@@ -202,8 +230,10 @@ private final class TableCheck(session: SparkSession, warn: String => Unit) {
       case _ => None
     }
 
-  private def locationOf(create: LogicalPlan): Option[URI] =
-    create.productIterator.collectFirst { case spec: TableSpecBase => spec.location }.flatten.map(uri)
+  private def specOf(create: LogicalPlan): Option[TableSpecBase] =
+    create.productIterator.collectFirst { case spec: TableSpecBase => spec }
+
+  private def locationOf(create: LogicalPlan): Option[URI] = specOf(create).flatMap(_.location).map(uri)
 
   /** Spark refuses other names when the statement runs. They could be paths. */
   private def defaultFolder(table: TableIdentifier): Option[URI] =
@@ -225,6 +255,16 @@ object TableCheck {
 
   private val AllowLoss = "spark.doyen.allowLoss"
   private val FileSink = """(?s)FileSink\[(.+)\]""".r
+
+  /** These store files without Spark's interfaces for that. It matches short names and packages. */
+  private val TableFormat = """(?i)\b(hive|delta|hudi|iceberg)\b""".r
+
+  private def isTableFormat(name: String) = TableFormat.findFirstIn(name).isDefined
+
+  /** For other sources, such as JDBC and BigQuery, neither `path` nor a table's folder holds the rows. */
+  private def isFileSource(source: Class[_]): Boolean =
+    classOf[FileFormat].isAssignableFrom(source) || classOf[FileDataSourceV2].isAssignableFrom(source) ||
+      isTableFormat(source.getName)
 
   /** What a statement does to the files of a table that the catalog has forgotten. */
   private sealed trait Effect
