@@ -23,6 +23,7 @@ private[doyen] object SparkSettings {
       conf.remove(driverPath)
       sys.props -= driverPath
     }
+    start.optional("temporary").foreach(useTemporaryFolder(conf, _))
     // Without a master spark-submit takes local[*], which cannot be told from a choice.
     val siteHasMaster =
       Internals.siteDefaults.contains("spark.master") || sys.env.contains("MASTER")
@@ -65,6 +66,16 @@ private[doyen] object SparkSettings {
     Warehouse.driverFolders = new File(start.text("packages")).getAbsoluteFile.getParentFile ::
       start.optional("temporary").map(new File(_)).toList
     conf
+  }
+
+  /**
+   * A placed JVM starts with its worker's folder, where a kill would leave Spark's scratch files for
+   * good. Any other has this one already. Spark reads the property whenever it needs it.
+   */
+  private def useTemporaryFolder(conf: SparkConf, folder: String): Unit = {
+    val property = "java.io.tmpdir"
+    val options = Seq("default", "extra").map(kind => conf.get(s"spark.driver.${kind}JavaOptions", ""))
+    if (!options.exists(_.contains(s"-D$property="))) sys.props(property) = folder
   }
 
   /** `spark-submit` ships them only with an application that is written in Python. */
