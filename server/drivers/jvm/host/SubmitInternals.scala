@@ -50,10 +50,12 @@ object SubmitInternals {
   /** The names of what Spark itself writes into `SparkFiles`, apart from the settings' archives. */
   def fetchedNames(context: SparkContext): Set[String] = {
     val late = context.allAddedArchives.filter(_._2 != context.startTime)
+    // On YARN in client mode they are not added: PySpark copies them once the context has started.
+    val copied = context.conf.get("spark.submit.pyFiles", "").split(',').map(new File(_).getName)
     (context.allAddedFiles ++ context.allAddedJars ++ late).keySet.flatMap { entry =>
       val uri = Utils.resolveURI(entry)
       Option(uri.getFragment).toSet + new File(uri.getPath).getName
-    }
+    } ++ copied
   }
 
   /** The exit code of a script that `PythonRunner` has run. */
