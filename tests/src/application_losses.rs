@@ -8,12 +8,21 @@ use anyhow::Result;
 use serde_json::json;
 
 /// Writes into each folder that it has. Then a task fails.
-const WRITES: &str = "import os, sys, zipfile
-from pyspark import SparkContext, SparkFiles
+const WRITES: &str = "import colorsys, os, re, sys, zipfile
+from pyspark import SparkConf, SparkContext, SparkFiles
 sys.path.append(os.getcwd())
 import packed.tool
 print('modules', zipfile.ZipFile('lib.zip').namelist())
-sc = SparkContext()
+if sys.argv[1] == 'own':
+    # As on YARN in client mode, Spark has not added this file, so PySpark copies it.
+    SparkContext._ensure_initialized()
+    conf, key = SparkConf(), 'spark.submit.pyFiles'
+    sc = SparkContext(conf=conf.set(key, conf.get(key, '') + ',' + colorsys.__file__))
+    assert os.path.exists(SparkFiles.get('colorsys.py'))
+    # Spark's scratch files lie in the driver's temporary folder, which is removed after a kill.
+    assert re.search('/tmp/[^/]{12}/spark-', SparkFiles.get('a')), SparkFiles.get('a')
+else:
+    sc = SparkContext()
 sc.range(1).count()
 os.mkdir('artifacts')
 for path in ['artifacts/model', SparkFiles.get('in-root'), SparkFiles.get('packed/in-fetched'),
@@ -23,6 +32,7 @@ with open('state.txt', 'a') as file: file.write('more')
 sc.range(1).map(lambda _: __import__('unsent')).count()
 ";
 const TOOL: &str = "with open(__file__.replace('tool.py', 'beside-module'), 'w') as file: pass";
+const APPENDS: &str = "with open('out.csv', 'a') as file: file.write('row')";
 const RAISES: &str = "import threading, time
 threading.Thread(target=time.sleep, args=(3600,), name='sleeper').start()
 raise KeyError('k')
@@ -39,6 +49,7 @@ pub async fn check_left_files(api: &Api, context: Option<&str>) -> Result<()> {
     let zip = |name: &str, text: &str| wheel::zip(&[(name.to_owned(), text.into())]);
     let application = json!({
         "file": upload(api, "writes.py", WRITES).await?,
+        "args": [context.map_or("own", |_| "shared")],
         "pyFiles": [upload(api, "lib.zip", zip("lib.py", "")?).await?],
         "files": [upload(api, "state.txt", "old").await?],
         "archives": [upload(api, "tool.zip", zip("tool.py", TOOL)?).await? + "#packed"],
@@ -69,6 +80,14 @@ pub async fn check_left_files(api: &Api, context: Option<&str>) -> Result<()> {
         assert_eq!(found, 1, "{file} in {}", ended.log);
     }
     assert!(left.is_empty(), "{}", ended.log);
+    if context.is_some() {
+        let appends =
+            json!({"file": upload(api, "appends.py", APPENDS).await?, "context": context});
+        for who in ["the application", "this job, or one beside it,"] {
+            let ended = run(api, &appends).await?;
+            ended.has(0, &[&format!("{who} left out.csv in ")]);
+        }
+    }
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 """Tests of the package that need no Spark: ``python3 -m unittest test_sparkjobserver``."""
 
+import gzip
 import itertools
 import os
 import sys
@@ -12,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from unittest import mock
 
-from sparkjobserver import wheels
+from sparkjobserver import job, wheels
 from sparkjobserver.api import ValidationProblem, build_problems
 from sparkjobserver.config import ConfigMissingException, ConfigTree, ConfigWrongTypeException
 from sparkjobserver.errors import describe
@@ -180,6 +181,54 @@ class WheelsUnpack(unittest.TestCase):
             with mock.patch.object(sys, "path", list(sys.path)):
                 wheels.activate_in_job([folder])
                 self.assertEqual(__import__("early").VERSION, 2)
+
+
+class OpenFilesAreFlushed(unittest.TestCase):
+    def setUp(self) -> None:
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.path = os.path.join(folder.name, "out")
+        self.attachment = mock.Mock()
+
+    def buffered(self):
+        file = open(self.path, "w")
+        self.addCleanup(file.close)
+        file.write("row")
+        return file
+
+    def broken(self):
+        file = self.buffered()
+        file.flush = mock.Mock(side_effect=OSError("no space"))
+        self.addCleanup(delattr, file, "flush")
+        return file
+
+    def run_job(self, error=None) -> None:
+        with mock.patch.object(job, "_run_class", side_effect=error):
+            job._run({"job": "j", "jars": []}, {}, self.attachment, None)
+
+    def assert_flushed_and_reported(self) -> None:
+        self.assertEqual(os.path.getsize(self.path), 3)
+        self.attachment.entry.reportLeftFiles.assert_called_once_with()
+
+    def test_a_closed_gzip_file_is_skipped(self) -> None:
+        with gzip.open(self.path + ".gz", "wt") as closed:
+            closed.write("row")
+        self.buffered()
+        self.run_job()
+        self.assert_flushed_and_reported()
+
+    def test_a_failed_flush_fails_the_job(self) -> None:
+        self.broken(), self.buffered(), self.broken()
+        with self.assertRaisesRegex(OSError, "no space"):
+            self.run_job()
+        self.assert_flushed_and_reported()
+
+    def test_a_failed_job_keeps_its_error(self) -> None:
+        self.broken(), self.buffered()
+        with mock.patch("traceback.print_exc") as printed, self.assertRaises(KeyError):
+            self.run_job(KeyError("k"))
+        printed.assert_called_once_with()
+        self.assert_flushed_and_reported()
 
 
 class ProblemsShow(unittest.TestCase):

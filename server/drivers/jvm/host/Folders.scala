@@ -14,9 +14,9 @@ private[doyen] object Folders {
   def names(folder: Path): List[String] = entries(folder).map(_.getFileName.toString)
 
   /** Unlike a name, a path also leads to a file that the JVM's locale cannot spell. */
-  def entries(folder: Path): List[Path] = {
+  def entries(folder: Path, countMax: Int = Int.MaxValue): List[Path] = {
     val stream = Files.newDirectoryStream(folder)
-    try stream.asScala.toList
+    try stream.iterator.asScala.take(countMax).toList
     finally stream.close()
   }
 

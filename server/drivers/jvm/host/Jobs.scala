@@ -42,7 +42,7 @@ private[doyen] final class Job(val id: String, val mainClass: Option[String], ja
   /** The same, and adds the text to the warnings in an application's report. */
   @volatile var warn: String => Unit = (text: String) => report(text)
 
-  /** What appears in the context's working folder. Jobs that overlap cannot be told apart there. */
+  /** What is written in the context's working folder. Jobs that overlap cannot be told apart there. */
   @volatile var leftFiles = List.empty[LeftFiles]
 
   /** The resources of which its log says that their reader's job is in doubt. */
@@ -63,7 +63,7 @@ private[doyen] final class Job(val id: String, val mainClass: Option[String], ja
     segments.take(count).mkString("", ".", ".")
   }
 
-  /** Its code has returned. */
+  /** Its code has returned or thrown. */
   def reportLeftFiles(): Unit = leftFiles.foreach(_.report(warn, "this job, or one beside it, left"))
 
   /** @param stopper how to stop the stream, or `None` once it has ended */

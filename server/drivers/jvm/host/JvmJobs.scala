@@ -71,6 +71,7 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
       if (!shared.context.isStopped) {
         if (event != "finished" || isKilled.get) Jobs.cancel(shared.context, job.id, StreamsStopMs)
         if (isKilled.get) awaitSharedWork()
+        job.reportLeftFiles()
         application.foreach(_.end())
         Jobs.end(job)
         shared.caches.release()
@@ -100,7 +101,6 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
     private def outcome(): (String, Seq[(String, Any)]) =
       try {
         results.write(new AtomicReference[Any](prepare()()), request.text("result"))
-        job.reportLeftFiles()
         "finished" -> Nil
       } catch {
         case refusal: Refusal =>

@@ -17,7 +17,7 @@ import org.apache.spark.sql.doyen.TableCheck
  * @param find
  *   gives the paths within the folder
  */
-private[doyen] final class LeftFiles private (folder: Path, fate: String, find: () => List[String]) {
+private[doyen] final class LeftFiles private (folder: Path, fate: String, private val find: () => List[String]) {
   private val ShownMax = 10
 
   /** @param subject begins the sentence, which goes on with the files */
@@ -46,6 +46,12 @@ private[doyen] object LeftFiles {
   private val Ignored =
     """__pycache__|derby\.log|metastore_db|\..*\.crc|spark-\p{XDigit}{8}(-\p{XDigit}+){4}|\.doyen-.*""".r
 
+  /** How many entries a job's end searches within the older folders of a working folder. */
+  private val SearchedMax = 2000
+
+  /** Linux dates files by a clock that is up to one tick behind. */
+  private val TickMs = 10L
+
   def workingFolder: Path = Paths.get("").toAbsolutePath
 
   /** These entries of the folder, if they have a file. */
@@ -59,20 +65,47 @@ private[doyen] object LeftFiles {
     among(folder, fate, folder)(names.filterNot(before.get))
   }
 
+  /** The entries that the folder gets from now on, and the older ones that are written to. */
+  def changed(folder: Path, fate: String, except: Set[String]): LeftFiles = {
+    val (fresh, before) = (added(folder, fate, except), Try(entries(folder).map(nameOf).filterNot(except)))
+    val older = rewritten(folder, fate)(before.get)
+    new LeftFiles(folder, fate, () => fresh.find() ++ older.find())
+  }
+
+  /**
+   * Those of these entries that have a file which is written from now on. Every job pays for this
+   * search, so it has a bound. A folder beyond it counts if its own entries have changed.
+   */
+  def rewritten(folder: Path, fate: String)(names: => List[String]): LeftFiles = {
+    val since = System.currentTimeMillis - TickMs
+    def find(): List[String] = {
+      var room = SearchedMax
+      def hasWritten(path: Path, parentIsNew: Boolean): Boolean = unlessGone(false) {
+        if (!Folders.isFolder(path)) isWritten(path, since, parentIsNew)
+        else {
+          val isNew = isLater(path, "lastModifiedTime", since)
+          val inner = Folders.entries(path, room + 1)
+          val isCut = inner.size > room
+          room = (room - inner.size).max(0)
+          if (isCut) isNew else inner.filterNot(isIgnored).exists(hasWritten(_, isNew))
+        }
+      }
+      // As in `hasFile`, what cannot be searched may hold output.
+      names.filter { name =>
+        Try(!isDerby(folder.resolve(name)) && hasWritten(folder.resolve(name), false)).getOrElse(true)
+      }
+    }
+    new LeftFiles(folder, fate, () => find())
+  }
+
   /** The files that are written after `since`, at any depth of the entries that are watched. */
   def written(folder: Path, fate: String, since: Long = System.currentTimeMillis)(
       isWatched: String => Boolean): LeftFiles = {
-    def isLater(path: Path, time: String) =
-      Files.getAttribute(path, time, LinkOption.NOFOLLOW_LINKS).asInstanceOf[FileTime].toMillis > since
-    // An archive may date its files in the future, and a copy or a move may keep an old date.
     def below(path: Path, parentIsNew: Boolean): List[Path] = unlessGone(List.empty[Path]) {
       if (Folders.isFolder(path)) {
-        val isNew = isLater(path, "lastModifiedTime")
+        val isNew = isLater(path, "lastModifiedTime", since)
         entries(path).flatMap(below(_, isNew))
-      } else {
-        val isWritten = isLater(path, "unix:ctime") && (parentIsNew || isLater(path, "lastModifiedTime"))
-        if (isWritten && isFile(path)) List(path) else Nil
-      }
+      } else List(path).filter(isWritten(_, since, parentIsNew))
     }
     def all = entries(folder).filter(path => isWatched(nameOf(path))).flatMap(below(_, false))
     new LeftFiles(folder, fate, () => all.map(folder.relativize(_).toString))
@@ -83,9 +116,19 @@ private[doyen] object LeftFiles {
     written(folder, s"That folder is the archive $name, and is deleted $fate")(_ => true)
 
   private def entries(folder: Path): List[Path] =
-    unlessGone(List.empty[Path])(Folders.entries(folder)).filterNot { path =>
-      Ignored.pattern.matcher(nameOf(path)).matches
-    }
+    unlessGone(List.empty[Path])(Folders.entries(folder)).filterNot(isIgnored)
+
+  private def isIgnored(path: Path) = Ignored.pattern.matcher(nameOf(path)).matches
+
+  /** A database of any name. Derby writes to it by itself. */
+  private def isDerby(path: Path) = Seq("seg0", "service.properties").map(path.resolve).forall(Folders.exists)
+
+  /** An archive may date its files in the future, and a copy or a move may keep an old date. */
+  private def isWritten(path: Path, since: Long, parentIsNew: Boolean) =
+    isLater(path, "unix:ctime", since) && (parentIsNew || isLater(path, "lastModifiedTime", since)) && isFile(path)
+
+  private def isLater(path: Path, time: String, since: Long) =
+    Files.getAttribute(path, time, LinkOption.NOFOLLOW_LINKS).asInstanceOf[FileTime].toMillis > since
 
   private def nameOf(path: Path) = path.getFileName.toString
 

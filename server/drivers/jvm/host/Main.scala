@@ -7,8 +7,10 @@ import java.util.concurrent.atomic.AtomicBoolean
 
 import scala.collection.JavaConverters._
 import scala.collection.mutable
+import scala.util.Try
 import scala.util.control.NonFatal
 
+import org.apache.hadoop.fs.{Path => HadoopPath}
 import org.apache.spark.SparkContext
 import org.apache.spark.scheduler.{SparkListener, SparkListenerApplicationEnd}
 import org.apache.spark.sql.SparkSession
@@ -75,11 +77,22 @@ private[doyen] final class Shared(val channel: Channel, setup: Setup) {
   /** Unlike `session`, it makes none. */
   def existingSession: Option[SparkSession] = ownSession.orElse(SparkSession.getDefaultSession)
 
+  /** Each working folder with its entries that are no job's output. */
+  val notOutput: Map[Path, Set[String]] = {
+    val warehouse = context.getConf.getOption("spark.sql.warehouse.dir").flatMap { dir =>
+      Try(Paths.get(new HadoopPath(dir).toUri.getPath).toAbsolutePath.normalize).toOption
+    }
+    Set(work, LeftFiles.workingFolder).map { folder =>
+      // A placed JVM starts among the cluster manager's logs and the sidecar's files.
+      val ofPlace = if (folder == work) Nil else Try(Folders.names(folder)).getOrElse(Nil)
+      val ofTables = warehouse.filter(_.getParent == folder).map(_.getFileName.toString)
+      folder -> (LeftFiles.OfTables ++ ofTables ++ ofPlace)
+    }.toMap
+  }
+
   /** For work that has no folder of its own. */
   def watchWorkingFolders(job: Job): Unit =
-    job.leftFiles = Set(work, LeftFiles.workingFolder).toList.map {
-      LeftFiles.added(_, workFate, except = LeftFiles.OfTables)
-    }
+    job.leftFiles = notOutput.toList.map { case (folder, except) => LeftFiles.changed(folder, workFate, except) }
 
   /** Makes the calling thread one of the job's. */
   def join(job: String): Unit = {

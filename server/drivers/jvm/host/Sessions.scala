@@ -56,7 +56,7 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
     }
   }
 
-  /** The statement's code has returned. */
+  /** The statement's code has returned or thrown. */
   def reportLeftFiles(job: String): Unit = Jobs.find(job).foreach(_.reportLeftFiles())
 
   /** Makes the calling thread work for this statement. */

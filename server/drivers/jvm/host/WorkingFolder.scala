@@ -128,6 +128,12 @@ final class WorkingFolder private[host] (shared: Path, job: String) {
       WorkingFolder.synchronized(changed).filterNot(LeftFiles.OfTables)
     }
 
+  /** What is written in place, through its links. Another job may be the writer. */
+  private[host] def rewrittenFiles(fate: String, except: Set[String]): LeftFiles =
+    LeftFiles.rewritten(shared, fate) {
+      WorkingFolder.synchronized(borrowed.keys.toList.diff(changed)).filterNot(except)
+    }
+
   /** Where a displaced entry lies, until the next of its name is displaced. */
   private[host] def aside: Path = shared.resolve(Displaced)
 

@@ -16,7 +16,7 @@ import sys
 import threading
 import traceback
 from collections import abc
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 
 from sparkjobserver import errors, packages, script_site, shipping, wheels
@@ -79,7 +79,7 @@ def main(request):
 
 
 def _run(task, request, attachment, events):
-    entry, session = attachment.entry, attachment.session
+    entry = attachment.entry
     entry.join(task["job"])
     let_threads_join(attachment.gateway._gateway_client, lambda: entry.join(task["job"]))
     if task.get("application"):
@@ -94,6 +94,19 @@ def _run(task, request, attachment, events):
         entry.join(task["job"])
     if task.get("application"):
         return _run_application(task, attachment, events)
+    try:
+        _run_class(task, request, attachment, events)
+    except BaseException:
+        try:
+            _leave_files(entry)
+        except Exception:  # The job's own error is its result.
+            traceback.print_exc()
+        raise
+    _leave_files(entry)
+
+
+def _run_class(task, request, attachment, events):
+    entry, session = attachment.entry, attachment.session
     job = _load(task, attachment)
     data = _validate(job, session, _tree_of_file(task["config"]))
     events.send("running")
@@ -101,20 +114,36 @@ def _run(task, request, attachment, events):
     named = NamedDataFrames(entry, session)
     environment = JobEnvironment(task["job"], named, settings, int(task["attempt"]))
     _keep(job.run_job(session, environment, data), task)
-    _flush_open_files()
-    entry.reportLeftFiles()
+
+
+def _leave_files(entry) -> None:
+    try:
+        _flush_open_files()
+    finally:
+        entry.reportLeftFiles()
 
 
 def _flush_open_files() -> None:
     """The process ends without Python's clean-up, which would write their buffers."""
-    for file in gc.get_objects():
-        if type(file) in (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom):
-            try:
-                is_regular = file.writable() and stat.S_ISREG(os.fstat(file.fileno()).st_mode)
-            except (OSError, ValueError):  # It is closed, or has no descriptor.
-                continue
-            if is_regular:
-                file.flush()
+    kinds = (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom)
+    # It flushes the others too if one fails, and then raises.
+    with ExitStack() as flushes:
+        for file in gc.get_objects():
+            if type(file) in kinds and _writes_regular_file(file):
+                flushes.callback(_flush, file)
+
+
+def _writes_regular_file(file: io.IOBase) -> bool:
+    try:
+        return not file.closed and file.writable() and stat.S_ISREG(os.fstat(file.fileno()).st_mode)
+    except Exception:  # What it wraps has no descriptor, and may say so with any error.
+        return False
+
+
+def _flush(file: io.IOBase) -> None:
+    # One of the job's threads may have closed it meanwhile.
+    if not file.closed:
+        file.flush()
 
 
 def _run_application(task, attachment, events):

@@ -14,6 +14,7 @@ import select
 import signal
 import sys
 import threading
+import traceback
 import types
 import warnings
 from contextlib import suppress
@@ -100,6 +101,8 @@ class Session:
                 output = self._output(task, events)
                 if os.getpid() != process:
                     os._exit(0)  # The cell has forked.
+                if task["action"] != "complete":
+                    self._report_left_files()
                 events.send("done", ok=_keep(output, task))
                 line = lines.readline()
                 if not line:
@@ -130,13 +133,18 @@ class Session:
             if getattr(sys.stdin, "closed", False):
                 sys.stdin = io.StringIO()
             printed = "".join(stream.end() for stream in self._streams)
-        self._jvm.reportLeftFiles(self._job)
         if printed.rstrip() or not data:
             data["text/plain"] = printed.rstrip()
         output: dict[str, Any] = {"status": "ok", "data": data}
         if any(stream.was_cut for stream in self._streams):
             output["truncated"] = True
         return output
+
+    def _report_left_files(self) -> None:
+        try:
+            self._jvm.reportLeftFiles(self._job)
+        except Exception:  # The cell's own output or error is its result.
+            traceback.print_exc()
 
     def _interrupt(self, *_: object) -> None:
         if self._is_running:

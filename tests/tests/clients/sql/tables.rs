@@ -26,6 +26,12 @@ class Job:
         context.sql('create table of_job (a int) using parquet')
         Job.unclosed = open('of-job.txt', 'w')
         Job.unclosed.write('buffered')
+
+class Failing(Job):
+    def run_job(self, context, runtime, data):
+        Job.unclosed = open('of-job.txt', 'a')
+        Job.unclosed.write(' twice')
+        raise KeyError('its own')
 ";
 
 async fn sql(site: &Site, text: &str) -> Ended {
@@ -59,6 +65,12 @@ pub(super) async fn statements(site: &Site) {
         assert_eq!(ended.stderr.contains(IN_FOLDER), is_in_folder, "{ended:?}");
     }
     assert_eq!(sql(site, "describe managed").await.stderr, "");
+    let create = "create table if not exists outside (a int) using csv";
+    for text in [&format!("{create} location '{kept}'"), create] {
+        let ended = sql(site, text).await;
+        warns(&ended, IN_MEMORY);
+        assert!(!ended.stderr.contains(IN_FOLDER), "{ended:?}");
+    }
 }
 
 async fn doors(site: &Site) {
@@ -93,7 +105,16 @@ async fn doors(site: &Site) {
     warns(&log, &format!("of_job {IN_MEMORY}"));
     let (_, place) = log.ok().split_once("left of-job.txt in ").unwrap();
     let file = Path::new(place.split_once(" on ").unwrap().0).join("of-job.txt");
-    assert_eq!(std::fs::read_to_string(file).unwrap(), "buffered");
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "buffered");
+    let job = site
+        .api
+        .start_job("sql", "job", "job.Failing", &json!({}))
+        .await;
+    let failed = site.api.wait_job(&job.unwrap(), "ERROR", SPARK_SOON).await;
+    let error = failed.unwrap()["result"].to_string();
+    assert!(error.contains("its own"), "{error}");
+    warns(&latest_log().await, "left of-job.txt in ");
+    assert_eq!(std::fs::read_to_string(file).unwrap(), "buffered twice");
     let attached = json!({"conf": {"doyen.context": "sql"}});
     let session = Session::create(&site.api, &attached).await.unwrap();
     session.wait_for("idle").await.unwrap();
@@ -113,6 +134,16 @@ async fn doors(site: &Site) {
     ] {
         session.run(kind, code).await.unwrap();
         warns(&latest_log().await, &format!("left of-{kind} in "));
+    }
+    for code in [
+        "spark.range(1).write.csv('days/day=1')",
+        "spark.range(1).write.csv('days/day=2')",
+        "open('days/day=1/_SUCCESS', 'w').write('again'); 1 / 0",
+    ] {
+        // Neither the table nor what earlier cells have left is named.
+        let code = format!("spark.sql('insert into of_sql values (1)'); {code}");
+        session.run("pyspark", &code).await.unwrap();
+        warns(&latest_log().await, "left days in ");
     }
     session.delete().await.unwrap();
 }
