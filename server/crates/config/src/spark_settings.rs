@@ -152,7 +152,20 @@ fn is_secret_argument(argument: &str) -> bool {
     let is_option = argument
         .strip_prefix("--")
         .is_some_and(|name| name.chars().all(is_in_name));
-    !is_option && mentions_secret(argument)
+    !is_option && (mentions_secret(argument) || may_hold_login(argument))
+}
+
+/// As `user:password@`, whatever characters the password has, or the signature of a URL.
+fn may_hold_login(text: &str) -> bool {
+    let text = text.replace("\\/", "/");
+    let has_login = |part: &str| {
+        part.rsplit_once('@')
+            .is_some_and(|(login, _)| login.contains(':'))
+    };
+    let is_signed = ["?sig=", "&sig=", "Signature="]
+        .iter()
+        .any(|name| text.contains(name));
+    is_signed || text.split("://").any(has_login)
 }
 
 /// Whether the next argument is the value of a secret, as after `--password`, `{"token":` or `Bearer`.
@@ -177,7 +190,7 @@ fn mentions_secret(text: &str) -> bool {
             || word.ends_with("Pwd")
     };
     let mut words = text.split(|c: char| !c.is_ascii_alphanumeric());
-    is_secret(text) || words.any(is_name)
+    is_secret(text) || text.contains("PRIVATE KEY") || words.any(is_name)
 }
 
 /// Whether a text mentions a secret and goes on, in any syntax: JSON, YAML, a header or a command
@@ -301,6 +314,11 @@ mod tests {
             "-Ddb.pass=x",
             "password,x",
             "secret/x",
+            "postgres://u:x/y@h/db",
+            r#"{"url":"postgres:\/\/u:x@h\/db"}"#,
+            "u:x@tcp(h:3306)/db",
+            "-----BEGIN PRIVATE KEY-----x",
+            "https://a.example/c?sv=1&sig=x",
         ] {
             let shown = shown(&["--config", argument]);
             assert_eq!(shown, "--config *", "{argument}");
@@ -321,6 +339,10 @@ mod tests {
             ("--use-token --password x y", "--use-token * * y"),
             ("--password=x y", "* y"),
             ("/in/tokens /out", "* /out"),
+            (
+                "abfss://c@a.example/d ann@example.org",
+                "abfss://c@a.example/d ann@example.org",
+            ),
             ("--bypass 1 --key id", "--bypass 1 --key id"),
         ] {
             assert_eq!(shown(&Vec::from_iter(arguments.split(' '))), expected);
