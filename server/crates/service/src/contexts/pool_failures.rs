@@ -16,6 +16,8 @@ use doyen_support::text::cut;
 use std::collections::BTreeMap;
 
 const REASON_CHARS_MAX: usize = 400;
+/// The error of a driver that got SIGTERM, as from a server with `doyen.stop-drivers`.
+const TERMINATED: &str = "doyen.DriverTerminated";
 
 /// The last end of a spare of each name. A failure counts until a spare of that name is ready,
 /// even if the cleanup deletes its record before.
@@ -62,7 +64,7 @@ impl PoolFailures {
         for ended in read::<ContextRecord>(service, keys, "a context").await? {
             let end = LastEnd {
                 spare: ended.id,
-                failure: ended.error.as_ref().map(in_public_words),
+                failure: ended.error.as_ref().and_then(in_public_words),
             };
             self.0.insert(ended.name, end);
         }
@@ -89,15 +91,17 @@ impl PoolFailures {
     }
 }
 
-/// Anybody can read `/readyz`. A refusal holds no value of a setting, but another error may.
-fn in_public_words(error: &JobError) -> String {
-    match error.is_refusal_of_spare() {
-        true => format!(
+/// `None` if the spare was only stopped. Anybody can read `/readyz`: a refusal holds no value of a
+/// setting, but another error may.
+fn in_public_words(error: &JobError) -> Option<String> {
+    if error.is_refusal_of_spare() {
+        return Some(format!(
             "{} (after {REFUSALS_MAX} such refusals in a row, a spare is not started again)",
             cut(&error.message, REASON_CHARS_MAX)
-        ),
-        false => "a spare has failed, and its replacement is not ready".to_owned(),
+        ));
     }
+    let failed = "a spare has failed, and its replacement is not ready";
+    (error.error_class != TERMINATED).then(|| failed.to_owned())
 }
 
 async fn read<T: Record>(
@@ -112,4 +116,16 @@ async fn read<T: Record>(
     let found = service.read(Query::keys(keys.clone())).await?;
     let records = keys.iter().filter_map(|key| record(&found, key, what));
     Ok(records.map(|record| record.value).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stopped_spare_has_not_failed() {
+        let words = |class| in_public_words(&JobError::new(class, "hunter2"));
+        assert_eq!(words(TERMINATED), None);
+        assert!(!words("doyen.EngineFailed").unwrap().contains("hunter2"));
+    }
 }

@@ -108,8 +108,8 @@ causes! {
         "Find its context in the list of contexts, and check the driver's host.";
     PoolFailing: "pool-failing", Warning,
         "A pool lacks warm spares",
-        "GET /spares shows why. Correct that and reload the servers, or remove the pool. Work \
-         starts cold meanwhile.";
+        "GET /spares shows why. Correct that and reload or restart the servers, or remove the \
+         pool. Work starts cold meanwhile.";
     HostDrained: "host-drained", Info,
         "A server is drained",
         "Run `doyen drain SERVER --undo` when the maintenance is over.";
