@@ -32,6 +32,12 @@ with open('state.txt', 'a') as file: file.write('more')
 sc.range(1).map(lambda _: __import__('unsent')).count()
 ";
 const TOOL: &str = "with open(__file__.replace('tool.py', 'beside-module'), 'w') as file: pass";
+/// An earlier run's changes of the archive must not show.
+const LISTS: &str = "import os
+from pyspark import SparkContext, SparkFiles
+SparkContext()
+print('unpacked', os.listdir(SparkFiles.get('packed')))
+";
 const APPENDS: &str = "with open('out.csv', 'a') as file: file.write('row')";
 const RAISES: &str = "import threading, time
 threading.Thread(target=time.sleep, args=(3600,), name='sleeper').start()
@@ -81,6 +87,12 @@ pub async fn check_left_files(api: &Api, context: Option<&str>) -> Result<()> {
     }
     assert!(left.is_empty(), "{}", ended.log);
     if context.is_some() {
+        let lists = json!({
+            "file": upload(api, "lists.py", LISTS).await?,
+            "archives": application["archives"],
+            "context": context,
+        });
+        run(api, &lists).await?.has(0, &["unpacked ['tool.py']"]);
         let appends =
             json!({"file": upload(api, "appends.py", APPENDS).await?, "context": context});
         for who in ["the application", "this job, or one beside it,"] {

@@ -84,8 +84,8 @@ private[doyen] final class ShippedFiles(context: SparkContext, work: Path) {
       finally Files.delete(archive.toPath)
     } else {
       val known = shipped.collectFirst {
-        case (target, Shipped(copy, `fileName`, `kind`, time))
-            if (kind == Archive || modified(target) == time) && hasSameBytes(source, copy) =>
+        case (target, Shipped(copy, `fileName`, `kind`, state))
+            if hasSameBytes(source, copy) && stateOf(target, kind) == state =>
           target
       }
       known.getOrElse {
@@ -102,12 +102,15 @@ private[doyen] final class ShippedFiles(context: SparkContext, work: Path) {
         }
         // A local executor has the driver's folder, and would unpack an archive over itself.
         if (context.isLocal) RunInternals.forget(context, Set(target))
-        shipped(target) = Shipped(copy, fileName, kind, modified(target))
+        shipped(target) = Shipped(copy, fileName, kind, stateOf(target, kind))
         target
       }
     }
 
-  private def modified(target: String) = Files.getLastModifiedTime(FileLayout.root.resolve(target))
+  private def stateOf(target: String, kind: Kind): AnyRef = {
+    val fetched = FileLayout.root.resolve(target)
+    if (kind == Archive) LeftFiles.fingerprint(fetched) else Files.getLastModifiedTime(fetched)
+  }
 
   private def pack(folder: File, archive: File): File = {
     val tar = new ProcessBuilder("tar", "-czhf", archive.getPath, ".").directory(folder)
@@ -123,8 +126,8 @@ private[doyen] object ShippedFiles {
   case object Plain extends Kind
   case object Archive extends Kind
 
-  /** @param time when the fetched copy was written; a run may change that copy */
-  private final case class Shipped(source: File, fileName: String, kind: Kind, time: AnyRef)
+  /** @param state that of the fetched copy when it was new; a run may change that copy */
+  private final case class Shipped(source: File, fileName: String, kind: Kind, state: AnyRef)
 
   /** Whether it is a link to a file that an application has shipped. */
   def isLink(path: Path): Boolean =
