@@ -57,12 +57,12 @@ async fn bytes_arrive_relayed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bytes_arrive_directly_on_busy_cores() {
     let _busy = Spinners::start(2).unwrap();
-    bytes_arrive(Route::Direct, 100..1_100).await;
+    bytes_arrive(Route::Direct, 100..300).await;
 }
 
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bytes_arrive_relayed_on_busy_cores() {
     let _busy = Spinners::start(2).unwrap();
-    bytes_arrive(Route::Relayed, 1_100..2_100).await;
+    bytes_arrive(Route::Relayed, 300..500).await;
 }

@@ -87,10 +87,14 @@ async fn doors(site: &Site) {
             &format!("of_application {IN_MEMORY}"),
         );
     }
+    jobs_and_cells(site).await;
+}
+
+async fn jobs_and_cells(site: &Site) {
     let latest_log = async || {
         let jobs = site.api.get("/jobs?limit=1").await.unwrap().json();
-        user.run_with("logs", &[jobs[0]["jobId"].as_str().unwrap()])
-            .await
+        let job = jobs[0]["jobId"].as_str().unwrap();
+        site.user.run_with("logs", &[job]).await
     };
     site.api.upload("job", "text/x-python", JOB).await.unwrap();
     let job = site
