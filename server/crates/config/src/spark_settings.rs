@@ -160,7 +160,7 @@ fn may_hold_login(text: &str) -> bool {
     let text = text.replace("\\/", "/");
     let has_login = |part: &str| {
         part.rsplit_once('@')
-            .is_some_and(|(login, _)| login.contains(':'))
+            .is_some_and(|(login, _)| login.contains(':') && !login.ends_with(':'))
     };
     let is_signed = ["?sig=", "&sig=", "Signature="]
         .iter()
