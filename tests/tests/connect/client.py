@@ -92,6 +92,7 @@ def a_loss_is_refused_until_allowed() -> None:
 
 
 def a_source_without_files_is_not_refused() -> None:
+    """The database is in the driver's memory, so the master must be local."""
     spark, url = connect("alice"), "jdbc:derby:memory:remote;create=true"
     writer = spark.range(2).write.format("jdbc").options(url=url, dbtable="saved").mode("append")
     for name in ["dataset.table", "project:dataset.table"]:
@@ -191,13 +192,13 @@ def main() -> None:
     udfs_get_their_own_artifacts()
     only_a_server_reaches_the_driver(alice)
     a_loss_is_refused_until_allowed()
-    a_source_without_files_is_not_refused()
     a_cache_belongs_to_its_session(alice)
     pause("job")
     if "failover" in sys.argv:
         large = "x" * 3_000_000
         fails(lambda: alice.sql(f"select '{large}'"), "above the limit of 2097152")
         a_table_in_a_safe_place_is_not_refused()
+        a_source_without_files_is_not_refused()
         a_stream_calls_back(alice)
         each_row_arrives_once(alice)
         a_restart_ends_the_session()
