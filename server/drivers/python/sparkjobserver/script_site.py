@@ -38,9 +38,18 @@ def watch_failure(folder: str, grace_ms: int | None) -> None:
     plain = sys.excepthook
 
     def hook(*arguments: object) -> None:
+        import contextlib
+        import io
         import threading
 
-        plain(*arguments)  # type: ignore[arg-type]
+        if plain is sys.__excepthook__ and sys.stderr is sys.__stderr__ and sys.stderr is not None:
+            # Python prints a traceback in many writes, between which the JVM's log would land.
+            with contextlib.redirect_stderr(io.StringIO()) as traceback:
+                plain(*arguments)  # type: ignore[arg-type]
+            with contextlib.suppress(OSError, ValueError):  # The script has closed it.
+                print(traceback.getvalue(), end="", file=sys.stderr, flush=True)
+        else:
+            plain(*arguments)  # type: ignore[arg-type]
         # Libraries also call the hook for exceptions that the script survives.
         caller = sys._getframe().f_back
         if caller is None or caller.f_globals.get("__name__") == "sparkjobserver.application":

@@ -206,7 +206,7 @@ fn raised(traceback: &str) -> Option<String> {
         .flatten();
     let is_quoted = |line: &str| {
         of_task.is_some_and(|raised| {
-            line == raised || line.starts_with(' ') || line == "Driver stacktrace:"
+            line == raised || line.starts_with(' ') || line.starts_with("Driver stacktrace:")
         })
     };
     let doubt = match lines.all(|line| is_of_spark(line) || is_quoted(line)) {
@@ -269,6 +269,10 @@ mod tests {
                  Driver stacktrace:\nCaused by: PythonException: {of_task}doyen: it left a file\n"
             ),
             format!("{script}PythonException: it has raised: {of_task}{placed}"),
+            format!(
+                "{script}PythonException: it has raised: {of_task}27/01/04 06:20:28 INFO Executor: \
+                 Executor killed task 0.0, reason: {of_task}Driver stacktrace:)\n"
+            ),
             format!("{script}PythonException: \n  See the stack trace below.\n{of_task}"),
         ] {
             assert_eq!(cause(1, &output).unwrap().0, expected, "{output}");
