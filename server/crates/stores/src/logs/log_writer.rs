@@ -26,6 +26,9 @@ const SEGMENTS_MAX: usize = 2_000;
 /// A source that never runs dry still gets its record written after so many reads.
 const READS_PER_ROUND_MAX: usize = 48;
 const OBJECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// A job's end waits only briefly for its log, and an ended job without a record has an empty log.
+/// So the first record waits no longer than this for its segments.
+const FIRST_RECORD_WITHIN: Duration = Duration::from_millis(500);
 
 /// The writer of one log, for one attempt. It touches no store until there is output, or a batch.
 pub struct LogWriter {
@@ -113,7 +116,18 @@ impl LogWriter {
         if self.state == State::Superseded {
             return Ok(true);
         }
-        let dry = self.store_segments(next, close).await;
+        let mut dry = None;
+        if self.version == Some(None) {
+            let stored = timeout(FIRST_RECORD_WITHIN, self.store_segments(&mut next, close));
+            dry = stored.await.ok();
+            if dry.is_none() {
+                self.write_record(false).await?;
+            }
+        }
+        let dry = match dry {
+            Some(dry) => dry,
+            None => self.store_segments(next, close).await,
+        };
         // Also without the binary store, readers get the beginning and learn that there is more.
         self.write_record(close && matches!(dry, Ok(true))).await?;
         dry

@@ -8,6 +8,7 @@ use super::*;
 use doyen_core::identity::{ClusterId, JobId};
 use doyen_core::records::context::IntentNumber;
 use doyen_runtime::store::memory::{MemoryBinaries, MemoryStore};
+use doyen_runtime::store::{BinaryError, Content};
 use futures_util::StreamExt;
 use std::time::Duration;
 
@@ -45,6 +46,45 @@ async fn stored(stores: &SharedStores) -> (LogRecord, Vec<u8>) {
     }
     bytes.extend(&log.tail);
     (log, bytes)
+}
+
+/// It takes a second for each object.
+struct SlowBinaries(MemoryBinaries);
+
+#[async_trait::async_trait]
+impl BinaryDao for SlowBinaries {
+    async fn put(&self, name: &str, content: Content) -> Result<u64, BinaryError> {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        self.0.put(name, content).await
+    }
+
+    async fn get(&self, name: &str) -> Result<Content, BinaryError> {
+        self.0.get(name).await
+    }
+
+    async fn delete(&self, name: &str) -> Result<(), BinaryError> {
+        self.0.delete(name).await
+    }
+
+    async fn list(&self) -> Result<Vec<String>, BinaryError> {
+        self.0.list().await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_log_has_a_record_early() {
+    let (mut stores, _) = stores();
+    stores.binaries = Arc::new(SlowBinaries(MemoryBinaries::new()));
+    let output: Vec<u8> = (0..=250).cycle().take(3 * SEGMENT_BYTES + 5_000).collect();
+    let early = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        stored(&stores).await.0
+    };
+    let mut writer = writer(&stores, 1);
+    let (shipped, early) = tokio::join!(ship(&mut writer, &output, true), early);
+    assert!(shipped.unwrap() && !early.closed);
+    let (log, bytes) = stored(&stores).await;
+    assert!(log.closed && bytes == output);
 }
 
 #[tokio::test]
