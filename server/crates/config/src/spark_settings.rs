@@ -117,7 +117,9 @@ pub fn masked(path: &str, value: &Value) -> Value {
         }
         Value::Array(items) => {
             let item = |(index, item): (usize, &Value)| {
-                let before = items[..index].last().and_then(Value::as_str);
+                // As in `password = x`.
+                let mut before = items[..index].iter().rev().take(2).map(Value::as_str);
+                let before = before.find(|it| !matches!(it, Some("=" | ":"))).flatten();
                 let is_hidden = before.is_some_and(announces_secret)
                     || item.as_str().is_some_and(is_secret_argument);
                 match is_hidden {
@@ -162,7 +164,7 @@ fn may_hold_login(text: &str) -> bool {
         part.rsplit_once('@')
             .is_some_and(|(login, _)| login.contains(':') && !login.ends_with(':'))
     };
-    let is_signed = ["?sig=", "&sig=", "Signature="]
+    let is_signed = ["?sig=", "&sig=", ";sig=", "u0026sig=", "Signature="]
         .iter()
         .any(|name| text.contains(name));
     is_signed || text.split("://").any(has_login)
@@ -173,8 +175,9 @@ fn announces_secret(argument: &str) -> bool {
     let name = argument.trim_end_matches(['=', ':', ' ']);
     let is_option = name.starts_with('-') && !name.contains('=');
     let awaits_value = name.len() < argument.len();
-    let is_name = is_option || awaits_value || name.chars().all(is_in_name);
-    is_name && mentions_secret(name) || ["Bearer", "Basic"].contains(&name)
+    let is_name =
+        is_option || awaits_value || name.trim_matches(['{', '"']).chars().all(is_in_name);
+    is_name && mentions_secret(name) || name.ends_with("Bearer") || name == "Basic"
 }
 
 fn is_in_name(c: char) -> bool {
@@ -314,6 +317,7 @@ mod tests {
             "-Ddb.pass=x",
             "password,x",
             "secret/x",
+            "https://a.example/c?sv=1&amp;sig=x",
             "postgres://u:x/y@h/db",
             r#"{"url":"postgres:\/\/u:x@h\/db"}"#,
             "u:x@tcp(h:3306)/db",
@@ -336,6 +340,9 @@ mod tests {
             ("-H Authorization: x y", "-H * * y"),
             ("-H Authorization: Bearer x y", "-H * * * y"),
             (r#"--config {"password": "x"} y"#, "--config * * y"),
+            ("-H Authorization:Bearer x y", "-H * * y"),
+            ("password = x y", "* * * y"),
+            (r#"{"password" : "x"} y"#, "* * * y"),
             ("--use-token --password x y", "--use-token * * y"),
             ("--password=x y", "* y"),
             ("/in/tokens /out", "* /out"),
