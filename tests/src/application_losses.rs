@@ -37,8 +37,26 @@ const LISTS: &str = "import os
 from pyspark import SparkContext, SparkFiles
 SparkContext()
 print('unpacked', os.listdir(SparkFiles.get('packed')))
+print('mode', oct(os.stat(SparkFiles.get('packed/tool.py')).st_mode))
+os.chmod(SparkFiles.get('packed/tool.py'), 0o751)
 ";
 const APPENDS: &str = "with open('out.csv', 'a') as file: file.write('row')";
+/// Its `gzip` ends by itself, and so do the helpers of Spark and of `multiprocessing`.
+const DETACHES: &str = "import multiprocessing.resource_tracker, os, subprocess
+from pyspark import SparkContext
+SparkContext().range(2).map(str).count()
+multiprocessing.resource_tracker.ensure_running()
+late = subprocess.Popen('cat; sleep 0.3; echo flushed', shell=True, stdin=subprocess.PIPE)
+subprocess.Popen(['sleep', '600'], start_new_session=True)
+";
+const KILLS_ITS_JVM: &str = "import os
+with open('half.csv', 'w') as file: file.write('row')
+os.kill(os.getppid(), 9)
+";
+const WRITES_INTO_CONTEXTS_ARCHIVE: &str = "from pyspark import SparkContext, SparkFiles
+SparkContext()
+with open(SparkFiles.get('common/result'), 'w') as file: file.write('row')
+";
 const RAISES: &str = "import threading, time
 threading.Thread(target=time.sleep, args=(3600,), name='sleeper').start()
 raise KeyError('k')
@@ -92,7 +110,11 @@ pub async fn check_left_files(api: &Api, context: Option<&str>) -> Result<()> {
             "archives": application["archives"],
             "context": context,
         });
-        run(api, &lists).await?.has(0, &["unpacked ['tool.py']"]);
+        for _ in 0..2 {
+            let ended = run(api, &lists).await?;
+            ended.has(0, &["unpacked ['tool.py']", "mode 0o"]);
+            assert!(!ended.log.contains("mode 0o100751"), "{}", ended.log);
+        }
         let appends =
             json!({"file": upload(api, "appends.py", APPENDS).await?, "context": context});
         for who in ["the application", "this job, or one beside it,"] {
@@ -100,6 +122,41 @@ pub async fn check_left_files(api: &Api, context: Option<&str>) -> Result<()> {
             ended.has(0, &[&format!("{who} left out.csv in ")]);
         }
     }
+    Ok(())
+}
+
+/// A script's children may finish their output, and it is warned of those that go on.
+///
+/// # Errors
+/// A request fails.
+///
+/// # Panics
+/// It is not.
+pub async fn check_background_processes(api: &Api, context: Option<&str>) -> Result<()> {
+    let file = upload(api, "detaches.py", DETACHES).await?;
+    let ended = run(api, &json!({"file": file, "context": context})).await?;
+    ended.has(0, &["flushed\n", "and were killed: sleep. Wait"]);
+    let warnings = ended.report["application"]["warnings"].to_string();
+    assert!(warnings.contains("were killed: sleep"), "{}", ended.report);
+    if context.is_none() {
+        let file = upload(api, "kills.py", KILLS_ITS_JVM).await?;
+        let ended = run(api, &json!({"file": file})).await?;
+        ended.has(137, &["left half.csv in /"]);
+    }
+    Ok(())
+}
+
+/// `context` has an archive with the alias `common`.
+///
+/// # Errors
+/// A request fails.
+///
+/// # Panics
+/// A script that writes into it is not warned.
+pub async fn check_archive_of_context(api: &Api, context: &str) -> Result<()> {
+    let file = upload(api, "into.py", WRITES_INTO_CONTEXTS_ARCHIVE).await?;
+    let ended = run(api, &json!({"file": file, "context": context})).await?;
+    ended.has(0, &["left common in /", "has the context's archives"]);
     Ok(())
 }
 

@@ -1,7 +1,9 @@
 //! No output is deleted, and no failure hangs, in silence.
 
 use super::{SHARED, Site};
-use doyen_tests::application_losses::{check_left_files, check_remaining_threads};
+use doyen_tests::application_losses::{
+    check_archive_of_context, check_background_processes, check_left_files, check_remaining_threads,
+};
 use doyen_tests::applications::{SOON, upload_jar};
 use doyen_tests::fixtures::create_spark_context;
 use doyen_tests::needs::Need;
@@ -10,9 +12,18 @@ use std::path::Path;
 async fn is_told(python: &Path, context: Option<&str>) {
     let site = Site::start(python, 1, "").await;
     let api = &site.api;
+    let folder = tempfile::tempdir().unwrap();
     if let Some(name) = context {
-        create_spark_context(api, name, &[], SOON).await.unwrap();
+        let archive = folder.path().join("common.zip");
+        let content = doyen_tests::wheel::zip(&[("a.txt".to_owned(), Vec::new())]);
+        std::fs::write(&archive, content.unwrap()).unwrap();
+        let archives = format!("{}#common", archive.display());
+        let settings = [("spark.archives", archives.as_str())];
+        let created = create_spark_context(api, name, &settings, SOON).await;
+        created.unwrap();
+        check_archive_of_context(api, name).await.unwrap();
     }
+    check_background_processes(api, context).await.unwrap();
     check_left_files(api, context).await.unwrap();
     let jar = upload_jar(api, &site.job_api).await.unwrap();
     for jar in [None, Some(jar.as_str())] {

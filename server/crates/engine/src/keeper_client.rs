@@ -1,11 +1,12 @@
 //! The driver's end of the pipe to its keeper.
 
 use super::attempt::{kill_in_own_session, kill_marked};
+use super::keeper::background::Background;
 use super::keeper::protocol::{ChildSpec, Command, Exit, LINE_BYTES_MAX, Report, Rung};
 use super::lock::DriverLock;
 use super::process_table;
 use super::{environment, held};
-use rustix::process::WaitIdOptions;
+use rustix::process::{Pid, Signal, WaitIdOptions, kill_process_group};
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -55,6 +56,7 @@ pub(super) struct Keeper {
     gone: watch::Receiver<Option<KeeperEnd>>,
     /// The attempt's mark.
     mark: Option<String>,
+    pid: u32,
 }
 
 /// What became of the attempt's processes when the keeper exited.
@@ -103,6 +105,7 @@ impl Keeper {
             .map_err(|e| {
                 doyen_support::errors::named(&e, "cannot start the keeper", &command.program)
             })?;
+        let pid = child.id().ok_or(io::ErrorKind::NotFound)?;
         let (read, write) = UnixStream::from_std(ours)?.into_split();
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let (tell_gone, gone) = watch::channel(None);
@@ -130,6 +133,7 @@ impl Keeper {
             routes,
             gone,
             mark,
+            pid,
         }))
     }
 
@@ -164,10 +168,35 @@ impl Keeper {
         });
     }
 
-    /// Kills what carries this mark and has lost its parent.
-    pub(super) async fn kill_orphans(&self, child: String) {
+    /// What the leader of this group has started, which is not the keeper's own child.
+    pub(super) const fn background(&self, group: i32, mark: String) -> Background {
+        let keeper = self.pid;
+        Background {
+            keeper,
+            group,
+            mark,
+        }
+    }
+
+    /// Ends it, after that process. If the process has finished, so may the others: returns a warning
+    /// of those that have not.
+    pub(super) async fn end_background(
+        &self,
+        background: Background,
+        has_finished: bool,
+    ) -> Option<String> {
+        let mut warning = None;
+        if has_finished {
+            warning = background.wait().await;
+            if let Some(group) = Pid::from_raw(background.group) {
+                // Mostly it is empty.
+                let _ = kill_process_group(group, Signal::KILL);
+            }
+        }
+        let child = background.mark;
         let rung = Rung::Kill;
         self.send(Command::Signal { child, rung }).await;
+        warning
     }
 
     /// Returns when the keeper and everything that it started are gone.
@@ -209,8 +238,8 @@ impl ChildHandle {
         self.keeper.send(Command::Write { child, text }).await;
     }
 
-    pub(super) fn keeper(&self) -> &Keeper {
-        &self.keeper
+    pub(super) fn keeper(&self) -> Arc<Keeper> {
+        Arc::clone(&self.keeper)
     }
 
     pub(super) async fn signal(&self, rung: Rung) {

@@ -25,10 +25,13 @@ const KERNEL_THREAD: u64 = 0x0020_0000;
 /// The machine's id and its host name: clones of one image may share the first.
 #[must_use]
 pub fn host_id() -> String {
-    let read = |file| fs::read_to_string(file).unwrap_or_default();
-    let machine = read("/etc/machine-id");
-    let name = read("/proc/sys/kernel/hostname");
-    format!("{}/{}", machine.trim(), name.trim())
+    let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    format!("{}/{}", machine.trim(), host_name())
+}
+
+pub(super) fn host_name() -> String {
+    let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    name.trim().to_owned()
 }
 
 /// Which boot of the machine this is; empty when the kernel does not say.
@@ -158,7 +161,7 @@ pub(super) fn has_child(options: WaitIdOptions) -> bool {
 }
 
 /// `None` if the process is gone, or the kernel was built without `CONFIG_PROC_CHILDREN`.
-fn children_of(parent: u32) -> Option<BTreeSet<u32>> {
+pub(super) fn children_of(parent: u32) -> Option<BTreeSet<u32>> {
     let mut found = BTreeSet::new();
     for thread in fs::read_dir(format!("/proc/{parent}/task")).ok()? {
         let children = fs::read_to_string(thread.ok()?.path().join("children")).ok()?;

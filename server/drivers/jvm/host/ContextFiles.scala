@@ -40,6 +40,15 @@ private[doyen] object ContextFiles {
       path <- uri.getPath :: Option(uri.getFragment).toList
     } yield new File(path).getName
 
+  /** What is written from now on into the context's unpacked archives. */
+  def leftInArchives(conf: SparkConf): List[LeftFiles] = {
+    val names = SparkSettings.list(conf, Archives).toList.map(SessionInternals.uriOf).map { uri =>
+      new File(Option(uri.getFragment).getOrElse(uri.getPath)).getName
+    }
+    val fate = "That folder has the context's archives, and is deleted when the context ends"
+    if (names.isEmpty) Nil else List(LeftFiles.rewritten(FileLayout.root, fate)(names))
+  }
+
   /**
    * Links files and unpacked archives into the working folders of Python and of this JVM, whose
    * tasks under a `local` master start there. Spark does that only for executors.

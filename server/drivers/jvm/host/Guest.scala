@@ -81,7 +81,8 @@ final class Guest private[host] (
     addFiles()
     val files = scope.targets.map { case (name, target) => name -> FileLayout.root.resolve(target) }
     folder.foreach(_.open(files.toMap))
-    job.leftFiles = folder.map(_.rewrittenFiles(shared.workFate, shared.notOutput(shared.work))).toList
+    job.leftFiles = folder.map(_.rewrittenFiles(shared.workFate, shared.notOutput(shared.work))).toList ++
+      shared.leftInArchives()
     folder.fold(shared.watchWorkingFolders(job))(own => watch(own.leftFiles(shared.workFate)))
   }
 

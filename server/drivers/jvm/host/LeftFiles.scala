@@ -115,10 +115,10 @@ private[doyen] object LeftFiles {
   def inArchive(folder: Path, name: String, fate: String): LeftFiles =
     written(folder, s"That folder is the archive $name, and is deleted $fate")(_ => true)
 
-  /** Changes when a file at any depth is written, added or removed. */
+  /** Changes when a file at any depth is written, added, removed, or gets another mode. */
   def fingerprint(path: Path): Integer = unlessGone[Integer](0) {
     if (Folders.isFolder(path)) entries(path).map(entry => nameOf(entry) -> fingerprint(entry)).toMap.hashCode
-    else Files.getLastModifiedTime(path, LinkOption.NOFOLLOW_LINKS).hashCode
+    else Files.getAttribute(path, "unix:ctime", LinkOption.NOFOLLOW_LINKS).hashCode
   }
 
   private def entries(folder: Path): List[Path] =

@@ -90,9 +90,14 @@ private[doyen] final class Shared(val channel: Channel, setup: Setup) {
     }.toMap
   }
 
+  private val ownConf = context.getConf
+
   /** For work that has no folder of its own. */
   def watchWorkingFolders(job: Job): Unit =
-    job.leftFiles = notOutput.toList.map { case (folder, except) => LeftFiles.changed(folder, workFate, except) }
+    job.leftFiles = notOutput.toList.map { case (folder, except) => LeftFiles.changed(folder, workFate, except) } ++
+      leftInArchives()
+
+  def leftInArchives(): List[LeftFiles] = ContextFiles.leftInArchives(ownConf)
 
   /** Makes the calling thread one of the job's. */
   def join(job: String): Unit = {

@@ -85,7 +85,7 @@ private[doyen] final class ShippedFiles(context: SparkContext, work: Path) {
     } else {
       val known = shipped.collectFirst {
         case (target, Shipped(copy, `fileName`, `kind`, state))
-            if hasSameBytes(source, copy) && stateOf(target, kind) == state =>
+            if hasSameBytes(source, copy) && stateOf(target) == state =>
           target
       }
       known.getOrElse {
@@ -102,15 +102,12 @@ private[doyen] final class ShippedFiles(context: SparkContext, work: Path) {
         }
         // A local executor has the driver's folder, and would unpack an archive over itself.
         if (context.isLocal) RunInternals.forget(context, Set(target))
-        shipped(target) = Shipped(copy, fileName, kind, stateOf(target, kind))
+        shipped(target) = Shipped(copy, fileName, kind, stateOf(target))
         target
       }
     }
 
-  private def stateOf(target: String, kind: Kind): AnyRef = {
-    val fetched = FileLayout.root.resolve(target)
-    if (kind == Archive) LeftFiles.fingerprint(fetched) else Files.getLastModifiedTime(fetched)
-  }
+  private def stateOf(target: String): AnyRef = LeftFiles.fingerprint(FileLayout.root.resolve(target))
 
   private def pack(folder: File, archive: File): File = {
     val tar = new ProcessBuilder("tar", "-czhf", archive.getPath, ".").directory(folder)

@@ -121,8 +121,10 @@ def _reap(processes: dict[int, int], events: Events) -> None:
         ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
         if ended is None:
             return
-        with suppress(OSError):
-            os.killpg(ended.si_pid, signal.SIGKILL)
+        # After a normal exit the driver gives the rest of the group a moment, and then kills it.
+        if ended.si_code != os.CLD_EXITED:
+            with suppress(OSError):
+                os.killpg(ended.si_pid, signal.SIGKILL)
         os.waitpid(ended.si_pid, 0)
         if ended.si_pid in processes:
             how = "code" if ended.si_code == os.CLD_EXITED else "signal"

@@ -35,6 +35,27 @@ async fn a_job_gets_its_class_and_configuration_and_answers_on_descriptor_three(
     trial.stop().await;
 }
 
+#[tokio::test]
+async fn a_job_is_told_what_it_leaves_behind() {
+    let trial = ready(PROCESS).await;
+    let log_of = async |job: &str, body: &str| {
+        trial.submit(job, script(body), "main", "{}").await;
+        assert_eq!(trial.next().await, running(job));
+        assert_eq!(trial.next().await, finished(job, "null"));
+        std::fs::read_to_string(trial.folder.jobs().join(format!("{job}.log"))).unwrap()
+    };
+    let log = log_of("a", "(sleep 0.2; echo late) & mkdir empty").await;
+    assert_eq!(log, "late\n");
+    let body = "mkdir out; echo 1 >out/part; sleep 600 & setsid tail -f /dev/null &";
+    let log = log_of("b", body).await;
+    for text in ["and were killed: ", "sleep", "tail", "left out in /"] {
+        assert!(log.contains(text), "{text} in {log}");
+    }
+    assert_eq!(log_of("c", "cat out/part").await, "1\n");
+    trial.stop().await;
+    trial.expect_nothing_left().await;
+}
+
 /// Who prunes logs sees by it that the job runs.
 #[tokio::test]
 async fn a_large_configuration_lies_beside_the_log_while_the_job_runs() {

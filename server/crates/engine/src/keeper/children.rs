@@ -1,5 +1,7 @@
 //! The children of a keeper, from their start to the report of their end.
 
+use super::background::Background;
+use super::left_files::LeftFiles;
 use super::log::{BoundedLog, pipes_beside};
 use super::protocol::{
     ANSWER_FD, ANSWER_LOST, AnswerChannel, ChildInput, ChildOutput, ChildSpec, Command, Exit,
@@ -11,6 +13,7 @@ use crate::environment::CHILD;
 use crate::process_table::{own_descendants, variable_of};
 use anyhow::{Context, anyhow};
 use command_fds::{CommandFdExt, FdMapping};
+use doyen_stores::logs::log::note;
 use doyen_stores::logs::streams::Stream;
 use doyen_support::errors::reworded;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process_group, wait};
@@ -41,8 +44,40 @@ pub(super) struct Children {
 struct Child {
     name: String,
     input: Option<mpsc::Sender<String>>,
-    log: Option<Reader<String>>,
+    log: Option<Reader<BoundedLog>>,
     answer: Option<Reader<u64>>,
+    role: Role,
+    /// Whether the driver has told it to end.
+    is_signalled: bool,
+}
+
+/// What a child's user is told of, at its end.
+enum Role {
+    /// An engine or a tool.
+    Other,
+    /// The executable of a job.
+    Executable(LeftFiles),
+    /// The JVM of an application. It reports its files itself, unless it is killed.
+    Application(LeftFiles),
+}
+
+impl Role {
+    fn of(spec: &ChildSpec) -> Self {
+        let files = || LeftFiles::watch(spec.directory.clone());
+        match (spec.output, &spec.answer) {
+            (ChildOutput::Pipes, _) => Self::Application(files()),
+            (_, AnswerChannel::File { .. }) => Self::Executable(files()),
+            _ => Self::Other,
+        }
+    }
+
+    fn left_files(&self, status: WaitStatus) -> Option<String> {
+        match self {
+            Self::Executable(files) => files.warning(),
+            Self::Application(files) if status.signaled() => files.warning(),
+            Self::Application(_) | Self::Other => None,
+        }
+    }
 }
 
 impl Children {
@@ -74,6 +109,7 @@ impl Children {
             }
             Command::Signal { child, rung } => {
                 if let Some((pid, child)) = self.named(&child) {
+                    child.is_signalled = true;
                     match rung {
                         Rung::Terminate => signal_group(pid, Signal::TERM),
                         Rung::TerminateAlone => {
@@ -145,6 +181,7 @@ impl Children {
     }
 
     fn spawn(&self, spec: ChildSpec) -> anyhow::Result<(i32, Child)> {
+        let role = Role::of(&spec);
         let mut command = std::process::Command::new(&spec.program);
         command
             .args(&spec.arguments)
@@ -187,6 +224,8 @@ impl Children {
             input,
             log: output.map(|(pipe, log)| Reader::spawn(pipe, |it| streams::keep_log(it, log))),
             answer: self.keep_answers(spec.child, answers),
+            role,
+            is_signalled: false,
         };
         Ok((pid, child))
     }
@@ -211,22 +250,36 @@ impl Children {
         let Some(child) = self.by_pid.remove(&pid) else {
             return;
         };
-        if self.has_adopted() {
-            kill_leftovers(pid, &child.name);
-        } else {
-            signal_group(pid, Signal::KILL);
+        let has_adopted = self.has_adopted();
+        let has_finished = status.exited() && !child.is_signalled;
+        let is_job = !matches!(child.role, Role::Other);
+        let background = (has_adopted && has_finished && is_job).then(|| Background {
+            keeper: std::process::id(),
+            group: pid,
+            mark: child.name.clone(),
+        });
+        match background {
+            Some(_) => {}
+            None if has_adopted => kill_leftovers(pid, &child.name),
+            None => signal_group(pid, Signal::KILL),
         }
         drop(child.input);
         let reports = self.reports.clone();
         tokio::spawn(async move {
+            let mut warnings = Vec::new();
+            if let Some(background) = background {
+                warnings.extend(background.wait().await);
+                kill_leftovers(pid, &child.name);
+            }
+            warnings.extend(child.role.left_files(status));
             // Answers first: a line must be reported before the end.
             let answer_bytes = match child.answer {
                 Some(answer) => answer.finish().await.unwrap_or(ANSWER_LOST),
                 None => 0,
             };
             let last_output = match child.log {
-                Some(log) => log.finish().await.unwrap_or_else(|error| error.to_string()),
-                None => String::new(),
+                Some(log) => close_log(log, &warnings).await,
+                None => warnings.join("\n"),
             };
             let exit = Exit {
                 code: status.exit_status(),
@@ -238,6 +291,19 @@ impl Children {
             let _ = reports.send(Report::Exited { child, exit }).await;
         });
     }
+}
+
+/// Returns the end of the child's own output.
+async fn close_log(reader: Reader<BoundedLog>, warnings: &[String]) -> String {
+    let mut log = match reader.finish().await {
+        Ok(log) => log,
+        Err(error) => return error.to_string(),
+    };
+    let last_output = log.last();
+    for warning in warnings {
+        log.write(&note(warning));
+    }
+    last_output
 }
 
 enum Answers {

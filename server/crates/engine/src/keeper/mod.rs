@@ -6,9 +6,11 @@
 //! descendant. It does the same, without a grace period, when the driver's lease expires (E7).
 //! It has no cgroup yet: descent and process groups are what it kills by.
 
+pub(super) mod background;
 mod children;
 mod ending;
 mod lease;
+mod left_files;
 pub(super) mod log;
 pub mod protocol;
 mod spawner;
@@ -123,5 +125,13 @@ async fn write_reports(mut write: OwnedWriteHalf, mut queue: mpsc::Receiver<Repo
         if write.write_all(line.as_bytes()).await.is_err() {
             return;
         }
+    }
+}
+
+/// The first names, and how many follow.
+fn listed(names: &[String], shown_max: usize) -> String {
+    match names.split_at_checked(shown_max) {
+        Some((shown, more @ [_, ..])) => format!("{} and {} more", shown.join(", "), more.len()),
+        _ => names.join(", "),
     }
 }

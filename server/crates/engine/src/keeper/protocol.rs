@@ -165,7 +165,8 @@ pub struct Exit {
     pub code: Option<i32>,
     /// The signal that ended it.
     pub signal: Option<i32>,
-    /// The end of its output, lossy UTF-8.
+    /// The end of its output, lossy UTF-8. With [`ChildOutput::Pipes`] the driver has the output, and
+    /// this has the keeper's warnings, one on each line.
     pub last_output: String,
     /// How many bytes it wrote on an answer channel that is a file.
     pub answer_bytes: u64,

@@ -52,15 +52,15 @@ pub(super) async fn feed(mut pipe: Sender, mut texts: mpsc::Receiver<String>) {
     }
 }
 
-/// Copies a child's output into its log. Returns the end of it.
-pub(super) async fn keep_log(mut output: Chunks, mut log: BoundedLog) -> String {
+/// Copies a child's output into its log.
+pub(super) async fn keep_log(mut output: Chunks, mut log: BoundedLog) -> BoundedLog {
     while let Some(chunk) = output.next().await {
         match chunk {
             Ok(bytes) => log.write(&bytes),
             Err(error) => log.write(&note(&format!("the rest cannot be read: {error}"))),
         }
     }
-    log.last()
+    log
 }
 
 /// Copies a child's answer into a file, up to `bytes_max`. Returns its whole length.

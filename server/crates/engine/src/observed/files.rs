@@ -127,8 +127,8 @@ impl ContextOutput {
         if let Some(file) = &mut file {
             let _ = file.seek(SeekFrom::End(0));
         }
-        let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let (host, pid) = (host.trim(), std::process::id());
+        let host = crate::process_table::host_name();
+        let pid = std::process::id();
         let first = format!("[doyen: the driver is process {pid} on host {host}]\n");
         Self {
             sources: vec![(Box::new(DriverOutput { path, file }), first.into_bytes())],

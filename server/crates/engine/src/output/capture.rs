@@ -139,6 +139,12 @@ impl Capture {
         }
     }
 
+    /// The same for a warning, which also goes into the job's report.
+    pub(crate) fn warn(&self, text: &str) {
+        self.flush();
+        self.sink.warn(text);
+    }
+
     /// Logs what is in the pipes now. Returns the end of the output as text.
     pub(crate) fn flush(&self) -> String {
         for pipe in &self.pipes {
@@ -240,17 +246,22 @@ impl Sink {
         self.queue.push(stream, bytes);
     }
 
+    fn note(&self, text: &str) {
+        self.write(Stream::Stderr, format!("doyen: {text}\n").as_bytes());
+    }
+
+    fn warn(&self, text: &str) {
+        self.queue.warn(text);
+        self.note(text);
+    }
+
     fn handle_events(&self, lines: &[u8]) {
-        let note = |text: &str| self.write(Stream::Stderr, format!("doyen: {text}\n").as_bytes());
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
             match serde_json::from_slice(line) {
-                Ok(Event::Note(text)) => note(&text),
-                Ok(Event::Warning(text)) => {
-                    self.queue.warn(&text);
-                    note(&text);
-                }
+                Ok(Event::Note(text)) => self.note(&text),
+                Ok(Event::Warning(text)) => self.warn(&text),
                 Ok(Event::Loss(loss)) => self.queue.lose(loss),
-                Err(_) => note("a warning of the application's JVM cannot be read"),
+                Err(_) => self.note("a warning of the application's JVM cannot be read"),
             }
         }
     }

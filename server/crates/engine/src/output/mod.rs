@@ -13,6 +13,7 @@ pub(crate) use capture::Capture;
 pub(crate) use queue::OutputQueue;
 
 use crate::keeper::log::BoundedLog;
+use doyen_stores::logs::log::note;
 use std::sync::Arc;
 
 /// Takes the output that reaches the driver by other ways than an application's pipes.
@@ -26,6 +27,13 @@ impl JobLog {
         match self {
             Self::File(log) => log.write(bytes),
             Self::Application(capture) => capture.note(bytes),
+        }
+    }
+
+    pub(crate) fn warn(&mut self, text: &str) {
+        match self {
+            Self::File(log) => log.write(&note(text)),
+            Self::Application(capture) => capture.warn(text),
         }
     }
 

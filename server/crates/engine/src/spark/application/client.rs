@@ -9,9 +9,9 @@ use super::{archives, outcome};
 use crate::base::EngineBase;
 use crate::environment::UI_ADDRESS;
 use crate::java_options::{java_property, kerberos_option, quoted};
-use crate::job::{JobChild, JobControl, JobEnd, JobFiles, unless_over};
-use crate::keeper::protocol::{ChildOutput, ChildSpec, Exit};
-use crate::keeper_client::ChildHandle;
+use crate::job::{JobChild, JobControl, JobEnd, JobFiles, JobProcess, unless_over};
+use crate::keeper::protocol::{ChildOutput, ChildSpec, Exit, Rung};
+use crate::keeper_client::{ChildEvent, ChildHandle};
 use crate::managers::spark_submit::{is_padded, properties_text};
 use crate::spark::adjustments::{self, append};
 use crate::spark::class_archive::Sharing;
@@ -66,6 +66,28 @@ enum Jvm {
     New(ChildHandle),
     /// There is none, and nothing has run.
     Cancelled,
+}
+
+/// A JVM whose application gets the keeper's warnings, however it ends.
+struct Submitted<'a> {
+    handle: ChildHandle,
+    files: &'a JobFiles,
+}
+
+impl JobProcess for Submitted<'_> {
+    async fn next(&mut self) -> Option<ChildEvent> {
+        let mut event = self.handle.next().await;
+        if let (Some(ChildEvent::Exited(exit)), Some(capture)) = (&mut event, &self.files.capture) {
+            for warning in std::mem::take(&mut exit.last_output).lines() {
+                capture.warn(warning);
+            }
+        }
+        event
+    }
+
+    async fn signal(&self, rung: Rung) {
+        self.handle.signal(rung).await;
+    }
 }
 
 impl Submitter {
@@ -182,7 +204,7 @@ impl Submitter {
                 Err(error) => return JobEnd::io("the application cannot be prepared", &error),
             };
             let mut child = JobChild {
-                handle,
+                handle: Submitted { handle, files },
                 control: JobControl {
                     grace: control.grace.map(|grace| grace + SPARK_STOPS_WITHIN),
                     ..control.clone()

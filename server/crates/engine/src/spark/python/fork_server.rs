@@ -40,7 +40,14 @@ pub(super) struct ForkServer {
 pub(super) struct Forked {
     pub(super) pid: i32,
     /// Closed without a value if the fork server dies, which kills the process.
-    pub(super) exit: oneshot::Receiver<Exit>,
+    pub(super) exit: oneshot::Receiver<Ended>,
+}
+
+/// The end of a forked process, and of all that it has started.
+#[derive(Default, PartialEq)]
+pub(super) struct Ended {
+    pub(super) exit: Exit,
+    pub(super) warning: Option<String>,
 }
 
 struct Request {
@@ -171,7 +178,7 @@ impl ForkServer {
 /// One request at a time: the keeper drops input that a child does not read.
 async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>) {
     let mut asked: Option<Request> = None;
-    let mut exits: BTreeMap<u64, oneshot::Sender<Exit>> = BTreeMap::new();
+    let mut exits: BTreeMap<u64, (i32, oneshot::Sender<Ended>)> = BTreeMap::new();
     loop {
         let line = tokio::select! {
             biased;
@@ -188,7 +195,7 @@ async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>) {
         match (serde_json::from_str(&line), asked.take()) {
             (Ok(Event::Forked { pid }), Some(request)) => {
                 let (report, exit) = oneshot::channel();
-                exits.insert(request.process, report);
+                exits.insert(request.process, (pid, report));
                 let _ = request.answer.send(Ok(Forked { pid, exit }));
             }
             (Ok(Event::NotForked { message }), Some(request)) => {
@@ -201,17 +208,19 @@ async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>) {
                     code,
                     signal,
                 }) = event
-                    && let Some(report) = exits.remove(&process)
+                    && let Some((pid, report)) = exits.remove(&process)
                 {
-                    let _ = report.send(Exit {
+                    let exit = Exit {
                         code,
                         signal,
                         ..Exit::default()
+                    };
+                    let keeper = child.keeper();
+                    let background = keeper.background(pid, super::process::mark(process));
+                    tokio::spawn(async move {
+                        let warning = keeper.end_background(background, code.is_some()).await;
+                        let _ = report.send(Ended { exit, warning });
                     });
-                    child
-                        .keeper()
-                        .kill_orphans(super::process::mark(process))
-                        .await;
                 }
             }
         }

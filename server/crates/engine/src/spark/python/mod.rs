@@ -202,8 +202,14 @@ async fn follow(
                     }
                 }
                 Ok(JobEvent::Refused { refusal }) => return JobEnd::Refused(refusal),
-                Ok(JobEvent::Failed { error }) => return JobEnd::Failed(error),
-                Ok(JobEvent::Finished) => return JobEnd::Returned,
+                Ok(JobEvent::Failed { error }) => {
+                    child.handle.wait_for_background().await;
+                    return JobEnd::Failed(error);
+                }
+                Ok(JobEvent::Finished) => {
+                    child.handle.wait_for_background().await;
+                    return JobEnd::Returned;
+                }
                 Ok(JobEvent::Output { .. } | JobEvent::Killed { .. }) | Err(_) => {
                     tracing::warn!("cannot read an event of a Python job");
                 }

@@ -1,8 +1,9 @@
 //! The process of one Python job. It is not the keeper's own child, so its pipes are named ones.
 
-use super::fork_server::{ForkServer, Forked, Launch};
+use super::fork_server::{Ended, ForkServer, Forked, Launch};
 use crate::environment::CHILD;
-use crate::job::{JobFiles, JobProcess};
+use crate::job::{JobFiles, JobProcess, exited};
+use crate::keeper::background::Background;
 use crate::keeper::protocol::{ANSWER_LINE_BYTES_MAX, Exit, Rung};
 use crate::keeper_client::ChildEvent;
 use crate::output::JobLog;
@@ -19,14 +20,19 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe::{OpenOptions, Receiver, Sender};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio_stream::StreamExt;
 
+/// Longer than the grace period of its background processes.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A process that attaches to the JVM and then waits for its job. Dropping it kills it.
 pub(super) struct PythonProcess {
     forked: Forked,
+    background: Background,
     state: State,
     pipes: Pipes,
     job: Option<(JobId, JobLog)>,
@@ -38,7 +44,7 @@ enum State {
         _events: KeepReading,
     },
     /// Its last events are passed on before its exit is.
-    Exited(Exit),
+    Exited(Ended),
     Gone,
 }
 
@@ -95,8 +101,10 @@ impl PythonProcess {
             context_config: &launch.settings,
             warning: server.warning.as_deref(),
         };
+        let forked = server.fork(&request).await.map_err(refuse)?;
         Ok(Self {
-            forked: server.fork(&request).await.map_err(refuse)?,
+            background: launch.keeper.background(forked.pid, mark(number)),
+            forked,
             state: State::Running {
                 _events: keep_reading,
             },
@@ -129,6 +137,13 @@ impl PythonProcess {
         Ok(())
     }
 
+    /// For a job that has reported its end, and whose process exits now.
+    pub(super) async fn wait_for_background(&mut self) {
+        if self.background.exists() {
+            let _ = tokio::time::timeout(EXIT_TIMEOUT, exited(self)).await;
+        }
+    }
+
     fn log(&mut self, bytes: &[u8]) {
         if let Some((_, log)) = &mut self.job {
             log.write(bytes);
@@ -154,14 +169,17 @@ impl PythonProcess {
 
     /// The event of its exit, once.
     fn report_exit(&mut self) -> Option<ChildEvent> {
-        let State::Exited(exit) = std::mem::replace(&mut self.state, State::Gone) else {
+        let State::Exited(ended) = std::mem::replace(&mut self.state, State::Gone) else {
             return None;
         };
         self.drain();
         let last_output = self.job.as_ref().map(|(_, log)| log.last());
+        if let (Some((_, log)), Some(warning)) = (&mut self.job, &ended.warning) {
+            log.warn(warning);
+        }
         Some(ChildEvent::Exited(Exit {
             last_output: last_output.unwrap_or_default(),
-            ..exit
+            ..ended.exit
         }))
     }
 

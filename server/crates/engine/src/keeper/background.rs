@@ -1,0 +1,74 @@
+//! The processes that a job leaves running. They are killed with it, so its user is told.
+//!
+//! Most end by themselves a moment later, when their input does: a `gzip` or `tee` behind a pipe,
+//! Spark's Python workers. These get the time to finish their output.
+
+use crate::environment::CHILD;
+use crate::process_table::{self, children_of, start_time_of, variable_of};
+use procfs::process::Process;
+use rustix::process::{Pid, test_kill_process_group};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+const GRACE: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const SHOWN_MAX: usize = 5;
+
+/// What a process that has ended had started. The keeper has adopted it.
+pub(crate) struct Background {
+    pub(crate) keeper: u32,
+    /// The process had led this group.
+    pub(crate) group: i32,
+    pub(crate) mark: String,
+}
+
+impl Background {
+    /// Whether there is any, also while the process itself still lives.
+    pub(crate) fn exists(&self) -> bool {
+        // In this order, since its end moves its children to the keeper.
+        children_of(self.group.unsigned_abs()).is_some_and(|children| !children.is_empty())
+            || !self.orphans().is_empty()
+    }
+
+    /// Waits for its end. If some of it still runs after [`GRACE`], returns the warning that it is killed.
+    pub(crate) async fn wait(&self) -> Option<String> {
+        let ended = timeout(GRACE, async {
+            // The end of one may bring its own children to the keeper.
+            while let Some((pid, _)) = self.orphans().pop() {
+                while start_time_of(pid).is_some() {
+                    sleep(POLL_INTERVAL).await;
+                }
+                sleep(POLL_INTERVAL).await;
+            }
+        });
+        ended.await.err()?;
+        // Arguments may hold secrets, so only programs are named.
+        let names: Vec<String> = self.orphans().into_iter().map(|(_, name)| name).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "these processes still ran {GRACE:?} after the job's end, and were killed: {}. Wait \
+                 for them before the job ends",
+                super::listed(&names, SHOWN_MAX)
+            )
+        })
+    }
+
+    /// The keeper's live children that belong to it, with the names of their programs.
+    fn orphans(&self) -> Vec<(u32, String)> {
+        let children = children_of(self.keeper).unwrap_or_else(|| {
+            // Without the kernel's list, the whole table is read only for a group that has members.
+            let group = Pid::from_raw(self.group).map(test_kill_process_group);
+            let table = matches!(group, Some(Ok(()))).then(process_table::all);
+            let table = table.into_iter().flatten();
+            let children = table.filter(|(_, entry)| entry.parent == self.keeper);
+            children.map(|(pid, _)| pid).collect()
+        });
+        let orphan = |pid: u32| {
+            let stat = Process::new(i32::try_from(pid).ok()?).ok()?.stat().ok()?;
+            let is_ours = stat.pgrp == self.group
+                || variable_of(pid, CHILD).is_some_and(|mark| mark == self.mark);
+            (is_ours && !matches!(stat.state, 'Z' | 'X')).then_some((pid, stat.comm))
+        };
+        children.into_iter().filter_map(orphan).collect()
+    }
+}
