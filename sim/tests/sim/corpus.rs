@@ -5,8 +5,8 @@ use doyen_sim::backend::direct::Direct;
 use doyen_sim::run::report::{Standing, standing};
 use doyen_sim::run::trial::trial;
 use doyen_sim::schedule::fairness;
-use doyen_sim::schedule::format::{read, rules_mismatch, write};
-use doyen_sim::schedule::model::{Expect, Schedule};
+use doyen_sim::schedule::format::{read, write};
+use doyen_sim::schedule::model::{self, Expect, Schedule};
 use std::collections::BTreeSet;
 use std::fs;
 
@@ -56,7 +56,8 @@ fn every_schedule_has_its_name_its_story_and_the_form_it_is_written_in() {
             text,
             "{stem} is not in canonical form"
         );
-        assert_eq!(rules_mismatch(&schedule), None, "{stem}");
+        // Each is run again under today's rules, so it may name older ones.
+        assert!(schedule.rules <= model::RULES, "{stem}");
         assert!(!schedule.story.is_empty(), "{stem} has no story");
         if let Expect::Waiting(reason) = &schedule.expect {
             assert!(!reason.is_empty(), "{stem}");
