@@ -582,6 +582,12 @@ mod catalogue {
         RollbackIgnored "rollback-ignored" ["store_damage"],
         /// A server that sees the store go back exits, and leaves the fences valid (F10).
         RollbackUnsealed "rollback-unsealed" ["store_damage"],
+        /// A starting server goes on although the store has lost commits (F12).
+        LossIgnored "loss-ignored" ["store_damage"],
+        /// No server takes over a repair whose server has died (F12).
+        RepairAbandoned "repair-abandoned" ["store_damage"],
+        /// A context that a repair starts again does not wait for its old lease (F11).
+        OldLeaseIgnored "old-lease-ignored" ["store_damage"],
         /// Drivers are launched on a drained server (E20).
         PlacesOnDrained "places-on-drained" ["drained_servers"],
         /// A move does not wait for running jobs (E20).

@@ -147,6 +147,14 @@ groups:
           summary: "Every available server of {{ $labels.job }} is drained or broken, so no context can start."
           description: "Undo a drain, fix a host, or start another server."
 
+      - alert: DoyenCommitsInDoubt
+        expr: max by (job) (doyen_problem{cause="commits-in-doubt"}) == 1
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: "The metadata store of {{ $labels.job }} may have lost commits."
+          description: "No server saw its failover, or none remembers the site. Check what clients did last. The alert ends after an hour."
+
       - alert: DoyenBucketUnsafe
         expr: max by (job) (doyen_problem{cause="bucket-unsafe"}) == 1
         for: 30s

@@ -67,6 +67,9 @@ pub(crate) fn fault_text(fault: &Fault) -> String {
     if fault.options().is_in_background() {
         what.insert_str(0, "for background tasks ");
     }
+    if fault.options().is_detected() {
+        what = what.replace("awaits repair", "its clients detect that");
+    }
     match fault.until {
         Some(until) => format!("{what}, until {until}"),
         None => what,

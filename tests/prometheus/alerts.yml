@@ -66,6 +66,7 @@ tests:
       - { series: 'doyen_problem{job="doyen",instance="a",cause="connect-failing"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="binary-store-unavailable"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="no-usable-server"}', values: 1x30 }
+      - { series: 'doyen_problem{job="doyen",instance="a",cause="commits-in-doubt"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="bucket-unsafe"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="slow-lookup"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="host-broken"}', values: 1x30 }
@@ -102,6 +103,7 @@ tests:
           - { labels: '{alertname="DoyenNoConnectionLeft"}', value: 1 }
           - { labels: '{alertname="DoyenConnectFailing"}', value: 1 }
           - { labels: '{alertname="DoyenNoUsableServer"}', value: 1 }
+          - { labels: '{alertname="DoyenCommitsInDoubt"}', value: 1 }
           - { labels: '{alertname="DoyenBucketUnsafe"}', value: 1 }
           - { labels: '{alertname="DoyenSlowLookup"}', value: 1 }
           - { labels: '{alertname="DoyenHostBroken"}', value: 1 }

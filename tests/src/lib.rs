@@ -22,6 +22,7 @@ pub mod jvm;
 pub mod leftovers;
 pub mod livy;
 pub mod load;
+pub mod lost_commits;
 pub mod needs;
 pub mod ports;
 pub mod procfs;

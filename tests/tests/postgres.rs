@@ -10,6 +10,8 @@ mod dialling;
 mod failover;
 #[path = "postgres/locks.rs"]
 mod locks;
+#[path = "postgres/lost_commits.rs"]
+mod lost_commits;
 #[path = "postgres/settings.rs"]
 mod settings;
 #[path = "postgres/side.rs"]

@@ -47,6 +47,13 @@ impl Watermark {
         self.clusters.is_empty()
     }
 
+    /// Whether a server with this watermark has seen that cluster.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn remembers(&self, id: &ClusterId) -> bool {
+        self.clusters.iter().any(|seen| seen.id == *id)
+    }
+
     pub(super) fn latest_cluster(&self) -> Option<&ClusterId> {
         self.clusters.first().map(|seen| &seen.id)
     }
@@ -76,8 +83,8 @@ impl Watermark {
     }
 
     /// Forgets the writes of a cluster whose `pulse` is past ours. If it lost some while we were
-    /// stopped, it has run on without them for longer than they had taken, as PostgreSQL's servers do
-    /// on purpose. Its id stays, to find its records if `cluster` is lost.
+    /// stopped, it has run on without them for longer than they had taken, and a seal would prevent
+    /// nothing. Its id stays, to find its records if `cluster` is lost.
     pub(super) fn forget_if_passed(&mut self, layout: &Layout, found: &Snapshot) {
         let pulse = layout.pulse();
         for seen in &mut self.clusters {

@@ -34,6 +34,8 @@ mod purpose;
 #[doc(hidden)]
 pub mod quota;
 #[doc(hidden)]
+pub mod recovery;
+#[doc(hidden)]
 pub mod relay;
 #[doc(hidden)]
 pub mod reset;

@@ -214,6 +214,12 @@ impl LifeRecord {
             .filter(|lease| Some(lease.driver) == self.driver)
     }
 
+    /// Before any driver has written it: the lease that a driver of the damaged cluster may still
+    /// hold (F11).
+    pub(crate) fn inherited_lease(&self) -> Option<Lease> {
+        LEASE.get(&self.rest).filter(|_| self.driver.is_none())
+    }
+
     pub(crate) fn set_lease(&mut self, lease: &Lease) {
         LEASE.set(&mut self.rest, lease);
     }

@@ -4,17 +4,15 @@ use super::in_runtime;
 use super::server::Signals;
 use super::stores::Stores;
 use crate::admin::backup;
-use crate::admin::backup::marker::Marker;
-use crate::admin::backup::{
-    Folders, RepairOptions, Repaired, RestoreOptions, Restored, Site, Summary, Verified,
-};
+use crate::admin::backup::{RestoreOptions, Restored, Site, Summary, Verified};
 use crate::admin::ownership;
 use anyhow::anyhow;
 use doyen_config::{BinaryKind, Settings, StoreKind};
+use doyen_core::jobs::recovery::{Marker, RepairOptions, Repaired};
 use doyen_core::records::layout::cluster_key;
 use doyen_core::store::transaction::{Query, ReadOutcome};
 use doyen_metadata::embedded::listing::database;
-use doyen_metadata::zookeeper::ZooKeeperStore;
+use doyen_metadata::folders::{FolderList, PostgresFolders};
 use doyen_runtime::store::MetaDataDao;
 use doyen_support::exit::Failure;
 use serde::Serialize;
@@ -142,11 +140,11 @@ pub(super) async fn unfinished_restore(metadata: Arc<dyn MetaDataDao>) -> Failur
             && !found.records.is_empty()
         {
             match Marker::of(&found) {
-                Some(marker) if marker.repair.is_none() => {
+                Some(marker) if !marker.is_repair() => {
                     return Failure::failed(marker.unfinished());
                 }
-                Some(marker) => tracing::warn!("{}", marker.unfinished()),
-                None => {}
+                Some(marker) if !marker.is_automatic() => tracing::warn!("{}", marker.unfinished()),
+                Some(_) | None => {}
             }
             return std::future::pending().await;
         }
@@ -184,18 +182,20 @@ fn open_site(settings: &Settings) -> Result<Site, Failure> {
     let data_dir = fs::canonicalize(&settings.data_dir);
     let data_dir = data_dir.unwrap_or_else(|_| settings.data_dir.clone());
     let stores = Stores::open_unprobed(settings, &data_dir)?;
-    let folders = match &settings.store {
-        StoreKind::Embedded => Folders::Embedded(data_dir),
-        StoreKind::ZooKeeper(options) => {
-            Folders::ZooKeeper(ZooKeeperStore::open(options.clone()).map_err(Failure::usage)?)
+    let (store_kind, folders): (_, Arc<dyn FolderList>) = match &settings.store {
+        StoreKind::Embedded => ("embedded", stores.folders),
+        StoreKind::ZooKeeper(_) => ("zookeeper", stores.folders),
+        // On a connection of its own, a list may take longer than a store operation.
+        StoreKind::Postgres(options) => {
+            ("postgres", Arc::new(PostgresFolders::new(options.clone())))
         }
-        StoreKind::Postgres(options) => Folders::Postgres(Box::new(options.clone())),
     };
     Ok(Site {
         runtime: tokio::runtime::Handle::current(),
         metadata: stores.metadata,
         binaries: stores.binaries,
         folders,
+        store_kind,
     })
 }
 

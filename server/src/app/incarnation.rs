@@ -1,8 +1,9 @@
 //! The incarnations of one server process, and what passes from one to the next.
 
+use super::recovery::Admission;
 use super::watermark::WatermarkFile;
+use crate::admin::backup::Requests;
 use doyen_config::Configuration;
-use doyen_core::cluster::{Founding, Secret};
 use doyen_core::identity::{ClusterId, Identity, Role};
 use doyen_core::input::Input;
 use doyen_core::output::{Output, StopReason};
@@ -20,6 +21,7 @@ use tokio::sync::watch;
 pub(super) struct Incarnation {
     server: Recorded,
     watermark: WatermarkFile,
+    admission: watch::Receiver<Admission>,
     silent: watch::Sender<Option<SilentDrivers>>,
     /// The first cluster that this process has seen. The relay, logins and indexes keep its id and
     /// secret, so the process serves no other.
@@ -30,7 +32,7 @@ pub(super) struct Incarnation {
 pub(super) fn parts(
     config: &Configuration,
     recorder: Recorder,
-    watermark: WatermarkFile,
+    (watermark, admission): (WatermarkFile, watch::Receiver<Admission>),
     metadata: &Arc<dyn MetaDataDao>,
     launcher: Arc<dyn Launcher>,
 ) -> (HostParts<Incarnation>, Lists) {
@@ -38,17 +40,11 @@ pub(super) fn parts(
     let core = config.cluster.core.clone();
     let cluster = Arc::new(OnceLock::new());
     let make = move |identity: Identity, now: Time| {
-        let founding = Founding {
-            cluster: ClusterId::new(uuid::Uuid::new_v4().to_string()),
-            secret: Secret(format!(
-                "{}{}",
-                uuid::Uuid::new_v4().simple(),
-                uuid::Uuid::new_v4().simple()
-            )),
-        };
+        let founding = Requests::founding();
         Incarnation {
             server: recorder.server(&core, identity, founding, watermark.latest(), now),
             watermark: watermark.clone(),
+            admission: admission.clone(),
             silent: silent.clone(),
             cluster: Arc::clone(&cluster),
         }
@@ -99,6 +95,10 @@ impl Decider for Incarnation {
         if self.silent.borrow().as_ref() != silent {
             self.silent.send_replace(silent.cloned());
         }
-        self.server.view(now)
+        let mut view = self.server.view(now);
+        if let (Admission::Waiting(why), false) = (&*self.admission.borrow(), view.ready) {
+            view.not_ready = Some(why.clone());
+        }
+        view
     }
 }

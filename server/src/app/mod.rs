@@ -14,6 +14,7 @@ mod import;
 mod incarnation;
 mod lost_drivers;
 mod occupied;
+mod recovery;
 mod reload;
 mod request_thread;
 mod server;

@@ -1,7 +1,12 @@
-//! Keeps a server from bootstrapping a cluster over the records of another, whose `cluster` record
-//! was lost (rule F9). Core finds those only by its watermark, since a query cannot list folders.
+//! Holds back a starting server's writes of `cluster`.
+//!
+//! It bootstraps no cluster over the records of another, whose `cluster` record was lost (rule F9).
+//! Core finds those only by its watermark, since a query cannot list folders. And it changes no roster
+//! before its guard has admitted it (F12).
 
+use super::recovery::Admission;
 use async_trait::async_trait;
+use doyen_core::jobs::recovery::Guard;
 use doyen_core::records::layout::{Layout, cluster_key};
 use doyen_core::store::transaction::{CommitOutcome, Operation, Query, ReadOutcome, Transaction};
 use doyen_metadata::folders::FolderList;
@@ -26,12 +31,14 @@ enum Bootstrap {
 struct GuardedStore {
     store: Arc<dyn MetaDataDao>,
     bootstrap: watch::Receiver<Bootstrap>,
+    admission: watch::Receiver<Admission>,
 }
 
 /// The same store, which takes no bootstrap until it was seen empty or with a `cluster` record.
 pub(super) fn guard(
     store: Arc<dyn MetaDataDao>,
     folders: &Arc<dyn FolderList>,
+    admission: watch::Receiver<Admission>,
 ) -> Arc<dyn MetaDataDao> {
     let (verdict, bootstrap) = watch::channel(Bootstrap::Unchecked);
     let (checked, folders) = (Arc::clone(&store), Arc::clone(folders));
@@ -47,7 +54,11 @@ pub(super) fn guard(
             sleep(RETRY_INTERVAL).await;
         }
     });
-    Arc::new(GuardedStore { store, bootstrap })
+    Arc::new(GuardedStore {
+        store,
+        bootstrap,
+        admission,
+    })
 }
 
 async fn check(store: &dyn MetaDataDao, folders: &dyn FolderList) -> Bootstrap {
@@ -89,6 +100,14 @@ impl MetaDataDao for GuardedStore {
             let allowed = bootstrap.wait_for(|found| *found == Bootstrap::Allowed);
             if !matches!(timeout(WAIT_MAX, allowed).await, Ok(Ok(_))) {
                 let reason = "the store is not known to be empty".to_owned();
+                return CommitOutcome::NotSent { reason };
+            }
+        }
+        if Guard::holds_back(&transaction) {
+            let mut admission = self.admission.clone();
+            let admitted = admission.wait_for(|found| *found == Admission::Admitted);
+            if !matches!(timeout(WAIT_MAX, admitted).await, Ok(Ok(_))) {
+                let reason = "the store is not known to have all commits".to_owned();
                 return CommitOutcome::NotSent { reason };
             }
         }

@@ -152,15 +152,14 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
     let _container = lock_as_main_process(&data_dir).map_err(Failure::failed)?;
     check_cache(&config.storage.cache_dir)?;
     let access = super::access::start(&config, &data_dir)?;
-    let Stores {
-        metadata,
-        folders,
-        binaries,
-        rolled_back,
-    } = Stores::open(&config.settings(), &data_dir)?;
+    let stores = Stores::open(&config.settings(), &data_dir)?;
+    let (mark, tasks) = (WatermarkFile::open(&data_dir), Supervisor::default());
+    let admission = super::recovery::start(&stores, mark.latest(), &tasks);
+    tasks.spawn("the watermark", mark.clone().keep_saving(admission.clone()));
+    let (metadata, folders, binaries) = (stores.metadata, stores.folders, stores.binaries);
     let half_restored = super::backup::unfinished_restore(Arc::clone(&metadata));
     let meters = Meters::new(config.cluster.core.times());
-    let metadata = super::occupied::guard(meters.measure(metadata), &folders);
+    let metadata = super::occupied::guard(meters.measure(metadata), &folders, admission.clone());
 
     let (surroundings, seen) = watch::channel(Surroundings::default());
     let (port, drivers) = AttemptPort::open();
@@ -170,8 +169,8 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
     let effects = connections.guard(&config, effects(launcher, Arc::clone(&binaries)));
     let recorder = Recorder::new(&config.recorder, &data_dir);
     let _recording = CloseOnDrop(recorder.clone());
-    let mark = WatermarkFile::open(&data_dir);
-    let (parts, silent) = parts(&config, recorder, mark.clone(), &metadata, effects.clone());
+    let past = (mark, admission);
+    let (parts, silent) = parts(&config, recorder, past, &metadata, effects.clone());
     let (handle, stopped) = start_host(parts, &config, Part::Server(port)).await?;
     log_start(&config, &listener, &data_dir)?;
     let site = Site {
@@ -180,7 +179,7 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
         folders,
         binaries: &binaries,
         handle: &handle,
-        tasks: Supervisor::default(),
+        tasks,
         target_policy: cluster_mode.target_policy(),
         requests: RequestThread::start("requests")?,
         connections,
@@ -200,7 +199,7 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
         tokio::select! {
             biased;
             reason = stopped => Ok(reason),
-            what = mark.save_until(rolled_back) => Ok(Ok(StopReason::ClusterChanged { what })),
+            what = stores.rolled_back => Ok(Ok(StopReason::ClusterChanged { what })),
             task = site.tasks.panicked() => Err(panicked(task)),
             failure = half_restored => Err(failure),
             failure = leave_on_signal(&handle, &mut signals) => Err(failure),

@@ -3,6 +3,7 @@
 use super::heeded::HeededStore;
 use doyen_config::{BinaryKind, Settings, StoreKind};
 use doyen_core::jobs::driver::Heeded;
+use doyen_core::jobs::recovery::StoreHistory;
 use doyen_metadata::embedded::{EmbeddedStore, StoreError};
 use doyen_metadata::folders::{EmbeddedFolders, FolderList};
 use doyen_metadata::postgres::{DriverOptions, PostgresStore};
@@ -28,9 +29,28 @@ pub(super) struct Stores {
     pub(super) binaries: Arc<dyn BinaryDao>,
     /// Resolves if the store of records loses commits. The process must exit then.
     pub(super) rolled_back: Rollback,
+    pub(super) history: History,
 }
 
-type MetadataStore = (Arc<dyn MetaDataDao>, Arc<dyn FolderList>, Rollback);
+type MetadataStore = (
+    Arc<dyn MetaDataDao>,
+    Arc<dyn FolderList>,
+    Option<Arc<PostgresStore>>,
+);
+
+/// What the store of records says of its own past. Only PostgreSQL says anything.
+#[derive(Clone)]
+pub(super) struct History(Option<Arc<PostgresStore>>);
+
+impl History {
+    /// `None` while the store is not connected.
+    pub(super) fn current(&self) -> Option<StoreHistory> {
+        match &self.0 {
+            Some(store) => store.history(),
+            None => Some(StoreHistory::default()),
+        }
+    }
+}
 
 /// The reason of a rollback, should one happen.
 pub(super) type Rollback = BoxFuture<'static, String>;
@@ -59,12 +79,17 @@ impl Stores {
         probing: Probing,
         watched: Watched,
     ) -> Result<Self, Failure> {
-        let (metadata, folders, rolled_back) = metadata(settings, data_dir, watched)?;
+        let (metadata, folders, postgres) = metadata(settings, data_dir, watched)?;
+        let rolled_back = match &postgres {
+            Some(store) => store.rolled_back().boxed(),
+            None => pending().boxed(),
+        };
         Ok(Self {
             metadata,
             folders,
             binaries: binaries(settings, probing)?,
             rolled_back,
+            history: History(postgres),
         })
     }
 
@@ -101,11 +126,7 @@ fn metadata(
             })?;
             let bound = settings.core.times().store_call;
             let folders = Arc::new(EmbeddedFolders(data_dir.to_owned()));
-            Ok((
-                Arc::new(store.with_store_call(bound)),
-                folders,
-                pending().boxed(),
-            ))
+            Ok((Arc::new(store.with_store_call(bound)), folders, None))
         }
         StoreKind::ZooKeeper(options) => {
             let options = ZooKeeperOptions {
@@ -113,16 +134,15 @@ fn metadata(
                 ..options.clone()
             };
             let store = ZooKeeperStore::open(options).map_err(Failure::usage)?;
-            Ok((Arc::new(store.clone()), Arc::new(store), pending().boxed()))
+            Ok((Arc::new(store.clone()), Arc::new(store), None))
         }
         StoreKind::Postgres(options) => {
             let store = match watched {
                 Watched::All => PostgresStore::open(options.clone()),
                 Watched::Part { .. } => PostgresStore::open(DriverOptions(options.clone())),
             };
-            let rolled_back = store.rolled_back().boxed();
             let store = Arc::new(store);
-            Ok((store.clone(), store, rolled_back))
+            Ok((store.clone(), store.clone(), Some(store)))
         }
     }
 }

@@ -9,6 +9,7 @@
 //! or got an old one with the store. A later server still notices, but only for as long as the lost
 //! time: if the store went back an hour, it must start within an hour of the first.
 
+use super::recovery::Admission;
 use doyen_core::cluster::Watermark;
 use std::fs;
 use std::io::{self, ErrorKind, Write};
@@ -52,21 +53,20 @@ impl WatermarkFile {
         }
     }
 
-    /// Saves each change until `rolled_back` resolves. That store has fenced all its processes itself,
-    /// and the restarted ones may go on with what it holds, so the file is removed.
-    pub(super) async fn save_until(self, rolled_back: impl Future<Output = String>) -> String {
-        let (mut changes, mut has_failed) = (self.latest.subscribe(), false);
-        let (mut rolled_back, path) = (std::pin::pin!(rolled_back), self.data_dir.join(FILE));
-        loop {
-            tokio::select! {
-                biased;
-                what = &mut rolled_back => {
-                    // If the file stays, the next start asks for a repair.
-                    let _ = fs::remove_file(path);
-                    return what;
-                }
-                _ = changes.changed() => {}
-            }
+    /// Saves each change, for ever. A server remembers nothing of a store that it still doubts (F13).
+    pub(super) async fn keep_saving(self, mut admission: watch::Receiver<Admission>) {
+        let mut changes = self.latest.subscribe();
+        if *self.latest.borrow() != Watermark::default() {
+            // It may have changed before this task began.
+            changes.mark_changed();
+        }
+        let admitted = admission.wait_for(|found| *found == Admission::Admitted);
+        if admitted.await.is_err() {
+            return;
+        }
+        let path = self.data_dir.join(FILE);
+        let mut has_failed = false;
+        while changes.changed().await.is_ok() {
             let file = self.clone();
             let saved = tokio::task::spawn_blocking(move || file.save()).await;
             let saved = saved.unwrap_or_else(|panicked| Err(panicked.into()));

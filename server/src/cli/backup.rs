@@ -1,12 +1,13 @@
 //! `doyen backup`, `restore` and `repair`: their arguments, and their reports.
 
 use super::with_settings;
-use crate::admin::backup::{RepairOptions, Repaired, RestoreOptions, Restored, Summary};
+use crate::admin::backup::{RestoreOptions, Restored, Summary};
 use crate::app::backup;
 use crate::app::backup::{STANDARD_STREAM, Tokens};
 use clap::{Args, Subcommand, ValueEnum};
 use doyen_config::ConfigArgs;
 use doyen_core::identity::ClusterId;
+use doyen_core::jobs::recovery::{RepairOptions, Repaired};
 use doyen_core::records::restore::{Callbacks, Contents, StartContexts};
 use doyen_support::exit;
 use doyen_support::text;
@@ -261,6 +262,11 @@ fn repair_report(args: &RepairArgs, repaired: &Repaired) -> String {
     }
     lines.extend(problem_lines(&repaired.problems));
     lines.push("\nRestart the servers now, unless systemd or the like does.".to_owned());
+    if (repaired.copied.as_ref()).is_some_and(|copied| !copied.started_contexts.is_empty()) {
+        lines.push(
+            "A context with a restart policy starts once its old lease has expired.".to_owned(),
+        );
+    }
     lines.join("\n")
 }
 

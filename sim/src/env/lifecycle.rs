@@ -161,6 +161,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.queue.push(now.after(delay), Event::Watch(node.life));
         if node.attempt.is_none() {
             self.plan_tasks(self.nodes[id].life);
+            self.plan_guard(self.nodes[id].life);
             self.plan_pools(id);
             self.plan_configured(self.nodes[id].life);
             self.plan_search(self.nodes[id].life);
@@ -224,7 +225,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// The service manager restarts a server.
-    fn restart_later(&mut self, id: NodeId) {
+    pub(super) fn restart_later(&mut self, id: NodeId) {
         if self.is_supervised && self.nodes[id].attempt.is_none() {
             let (min, max) = RESTART_DELAY;
             let delay = self.nodes[id].random.host.micros(min, max);

@@ -526,11 +526,14 @@ pub enum TaskSeen<'a> {
         /// What it holds now.
         store: &'a StoreModel,
     },
+    /// Its clients detect that, so its servers repair it.
+    #[doc(hidden)]
+    LossDetected,
     /// The operator's repair has changed the store.
     StoreRepaired {
         /// What it holds now.
         store: &'a StoreModel,
-        /// Otherwise the repair waits for old leases.
+        /// Otherwise the repair has more steps.
         is_complete: bool,
     },
     /// A holder lists drivers as silent. This precedes each [`Seen::Views`] while it does.

@@ -43,7 +43,7 @@ fn the_version_of_the_rules_rises_when_a_schedule_goes_another_way() {
     let goes = format!("{:016x}", tracker.trail().hash());
     assert_eq!(
         (RULES, files.len(), goes.as_str()),
-        (30, 33, "3c9a435ec030bdf0"),
+        (31, 33, "3c9a435ec030bdf0"),
         "core or the simulated world does something else now: raise `RULES` of \
          core/src/recording/mod.rs, and note its number and the new trace here"
     );

@@ -110,6 +110,34 @@ impl Postgres {
         Ok(standby)
     }
 
+    /// A base backup, as a server that is not started.
+    ///
+    /// # Errors
+    /// The server cannot be copied.
+    pub fn base_backup(&self) -> Result<Self> {
+        let backup = Self::empty(self.initdb.clone())?;
+        let mut copy = backup.command("pg_basebackup");
+        copy.args(["--checkpoint=fast", "--no-sync"]).args([
+            "--dbname",
+            &self.url(self.port),
+            "--pgdata",
+        ]);
+        run(copy.arg(backup.data()))?;
+        Ok(backup)
+    }
+
+    /// Starts another server on a copy of this one's data.
+    ///
+    /// # Errors
+    /// It does not come up.
+    pub async fn start_copy(&self) -> Result<Self> {
+        let mut restored = Self::empty(self.initdb.clone())?;
+        let mut copy = Command::new("cp");
+        copy.arg("-a").args([self.data(), restored.data()]);
+        restored.create(copy).await?;
+        Ok(restored)
+    }
+
     /// Starts a standby as [`Self::standby`] does, and makes every commit wait for it.
     ///
     /// # Errors

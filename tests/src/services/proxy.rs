@@ -28,6 +28,7 @@ pub enum Way {
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
+    server: watch::Sender<SocketAddr>,
     way: watch::Sender<Way>,
     sent: Arc<AtomicU64>,
     task: tokio::task::JoinHandle<()>,
@@ -44,13 +45,16 @@ impl Proxy {
         let (way, ways) = watch::channel(Way::Open);
         let sent = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&sent);
+        let (server, servers) = watch::channel(server);
         let task = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
+                let server = *servers.borrow();
                 tokio::spawn(serve(client, server, ways.clone(), Arc::clone(&count)));
             }
         });
         Ok(Self {
             address,
+            server,
             way,
             sent,
             task,
@@ -66,6 +70,11 @@ impl Proxy {
     /// From now on, for connections that are there as well.
     pub fn set(&self, way: Way) {
         self.way.send_replace(way);
+    }
+
+    /// For new connections.
+    pub fn point_to(&self, server: SocketAddr) {
+        self.server.send_replace(server);
     }
 
     /// Bytes that were handed on to the server so far.

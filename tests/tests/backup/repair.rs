@@ -163,7 +163,8 @@ async fn each_record_that_zookeeper_loses_is_named_and_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_embedded_store_that_went_back_under_stopped_servers_is_repaired_after_the_leases() {
+async fn an_embedded_store_that_went_back_under_stopped_servers_is_repaired_and_awaits_the_leases()
+{
     let mut site = Cluster::start(Options::new(find_doyen(), 1)).await.unwrap();
     let api = site.api(0);
     let answers = populate(&api).await;
@@ -192,11 +193,12 @@ async fn an_embedded_store_that_went_back_under_stopped_servers_is_repaired_afte
     until_drivers_exit(&site).await;
     let begun = Instant::now();
     repair(&site, &[]).await.assert(0, &["start again: stream"]);
-    assert!(begun.elapsed() > Duration::from_secs(20));
     site.come_back().await.unwrap();
+    assert_eq!(api.context_state("stream").await.unwrap(), "RESTARTING");
     api.wait_context("stream", &["RUNNING"], SOON)
         .await
         .unwrap();
+    assert!(begun.elapsed() > Duration::from_secs(30));
     api.delete_context("stream").await.unwrap();
     serves_again(site, &answers).await;
 }

@@ -139,7 +139,7 @@ async fn lost_commits_are_found_even_after_others_have_committed_more() {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_lost_commits_all_processes_exit_and_restarted_servers_report_it() {
+async fn after_lost_commits_all_processes_exit_and_restarted_servers_repair_and_report_it() {
     let mut pair = Pair::start().await;
     let mut options = Options::new(find_doyen(), 2);
     options.use_postgres(&pair.url());
@@ -166,7 +166,9 @@ async fn after_lost_commits_all_processes_exit_and_restarted_servers_report_it()
     for index in 0..2 {
         cluster.start_server(index).unwrap();
     }
-    cluster.wait_up(&[0, 1]).await.unwrap();
+    cluster.come_back().await.unwrap();
+    let log = cluster.logs(1_000);
+    assert!(log.contains("has repaired the site"), "{log}");
     let api = cluster.api(1);
     let ready = api.get("/readyz").await.unwrap().json();
     let report = ready["store"].as_str().unwrap_or_default();
@@ -200,7 +202,9 @@ async fn a_driver_without_direct_access_learns_of_lost_commits_from_the_next_ser
     assert_eq!(cluster.reap(0, SOON).await.unwrap().code(), Some(75));
 
     cluster.start_server(0).unwrap();
-    cluster.wait_up(&[0]).await.unwrap();
+    cluster.come_back().await.unwrap();
+    let ended = async || drivers(&cluster).is_empty().then_some(()).ok_or("it runs");
+    wait::until("the driver exits", SOON, ended).await.unwrap();
     let api = cluster.api(0);
     api.wait_context(CONTEXT, &["KILLED", "ERROR"], SOON)
         .await

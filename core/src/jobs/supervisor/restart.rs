@@ -12,7 +12,7 @@ use super::drains::conclude_move;
 use crate::identity::ContextId;
 use crate::jobs::purpose::NodeHandle;
 use crate::planted::planted;
-use crate::records::context::{ContextRecord, ContextState};
+use crate::records::context::{ContextRecord, ContextState, IntentNumber};
 use crate::records::history::Stop;
 use crate::records::job::JobError;
 use crate::records::restart::{Lease, RestartPolicy, Restarts};
@@ -185,7 +185,8 @@ impl Supervisor {
         error
     }
 
-    /// Launches the next attempt once the back-off is over. A new holder restarts the back-off.
+    /// Launches the next attempt once the back-off is over, and after a repair the old lease (F11). A
+    /// new holder restarts that wait.
     pub(super) fn relaunch(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -196,6 +197,12 @@ impl Supervisor {
         let mut delay = backoff(context);
         if self.awaits_kill(node, records) {
             delay = delay.max(KILL_TIMEOUT);
+        }
+        let is_first_launch = records.owner.value.intent == IntentNumber(0);
+        let inherited = records.life.value.inherited_lease();
+        planted!(OldLeaseIgnored => let inherited = None);
+        if let Some(lease) = inherited.filter(|_| is_first_launch) {
+            delay = delay.max(lease.duration().saturating_add(Lease::MARGIN));
         }
         let due = self.local(id).since.after(delay);
         if node.now() < due {

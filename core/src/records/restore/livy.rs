@@ -8,10 +8,15 @@ use crate::records::livy::{CounterRecord, End, Kind, NumberRecord, ObjectRecord,
 use crate::store::content::Content;
 use crate::store::key::Key;
 use crate::store::own::encode;
+use crate::time::Stamp;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The numbers that a restore skips.
 const SKIPPED: u32 = 1_000_000;
+/// A store may go back to one copy twice, and the site has given numbers in between. So a repair skips
+/// one more for each of these milliseconds of the copy's age, up to a limit.
+const MILLIS_PER_NUMBER: u64 = 100;
+const SKIPPED_FOR_AGE_MAX: u32 = 100_000_000;
 
 /// What the Livy records of a backup show when taken together.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +26,8 @@ pub(super) struct LivySurvey {
     /// By name, the newest batch that holds it. A backup may have seen it pass to another one.
     names: BTreeMap<String, u32>,
     session_contexts: BTreeSet<ContextId>,
+    /// The last store heartbeat, which dates the copy.
+    pulse: Option<Stamp>,
 }
 
 pub(super) fn is_of_livy(record: &SavedRecord) -> bool {
@@ -42,6 +49,7 @@ impl LivySurvey {
                     (counter.next, counter.rest) = (counter.next.max(saved.next), saved.rest);
                 }
             }
+            "pulse" => self.pulse = Some(record.modified),
             "livy-batch" | "livy-session" => {
                 if let Ok(object) = record.value.read::<ObjectRecord>() {
                     self.see_object(object);
@@ -100,19 +108,21 @@ impl LivySurvey {
             .collect()
     }
 
-    /// The counters of the new site.
-    pub(super) fn counters(&self, layout: &Layout) -> Vec<(Key, Content)> {
-        let counters = self.counters.iter().map(|(kind, saved)| {
+    /// The counters of the new site, also those that the original may have begun since. `repaired`
+    /// is the time of a repair.
+    pub(super) fn counters(&self, layout: &Layout, repaired: Option<Stamp>) -> Vec<(Key, Content)> {
+        let age = repaired.zip(self.pulse);
+        let age = age.map_or(0, |(now, pulse)| now.0.saturating_sub(pulse.0));
+        let for_age = u32::try_from(age / MILLIS_PER_NUMBER).unwrap_or(u32::MAX);
+        let skipped = SKIPPED.saturating_add(for_age.min(SKIPPED_FOR_AGE_MAX));
+        let counters = Kind::ALL.into_iter().map(|kind| {
+            let saved = self.counters.get(&kind).cloned().unwrap_or_default();
             let counter = CounterRecord {
-                next: saved.next.saturating_add(SKIPPED),
-                objects: if *kind == Kind::Batch {
-                    self.batches
-                } else {
-                    0
-                },
-                ..saved.clone()
+                next: saved.next.saturating_add(skipped),
+                objects: if kind == Kind::Batch { self.batches } else { 0 },
+                ..saved
             };
-            (layout.livy_counter(*kind), encode(&counter))
+            (layout.livy_counter(kind), encode(&counter))
         });
         counters.collect()
     }

@@ -15,7 +15,7 @@ use crate::records::job::{JobContextRecord, JobError, JobRecord, JobState, Paylo
 use crate::records::layout::Layout;
 use crate::records::long_lived::create_final;
 use crate::records::quota::QuotaRecord;
-use crate::records::restart::Restarts;
+use crate::records::restart::{Lease, Restarts};
 use crate::records::singleton::{
     ChallengeRecord, Epoch, PulseRecord, SingletonRecord, SplitRecord,
 };
@@ -60,17 +60,21 @@ pub enum Callbacks {
 struct Reasons {
     /// Completes "the site was".
     event: &'static str,
+    /// What a context that starts again waits for.
+    wait: &'static str,
     job: &'static str,
 }
 
 const RESTORED: Reasons = Reasons {
     event: "restored from a backup",
+    wait: "",
     job: "This site was restored from a backup in which the job had not ended. It may have run to \
           its end in the original site, and is not run again here",
 };
 
 const REPAIRED: Reasons = Reasons {
     event: "repaired after its store lost data",
+    wait: "; a context starts once its old driver's lease has expired",
     job: "This site was repaired after its store lost data, and no end of the job was recorded. It \
           may have run to its end, and is not run again",
 };
@@ -118,7 +122,7 @@ impl Restoration {
         self
     }
 
-    /// The same for a repair in place (F11), which differs only in its messages.
+    /// The same for a repair in place (F11), whose contexts wait for their old leases.
     #[doc(hidden)]
     #[must_use]
     pub const fn for_repair(mut self) -> Self {
@@ -184,7 +188,8 @@ impl Restoration {
             (layout.challenge(), encode(&ChallengeRecord::default())),
             (layout.split(), encode(&SplitRecord::default())),
         ];
-        let counters = self.survey.livy.counters(&layout);
+        let counters =
+            (self.survey.livy).counters(&layout, (self.reasons == REPAIRED).then_some(self.now));
         let mut last = self.survey.last_ended;
         let ended = self.ended.into_iter();
         last.extend(ended.map(|(name, id)| (name, (self.taken, id))));
@@ -315,7 +320,7 @@ impl Restoration {
         crate::records::spare::HAND_OUT.clear(&mut context.rest);
         crate::records::spare::LOST_SPARE.clear(&mut context.rest);
         context.set_restarts(&Restarts {
-            cause: format!("the site was {}", self.reasons.event),
+            cause: format!("the site was {}{}", self.reasons.event, self.reasons.wait),
             ..Restarts::default()
         });
         let name = NameRecord {
@@ -328,13 +333,16 @@ impl Restoration {
             given_up: None,
             rest: Rest::new(),
         };
-        let status = LifeRecord {
+        let mut status = LifeRecord {
             driver: None,
             phase: DriverPhase::Silent,
             count: 0,
             room: 0,
             rest: Rest::new(),
         };
+        if let Some(policy) = old.restart_policy().filter(|_| self.reasons == REPAIRED) {
+            status.set_lease(&Lease::new(Incarnation(0), &policy));
+        }
         let mut records = vec![
             (self.layout.context(&id), encode(&context)),
             (self.layout.context_name(&context.name), encode(&name)),

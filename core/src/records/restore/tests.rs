@@ -84,6 +84,14 @@ fn restore_with(
             Some(false)
         );
     }
+    if !records
+        .iter()
+        .any(|record| record.path.starts_with("livy-"))
+    {
+        for counter in ["livy-counter/batch", "livy-counter/session"] {
+            assert_eq!(site.remove(counter).unwrap()["next"], 1_000_000);
+        }
+    }
     site
 }
 

@@ -13,6 +13,11 @@ pub trait FolderList: Send + Sync {
     /// Has every subfolder of `folder` that had a record when this was called, and maybe more.
     async fn subfolders(&self, folder: &Key) -> anyhow::Result<Vec<Key>>;
 
+    /// The folders with records at any depth, from `top` down.
+    async fn all_below(&self, top: &Key) -> anyhow::Result<Vec<Key>> {
+        self.subfolders(top).await
+    }
+
     /// Closes a connection that was kept for the next list.
     async fn release(&self) {}
 }
@@ -71,5 +76,9 @@ impl FolderList for PostgresStore {
 impl FolderList for ZooKeeperStore {
     async fn subfolders(&self, folder: &Key) -> anyhow::Result<Vec<Key>> {
         self.child_folders(folder).await
+    }
+
+    async fn all_below(&self, top: &Key) -> anyhow::Result<Vec<Key>> {
+        self.folders(top).await
     }
 }

@@ -280,6 +280,11 @@ impl<S: Session> Line<S> {
         }
     }
 
+    /// Looks at the session, if there is one now.
+    pub(crate) fn with_session<T>(&self, look: impl FnOnce(&S) -> T) -> Option<T> {
+        Some(look(&self.state.borrow().as_ref().ok()?.session))
+    }
+
     /// The session, waited for within the bound.
     async fn linked(&self) -> State<S> {
         let mut state = self.state.clone();
@@ -388,7 +393,7 @@ impl<S: Session> MetaDataDao for Line<S> {
     }
 
     fn losses(&self) -> Option<u64> {
-        Some(self.state.borrow().as_ref().ok()?.session.losses())
+        self.with_session(S::losses)
     }
 
     fn trouble(&self) -> Option<String> {

@@ -12,17 +12,16 @@ use super::Site;
 use super::format::{
     ENTRY_BYTES_MAX, FORMAT, Header, Trailer, Writer, is_object_name, is_storable,
 };
-use super::marker::Marker;
-use super::problems::{PROBLEMS_MAX, Problems};
 use super::verify::{Summary, Tally};
 use anyhow::{Result, anyhow, bail};
 use doyen_core::identity::{ContextId, JobId};
+use doyen_core::jobs::recovery::{Marker, PROBLEMS_MAX, Problems, saved};
 use doyen_core::jobs::retention::class_path_objects;
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::records::data::DataRecord;
 use doyen_core::records::job::{BinaryRecord, JobRecord, Payload};
 use doyen_core::records::layout::{Layout, cluster_key};
-use doyen_core::records::restore::{SavedRecord, last_written};
+use doyen_core::records::restore::SavedRecord;
 use doyen_core::records::rows::row_objects;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Stored;
@@ -57,7 +56,7 @@ pub(crate) fn create(site: &Site, tokens: Option<&[u8]>, output: impl Write) -> 
         created,
         cluster: cluster.id.clone(),
         cluster_fields: cluster.rest,
-        store: site.store_kind().to_owned(),
+        store: site.store_kind.to_owned(),
     };
     let mut backup = Backup {
         site,
@@ -90,7 +89,7 @@ fn cluster(site: &Site, problems: &mut Problems) -> Result<(ClusterRecord, Stamp
     let stored = found.records.get(&cluster_key()).ok_or_else(|| {
         anyhow!(
             "the {} store holds no site; pass the servers' configuration with --config",
-            site.store_kind()
+            site.store_kind
         )
     })?;
     let cluster = ClusterRecord::salvage(&stored.value).ok_or_else(|| {
@@ -234,15 +233,6 @@ impl<W: Write> Backup<'_, W> {
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn unwritten(error: io::Error) -> anyhow::Error {
     anyhow!("cannot write the backup: {error}")
-}
-
-pub(super) fn saved(layout: &Layout, key: &Key, stored: &Stored) -> SavedRecord {
-    let path = key.as_str().get(layout.root().as_str().len() + 1..);
-    SavedRecord::new(
-        path.unwrap_or_default(),
-        last_written(stored),
-        stored.value.clone(),
-    )
 }
 
 fn log_owner(record: &SavedRecord) -> Option<&str> {

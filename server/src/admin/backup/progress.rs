@@ -12,7 +12,7 @@ pub(super) struct Progress {
     pub(super) records: u64,
     pub(super) objects: u64,
     pub(super) object_bytes: u64,
-    activity: &'static str,
+    pub(super) activity: &'static str,
     bar: ProgressBar,
     shown: Instant,
 }
@@ -33,7 +33,11 @@ impl Progress {
     }
 
     pub(super) fn add_record(&mut self) {
-        self.records += 1;
+        self.add_records(1);
+    }
+
+    pub(super) fn add_records(&mut self, count: usize) {
+        self.records += count as u64;
         self.show();
     }
 

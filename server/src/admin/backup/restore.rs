@@ -1,7 +1,6 @@
 //! Makes a new site of a verified backup.
 //!
-//! The [`Marker`] is written first and becomes the `cluster` record last, so the site is there whole
-//! or not at all. A run that finds the marker deletes the records of the run before and starts over.
+//! [`Restore`] writes the records; this reads the file, and writes its objects.
 //!
 //! | at the time of the backup | in the new site |
 //! | --- | --- |
@@ -11,21 +10,21 @@
 //! | a batch of Livy's had not ended | `dead`; new ids are a million higher, since the original may have used the next ones |
 //! | a server was drained, or a pool had spares | neither is kept |
 
-use super::Site;
 use super::format::{Entry, Reader};
-use super::marker::Marker;
 use super::progress::Progress;
-use super::target::Target;
 use super::verify::{Summary, Verified};
+use super::{Requests, Site};
 use anyhow::{Result, anyhow, bail};
 use bytes::Bytes;
+use doyen_core::jobs::recovery::{Backup, Failure, Marker, Request, Response, Restore};
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::records::layout::{Layout, cluster_key};
-use doyen_core::records::restore::{Callbacks, Restoration, StartContexts};
-use doyen_core::store::transaction::{FOLDER_RECORDS_MAX, Stored};
+use doyen_core::records::restore::{Callbacks, SavedRecord, StartContexts};
+use doyen_core::store::transaction::{FOLDER_RECORDS_MAX, Snapshot, Stored};
 use doyen_runtime::store::BinaryError;
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
+use std::fmt::Display;
 use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,43 +64,57 @@ pub(crate) fn restore(
     mut keep_tokens: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<Restored> {
     check_limits(site, &verified)?;
-    let mut target = claim(site, options)?;
-    let restored = (|| {
-        // The objects of an interrupted run stay: their names stand for their content.
-        target.delete_below(Layout::new(&target.id).root())?;
-        let (mut reader, header) = Reader::open(input).map_err(changed)?;
-        let (survey, now) = (verified.survey, target.now);
-        let mut restoration =
-            Restoration::new(survey, &header.cluster, header.created, &target.id, now)
-                .with(options.contexts, options.callbacks);
-        let expired_jobs = target.copy(&mut reader, &mut restoration, options, &mut keep_tokens)?;
-        if reader.checksum != verified.summary.checksum {
-            return Err(changed(anyhow!("has other content")));
-        }
-        let started_contexts = restoration.started_contexts().to_vec();
-        target.finish(restoration)?;
-        target.publish(header.cluster_fields, Vec::new())?;
-        Ok(Restored {
-            backup: verified.summary,
-            cluster: target.id.to_string(),
-            started_contexts,
-            expired_jobs,
-        })
-    })();
-    restored.map_err(|error: anyhow::Error| {
-        anyhow!("{error}\nThe site is half restored, and no server starts with it. Remove the cause, and run `doyen restore` again.")
-    })
+    let found = vacant(site, options)?;
+    let Verified {
+        summary,
+        survey,
+        header,
+    } = verified;
+    let backup = Backup {
+        survey,
+        cluster: header.cluster,
+        cluster_fields: header.cluster_fields,
+        created: header.created,
+        contexts: options.contexts,
+        callbacks: options.callbacks,
+        retention: options.retention,
+    };
+    let mut source = Source {
+        site,
+        reader: Reader::open(input).map(|(reader, _)| reader),
+        checksum: &summary.checksum,
+        keep_tokens: &mut keep_tokens,
+        progress: Progress::new("restoring"),
+    };
+    let requests = Requests::of(site);
+    let restored = site.run(Restore::restore(found, backup), |request| match request {
+        Request::Records => Response::Records(source.records().map_err(|error| error.to_string())),
+        other => site.runtime.block_on(requests.perform(other)),
+    });
+    drop(source);
+    match restored {
+        Ok(restored) => Ok(Restored {
+            backup: summary,
+            cluster: restored.cluster.to_string(),
+            started_contexts: restored.started_contexts,
+            expired_jobs: restored.expired_jobs,
+        }),
+        Err(Failure::Refused(why)) => Err(anyhow!(why)),
+        Err(Failure::Interrupted(why)) => Err(anyhow!(
+            "{why}\nThe site is half restored, and no server starts with it. Remove the cause, and \
+             run `doyen restore` again."
+        )),
+    }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
-fn changed(error: anyhow::Error) -> anyhow::Error {
+fn changed(error: impl Display) -> anyhow::Error {
     anyhow!("the backup was verified, but now it {error}")
 }
 
 /// What ZooKeeper has held, it can hold again.
 fn check_limits(site: &Site, verified: &Verified) -> Result<()> {
     let (folder, records) = verified.survey.largest_folder();
-    let is_new_to_it = site.store_kind() == "zookeeper" && verified.summary.store != "zookeeper";
+    let is_new_to_it = site.store_kind == "zookeeper" && verified.summary.store != "zookeeper";
     if is_new_to_it && records > FOLDER_RECORDS_MAX {
         bail!(
             "the backup has {records} records in `{folder}`, and ZooKeeper takes \
@@ -111,82 +124,78 @@ fn check_limits(site: &Site, verified: &Verified) -> Result<()> {
     Ok(())
 }
 
-/// Marks an empty store, or takes over the marker of an interrupted restore.
-fn claim<'a>(site: &'a Site, options: &RestoreOptions) -> Result<Target<'a>> {
+/// A read that shows an empty store, or the marker of an interrupted restore.
+fn vacant(site: &Site, options: &RestoreOptions) -> Result<Snapshot> {
     let found = site.read([cluster_key()])?;
-    let marker = match (found.records.get(&cluster_key()), Marker::of(&found)) {
-        (_, Some(marker)) if marker.repair.is_some() => bail!(marker.unfinished()),
-        (_, Some(marker)) => marker,
+    match (found.records.get(&cluster_key()), Marker::of(&found)) {
+        (_, Some(marker)) if marker.is_repair() => bail!(marker.unfinished()),
+        (_, Some(_)) => {}
         (Some(stored), None) => bail!(occupied(site, stored)?),
-        (None, None) => {
-            check_binary_store(site, options)?;
-            Marker::new(None)
-        }
-    };
-    Target::claim(site, &found, &marker)
+        (None, None) => check_binary_store(site, options)?,
+    }
+    Ok(found)
 }
 
-impl Target<'_> {
-    /// Returns the number of jobs that are past the retention.
-    fn copy(
-        &mut self,
-        reader: &mut Reader<'_>,
-        restoration: &mut Restoration,
-        options: &RestoreOptions,
-        keep_tokens: &mut impl FnMut(&[u8]) -> Result<()>,
-    ) -> Result<u64> {
-        let mut progress = Progress::new("restoring");
-        let mut expired_jobs = 0;
+/// The second pass over the backup.
+struct Source<'a, 'r> {
+    site: &'a Site,
+    reader: Result<Reader<'r>>,
+    /// Of the first pass.
+    checksum: &'a str,
+    keep_tokens: &'a mut dyn FnMut(&[u8]) -> Result<()>,
+    progress: Progress,
+}
+
+impl Source<'_, '_> {
+    /// Restores all up to the next records, and returns those.
+    fn records(&mut self) -> Result<Option<Vec<SavedRecord>>> {
+        let reader = self.reader.as_mut().map_err(changed)?;
         loop {
             match reader.next().map_err(changed)? {
                 Entry::Records(records) => {
-                    for record in records {
-                        let modified = self.place(restoration, &record)?;
-                        let is_past = modified.after(options.retention) < self.now;
-                        expired_jobs += u64::from(record.kind() == "done" && is_past);
-                        progress.add_record();
-                    }
+                    self.progress.add_records(records.len());
+                    return Ok(Some(records));
                 }
-                Entry::Object(name) => self.put_object(&name, reader, &mut progress)?,
-                Entry::Tokens(tokens) => keep_tokens(&tokens)?,
-                Entry::End(_) => return Ok(expired_jobs),
+                Entry::Object(name) => put_object(self.site, &name, reader, &mut self.progress)?,
+                Entry::Tokens(tokens) => (self.keep_tokens)(&tokens)?,
+                Entry::End(_) if reader.checksum == self.checksum => return Ok(None),
+                Entry::End(_) => return Err(changed("has other content")),
             }
         }
     }
+}
 
-    fn put_object(
-        &self,
-        name: &str,
-        reader: &mut Reader<'_>,
-        progress: &mut Progress,
-    ) -> Result<()> {
-        // `None` is the object's end. A channel that closes before it must not leave half an object.
-        let (parts, received) = mpsc::channel::<Option<Bytes>>(2);
-        let content = stream::try_unfold(received, async |mut received| {
-            let part = received.recv().await;
-            let part = part.ok_or_else(|| BinaryError::Content("the restore ended".to_owned()))?;
-            Ok(part.map(|bytes| (bytes, received)))
-        });
-        let (binaries, owned) = (Arc::clone(&self.site.binaries), name.to_owned());
-        let put = async move { binaries.put(&owned, content.fuse().boxed()).await };
-        let put = self.site.runtime.spawn(put);
-        // A store that has the object, or has failed, reads no further; its answer says which.
-        while let Some(bytes) = reader.data().map_err(changed)? {
-            progress.add_bytes(bytes.len());
-            let _ = parts.blocking_send(Some(bytes.into()));
-        }
-        let _ = parts.blocking_send(None);
-        let put = self.site.runtime.block_on(put);
-        let put = put?;
-        put.map_err(|error| anyhow!("cannot write {name}: {error}"))?;
-        progress.add_object();
-        Ok(())
+fn put_object(
+    site: &Site,
+    name: &str,
+    reader: &mut Reader<'_>,
+    progress: &mut Progress,
+) -> Result<()> {
+    // `None` is the object's end. A channel that closes before it must not leave half an object.
+    let (parts, received) = mpsc::channel::<Option<Bytes>>(2);
+    let content = stream::try_unfold(received, async |mut received| {
+        let part = received.recv().await;
+        let part = part.ok_or_else(|| BinaryError::Content("the restore ended".to_owned()))?;
+        Ok(part.map(|bytes| (bytes, received)))
+    });
+    let (binaries, owned) = (Arc::clone(&site.binaries), name.to_owned());
+    let put = async move { binaries.put(&owned, content.fuse().boxed()).await };
+    let put = site.runtime.spawn(put);
+    // A store that has the object, or has failed, reads no further; its answer says which.
+    while let Some(bytes) = reader.data().map_err(changed)? {
+        progress.add_bytes(bytes.len());
+        let _ = parts.blocking_send(Some(bytes.into()));
     }
+    let _ = parts.blocking_send(None);
+    let put = site.runtime.block_on(put)?;
+    put.map_err(|error| anyhow!("cannot write {name}: {error}"))?;
+    progress.add_object();
+    Ok(())
 }
 
 /// Why a store with a `cluster` record is refused.
 fn occupied(site: &Site, stored: &Stored) -> Result<String> {
-    let remedy = match site.store_kind() {
+    let remedy = match site.store_kind {
         "zookeeper" => "set spark.jobserver.zookeeperdao.dir to a new path",
         "postgres" => "set doyen.postgres.url to an empty database",
         _ => "move `store` and `binaries` out of the data folder, or set another doyen.data-dir",
@@ -204,7 +213,7 @@ fn occupied(site: &Site, stored: &Stored) -> Result<String> {
     Ok(format!(
         "the {} store {state}, and a restore needs an empty one. Stop its contexts and servers; \
          then {remedy}. Nothing was written",
-        site.store_kind()
+        site.store_kind
     ))
 }
 

@@ -1,11 +1,11 @@
 //! Backups and restores on stores in memory, disturbed at every store operation; and bad files.
 
 use super::format::{Header, Trailer, Writer};
-use super::marker::Marker;
 use super::*;
 use async_trait::async_trait;
 use bytes::Bytes;
 use doyen_core::identity::{ClusterId, ContextId, JobId};
+use doyen_core::jobs::recovery::{Marker, RepairOptions, Repaired};
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::records::job::{JobRecord, JobState, Payload};
 use doyen_core::records::layout::{Layout, cluster_key};
@@ -16,6 +16,7 @@ use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, Transaction, TransactionId,
 };
 use doyen_core::time::Stamp;
+use doyen_metadata::folders::FolderList;
 use doyen_runtime::store::memory::{MemoryBinaries, MemoryStore};
 use doyen_runtime::store::{BinaryDao, Changes, MetaDataDao};
 use futures_util::{FutureExt, StreamExt, stream};
@@ -29,13 +30,16 @@ use tokio::runtime::Runtime;
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
 
-pub(super) fn folders(store: &MemoryStore, top: &Key) -> Vec<Key> {
-    let (contents, top) = (store.contents(), format!("{top}/"));
-    let below = contents
-        .records()
-        .filter(|(key, _)| key.as_str().starts_with(&top));
-    let folders: BTreeSet<Key> = below.filter_map(|(key, _)| key.folder()).collect();
-    folders.into_iter().collect()
+#[async_trait]
+impl FolderList for World {
+    async fn subfolders(&self, top: &Key) -> anyhow::Result<Vec<Key>> {
+        let (contents, top) = (self.store.contents(), format!("{top}/"));
+        let below = contents
+            .records()
+            .filter(|(key, _)| key.as_str().starts_with(&top));
+        let folders: BTreeSet<Key> = below.filter_map(|(key, _)| key.folder()).collect();
+        Ok(folders.into_iter().collect())
+    }
 }
 
 #[derive(Clone, Default)]
@@ -146,7 +150,8 @@ impl World {
             runtime: RUNTIME.handle().clone(),
             metadata: self.store.clone(),
             binaries: self.binaries.clone(),
-            folders: Folders::Memory(self.store.clone()),
+            folders: Arc::new(self.clone()),
+            store_kind: "memory",
         }
     }
 

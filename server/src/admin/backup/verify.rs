@@ -40,6 +40,7 @@ pub(super) struct Tally {
 pub(crate) struct Verified {
     pub(crate) summary: Summary,
     pub(super) survey: Survey,
+    pub(super) header: Header,
 }
 
 impl Tally {
@@ -60,10 +61,10 @@ impl Tally {
         let created = OffsetDateTime::from_unix_timestamp_nanos(nanoseconds);
         let summary = Summary {
             format,
-            release: self.header.release,
+            release: self.header.release.clone(),
             created: created.ok().and_then(timestamp).unwrap_or_default(),
             cluster: self.header.cluster.to_string(),
-            store: self.header.store,
+            store: self.header.store.clone(),
             checksum,
             records: self.progress.records,
             objects: self.progress.objects,
@@ -72,8 +73,11 @@ impl Tally {
             contents: self.survey.contents(),
             problems: trailer.problems.into_iter().chain(unreadable).collect(),
         };
-        let survey = self.survey;
-        Verified { summary, survey }
+        Verified {
+            summary,
+            survey: self.survey,
+            header: self.header,
+        }
     }
 }
 

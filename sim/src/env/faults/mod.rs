@@ -219,7 +219,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 }
             }
             FaultKind::StoreRollback { .. } => {
-                self.roll_back();
+                self.roll_back(self.schedule.fault_options[number].is_detected());
                 self.undo_later(number, Undo::Damage);
             }
             FaultKind::RecordLost { record } => {

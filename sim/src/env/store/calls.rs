@@ -133,7 +133,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// A call reaches the store, or does not.
     pub(crate) fn store_receives(&mut self, call: StoreCall) {
-        if call.sent < self.damage.restarted {
+        if call.sent < self.damage.restarted || self.is_held_back(&call) {
             return self.time_out(&call);
         }
         let Some(call) = self.enqueue(call) else {

@@ -1,43 +1,35 @@
 //! A store that goes back or loses a record of the cluster, and the operator's repair (rule F11).
 //!
-//! The repair has the steps of `doyen repair` in two atomic parts, before and after its wait for the
-//! old leases.
+//! The operator runs core's task, on a host that has no faults. After a loss that is `detected`, the
+//! servers do instead (`tasks/recovery.rs`).
 
+use super::{Call, StoreCall};
 use crate::env::Env;
-use crate::env::events::Event;
+use crate::env::events::{Event, Life};
 use crate::env::executor::Executor;
 use crate::env::lifecycle::SECRET;
 use crate::schedule::model::Family;
 use crate::trace::seen::{Sink, TaskSeen};
+use doyen_core::cluster::{Founding, Secret};
 use doyen_core::identity::ClusterId;
-use doyen_core::records::Rest;
-use doyen_core::records::cluster::{ClusterRecord, Roster, Secret};
-use doyen_core::records::context::ContextRecord;
+use doyen_core::jobs::recovery::{Guard, Repair, RepairOptions, Request, Response, StoreHistory};
+use doyen_core::jobs::task::{Reply, Step, Task};
 use doyen_core::records::layout::{Layout, cluster_key};
-use doyen_core::records::restart::Lease;
-use doyen_core::records::restore::{
-    READ_FIRST, Restoration, SavedRecord, Survey, last_written, transaction_id,
-};
-use doyen_core::store::content::Content;
-use doyen_core::store::encode;
+use doyen_core::records::restore::transaction_id;
 use doyen_core::store::key::Key;
 use doyen_core::store::model::StoreModel;
-use doyen_core::store::transaction::Transaction;
-use doyen_core::time::{Stamp, Time};
+use doyen_core::store::transaction::{CommitOutcome, ReadOutcome, Transaction};
+use doyen_core::time::Time;
+use std::collections::BTreeSet;
 use std::time::Duration;
-
-/// The id of the cluster that a repair makes. A run has at most one repair.
-const REPAIRED: &str = "repaired";
-/// Stands in the place of the `cluster` record during a repair. No server can read it.
-const MARKER: &str = r#"{"restoring":"repaired"}"#;
 
 /// A step before or after the fault.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum DamageEvent {
     /// The copy is taken that the store will go back to.
     Copy,
-    /// The repair has waited for the old leases.
-    Publish,
+    /// The operator's repair takes its next step.
+    Repair,
 }
 
 /// The state of a run's damage.
@@ -48,18 +40,27 @@ pub(crate) struct Damage {
     cluster: Option<ClusterId>,
     /// When the store went back. Calls that were sent before are lost.
     pub(super) restarted: Time,
+    /// What the store says of a loss that is detected.
+    pub(in crate::env) history: StoreHistory,
+    /// The processes that ran then. Each exits when it reaches the store.
+    witnesses: Vec<Life>,
+    /// The operator's task, and the result of its last step.
+    repair: Option<(Repair, Reply<Response>)>,
+    options: RepairOptions,
+    /// How many ids of clusters were drawn.
+    drawn: u64,
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
     pub(in crate::env) fn damage_event(&mut self, event: DamageEvent) {
         match event {
             DamageEvent::Copy => self.damage.copy = self.store.model.clone(),
-            DamageEvent::Publish => self.publish_repair(),
+            DamageEvent::Repair => self.advance_repair(),
         }
     }
 
     /// The store restarts with its copy. Does nothing before the bootstrap.
-    pub(in crate::env) fn roll_back(&mut self) {
+    pub(in crate::env) fn roll_back(&mut self, is_detected: bool) {
         let Some(cluster) = self.cluster() else {
             return;
         };
@@ -67,8 +68,35 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.store.answers.clear();
         self.damage.restarted = self.now;
         self.unsent.clear();
+        if is_detected {
+            self.damage.history.losses = 1;
+            self.damage.history.found_at = Some(self.store.stamp(self.now));
+            self.damage.witnesses = Vec::from_iter(self.nodes.ids().map(|id| self.nodes[id].life));
+        }
         self.nodes.ids().for_each(|id| self.lose_session(id));
         self.report_damage(cluster.id);
+        if is_detected {
+            self.sink.task_seen(self.now, &TaskSeen::LossDetected);
+        }
+    }
+
+    /// Whether a call does not get through after a loss that was detected: its process exits instead,
+    /// or is a server that its guard has not admitted.
+    pub(super) fn is_held_back(&mut self, call: &StoreCall) -> bool {
+        if self.damage.history.losses == 0 {
+            return false;
+        }
+        let id = call.life.node;
+        if self.damage.witnesses.contains(&call.life) {
+            if self.is_living(call.life) && self.store_is_open(id) && !self.nodes[id].is_paused() {
+                self.kill(id);
+                self.restart_later(id);
+            }
+            return true;
+        }
+        let is_admitted = self.nodes[id].life != call.life || self.tasks(call.life).is_admitted;
+        matches!(&call.what, Call::Commit(call, transaction)
+            if !is_admitted && !call.owner.is_background() && Guard::holds_back(transaction))
     }
 
     /// One of the five records is deleted. Does nothing before the bootstrap.
@@ -97,59 +125,81 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.damage.cluster = Some(id);
     }
 
-    /// `doyen repair --force --cluster` with the damaged cluster, up to its wait.
+    /// `doyen repair --force --cluster` with the damaged cluster.
     pub(in crate::env) fn begin_repair(&mut self) {
-        let Some(old) = self.damage.cluster.clone() else {
+        let Some(old) = self.damage.cluster.take() else {
             return;
         };
-        let records = saved_records(&self.store.model, &old);
-        let own = Layout::new(&old).own().map(Key::clone);
-        if own.iter().all(|key| self.store.model.get(key).is_none()) {
-            // The store went back to before the bootstrap, and gets a new cluster by itself (F3).
+        if self.folders_below(Layout::new(&old).root()).is_empty() {
+            // The servers have repaired it. Or the store went back to before the bootstrap, and gets a
+            // new cluster by itself (F3).
             return self.report_repair(true);
         }
-        let displaced = self.cluster().map(|cluster| cluster.id);
-        let now = self.store.stamp(self.now);
-        self.write_record(cluster_key(), MARKER.into(), now);
-        for id in displaced.iter().chain([&old]) {
-            let layout = Layout::new(id);
-            self.delete_record(layout.singleton());
-            self.delete_below(&layout.owners());
+        if self.damage.history.losses == 0 {
+            self.damage.options.is_forced = true;
+            self.damage.options.cluster = Some(old);
+            let task = Repair::repair(self.damage.options.clone());
+            self.damage.repair = Some((task, Reply::Resumed));
+            self.advance_repair();
         }
-        let mut survey = Survey::default();
-        for record in &records {
-            survey.see(record);
-        }
-        let new = ClusterId::new(REPAIRED);
-        let mut restoration = Restoration::new(survey, &old, now, &new, now).for_repair();
-        for record in &records {
-            for (key, value) in restoration.place(record) {
-                self.write_record(key, value, restoration.modified(record));
-            }
-        }
-        for (key, value) in restoration.finish() {
-            self.write_record(key, value, now);
-        }
-        self.report_repair(false);
-        let copying = self.random_fault.micros(10_000, 1_000_000);
-        let wait = longest_lease(&self.store.model, &old).max(copying);
-        let publish = Event::Damage(DamageEvent::Publish);
-        self.queue.push(self.now.after(wait), publish);
     }
 
-    fn publish_repair(&mut self) {
-        let mut cluster = ClusterRecord {
-            id: ClusterId::new(REPAIRED),
-            secret: Secret(SECRET.to_owned()),
-            roster: Roster::default(),
-            rest: Rest::new(),
+    fn advance_repair(&mut self) {
+        let Some((mut task, reply)) = self.damage.repair.take() else {
+            return;
         };
-        if let Some(old) = self.damage.cluster.take() {
-            self.delete_below(Layout::new(&old).root());
-            cluster.replaces(old);
+        let stamp = self.store.stamp(self.now);
+        let mut delay = self.random_fault.micros(500, 20_000);
+        let reply = match task.next(self.now, reply) {
+            Step::Wait(wait) => {
+                delay = wait;
+                Reply::Resumed
+            }
+            Step::Read(query) => {
+                Reply::Read(ReadOutcome::Snapshot(self.store.model.read(&query, stamp)))
+            }
+            Step::Commit(transaction) => {
+                let outcome = self.commit_as_operator(&transaction);
+                self.report_repair(false);
+                Reply::Committed(outcome)
+            }
+            Step::Request(request) => Reply::Response(self.respond_to_recovery(request)),
+            Step::Done(Ok(_)) => return self.report_repair(true),
+            // A server has changed a record between two steps. The operator runs it again.
+            Step::Done(Err(_)) => {
+                task = Repair::repair(self.damage.options.clone());
+                delay = Duration::from_secs(1);
+                Reply::Resumed
+            }
+            _ => unreachable!("a step that the simulator does not know"),
+        };
+        self.damage.repair = Some((task, reply));
+        let next = Event::Damage(DamageEvent::Repair);
+        self.queue.push(self.now.after(delay), next);
+    }
+
+    /// For the requests that the operator's task and a server's have in common.
+    pub(in crate::env) fn respond_to_recovery(&mut self, request: Request) -> Response {
+        match request {
+            Request::Folders(top) => Response::Folders(Ok(self.folders_below(&top))),
+            Request::Draw => {
+                self.damage.drawn += 1;
+                let founding = Founding {
+                    cluster: ClusterId::new(format!("repaired-{}", self.damage.drawn)),
+                    secret: Secret(SECRET.to_owned()),
+                };
+                Response::Drawn(founding, self.damage.drawn << 32)
+            }
+            Request::MissingObjects(_) => Response::MissingObjects(Vec::new()),
+            Request::Report(_) => Response::Noted,
+            other => unreachable!("a repair does not request {other:?}"),
         }
-        self.write_record(cluster_key(), encode(&cluster), self.store.stamp(self.now));
-        self.report_repair(true);
+    }
+
+    fn folders_below(&self, top: &Key) -> Vec<Key> {
+        let keys = self.store.model.records().map(|(key, _)| key);
+        let below = keys.filter(|key| path_below(key, top).is_some());
+        Vec::from_iter(BTreeSet::from_iter(below.filter_map(Key::folder)))
     }
 
     fn report_repair(&mut self, is_complete: bool) {
@@ -158,32 +208,17 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.sink.task_seen(self.now, &seen);
     }
 
-    fn write_record(&mut self, key: Key, value: Content, modified: Stamp) {
-        let transaction = Transaction::new(transaction_id(modified, self.events));
-        self.commit_as_operator(&match self.store.model.get(&key) {
-            Some(_) => transaction.put_any(key, value),
-            None => transaction.create(key, value),
-        });
-    }
-
     fn delete_record(&mut self, key: Key) {
         let id = transaction_id(self.store.stamp(self.now), self.events);
         self.commit_as_operator(&Transaction::new(id).delete_any(key));
     }
 
-    fn delete_below(&mut self, folder: &Key) {
-        let keys = self.store.model.records().map(|(key, _)| key);
-        let below = keys.filter(|key| path_below(key, folder).is_some());
-        for key in below.cloned().collect::<Vec<_>>() {
-            self.delete_record(key);
-        }
-    }
-
-    fn commit_as_operator(&mut self, transaction: &Transaction) {
-        let (_, changed) = self.store.commit(transaction, self.store.stamp(self.now));
+    fn commit_as_operator(&mut self, transaction: &Transaction) -> CommitOutcome {
+        let (outcome, changed) = self.store.commit(transaction, self.store.stamp(self.now));
         if !changed.is_empty() {
             self.notify_watchers(changed);
         }
+        outcome
     }
 }
 
@@ -192,39 +227,4 @@ pub(crate) fn path_below<'a>(key: &'a Key, folder: &Key) -> Option<&'a str> {
     key.as_str()
         .strip_prefix(folder.as_str())?
         .strip_prefix('/')
-}
-
-/// The records of a cluster, in the order in which a backup reads them.
-fn saved_records(store: &StoreModel, cluster: &ClusterId) -> Vec<SavedRecord> {
-    let layout = Layout::new(cluster);
-    let saved = store.records().filter_map(|(key, stored)| {
-        let path = path_below(key, layout.root())?;
-        Some(SavedRecord::new(
-            path,
-            last_written(stored),
-            stored.value.clone(),
-        ))
-    });
-    let mut saved: Vec<_> = saved.collect();
-    let first = READ_FIRST.concat();
-    saved.sort_by_key(|record| {
-        let place = first.iter().position(|kind| *kind == record.kind());
-        (place.unwrap_or(first.len()), record.folder().is_empty())
-    });
-    saved
-}
-
-/// How long a driver of this cluster may run on (E7).
-fn longest_lease(store: &StoreModel, cluster: &ClusterId) -> Duration {
-    let folder = Layout::new(cluster).contexts();
-    let contexts = store.records().filter(|(key, _)| key.is_in(&folder));
-    let leases = contexts.filter_map(|(_, stored)| {
-        let policy = stored
-            .value
-            .read::<ContextRecord>()
-            .ok()?
-            .restart_policy()?;
-        Some(policy.lease() + Lease::MARGIN)
-    });
-    leases.max().unwrap_or_default()
 }

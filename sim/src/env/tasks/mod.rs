@@ -12,6 +12,7 @@ mod host_reports;
 mod livy;
 mod lost_drivers;
 mod operations;
+mod recovery;
 mod resets;
 mod storage;
 mod submissions;
@@ -32,6 +33,7 @@ use doyen_core::jobs::host_report::HostReport;
 use doyen_core::jobs::livy::Notifications;
 use doyen_core::jobs::lost_drivers::Verdicts;
 use doyen_core::jobs::quota::Charged;
+use doyen_core::jobs::recovery::{Guard, Response as RecoveryResponse};
 use doyen_core::jobs::reset::ResetResponse;
 use doyen_core::jobs::retention::StorageResponse;
 use doyen_core::jobs::task::{Reply, Step, Task};
@@ -75,6 +77,8 @@ pub(crate) struct Tasks {
     resets: BTreeMap<String, resets::OpenReset>,
     /// The changes during the current round of its accountant.
     unmeasured: Option<Changes>,
+    /// Whether its guard has admitted it.
+    pub(super) is_admitted: bool,
 }
 
 #[derive(Debug)]
@@ -89,6 +93,7 @@ enum Running {
     Search(lost_drivers::SearchTask),
     Drain(DrainChange),
     HostReport(HostReport),
+    Guard(Guard),
 }
 
 /// What the tasks of a process do next.
@@ -120,6 +125,7 @@ pub(crate) enum StepResult {
     Reset(ResetResponse),
     Verdicts(Verdicts),
     Host(Option<HostFault>),
+    Recovery(Box<RecoveryResponse>),
 }
 
 /// A kind of response that [`StepResult`] can hold.
@@ -237,6 +243,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Running::Stop(task) => self.resume_stop(life, task, result),
             Running::Drain(task) => self.resume_drain(life, task, result),
             Running::HostReport(task) => self.resume_host_report(life, task, result),
+            Running::Guard(task) => self.resume_guard(life, task, result),
             Running::Search(task) => self.resume_search(life, task, result),
         }
     }

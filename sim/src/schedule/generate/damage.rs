@@ -3,11 +3,15 @@
 use super::only::{RECORD_LOST, STORE_ROLLBACK};
 use super::profile::Profile;
 use super::stream::Stream;
+use super::task_crash_points::ACTIONS;
 use super::warm_up::FORMED;
 use crate::schedule::model::{
     Accident, Act, Ask, At, Family, Fault, FaultKind, Request, Schedule, Target,
 };
 use std::time::Duration;
+
+/// More than the repair of a generated site has.
+const REPAIR_COMMITS_MAX: u32 = 24;
 
 /// Postpones the heal until after the repair.
 pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Stream) {
@@ -39,7 +43,14 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
         let fault = Fault::new(from, hindrance(schedule, stream));
         schedule.faults.push(fault.until(until));
     }
-    schedule.faults.push(Fault::new(at, kind).until(repair));
+    let mut damage = Fault::new(at, kind).until(repair);
+    if stream.percent(50) {
+        damage.set_options(|options| options.detected = Some(true));
+    }
+    if damage.options().is_detected() {
+        interrupt_repair(schedule, at, stream);
+    }
+    schedule.faults.push(damage);
     schedule.faults.sort_by_key(|fault| fault.at);
     let job = Request::Submit {
         context: "repaired".to_owned(),
@@ -53,6 +64,27 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
     let submission = Ask::new(heal.after(Duration::from_secs(10)), Target::FirstSeed, job);
     schedule.workload.push(submission);
     schedule.workload.sort_by_key(|ask| ask.at);
+}
+
+/// Aims a crash point at any step of the repair, in each server that may carry it out.
+fn interrupt_repair(schedule: &mut Schedule, at: At, stream: &mut Stream) {
+    for server in &schedule.servers {
+        if stream.percent(30) {
+            continue;
+        }
+        let kind = FaultKind::AtAct {
+            target: Target::Named(server.name.clone()),
+            act: Act::Commit,
+            nth: stream.between_u32(1, REPAIR_COMMITS_MAX),
+            what: stream
+                .weighted(&ACTIONS[..9])
+                .unwrap_or(Accident::KillAfter),
+            writes: None,
+        };
+        let mut fault = Fault::new(at, kind).until(schedule.phases.heal);
+        fault.set_options(|options| options.background = Some(true));
+        schedule.faults.push(fault);
+    }
 }
 
 /// A fault that keeps processes from seeing the damage when it happens.

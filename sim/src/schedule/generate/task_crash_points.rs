@@ -7,7 +7,7 @@ use crate::schedule::model::{
 use crate::schedule::quotas::QUOTAS;
 
 /// The last three are for commits only.
-const ACTIONS: [(Accident, u32); 10] = [
+pub(super) const ACTIONS: [(Accident, u32); 10] = [
     (Accident::KillBefore, 2),
     (Accident::KillAfter, 4),
     (Accident::PauseBefore, 4),

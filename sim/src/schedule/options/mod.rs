@@ -70,11 +70,17 @@ use options;
 options!(FaultOptions of Fault by kind {
     /// The crash point counts the operations of background tasks.
     background: bool = "background" for FaultKind::AtAct { .. },
+    /// The store's clients detect the loss, as PostgreSQL's do, and the servers repair the site.
+    detected: bool = "detected" for FaultKind::StoreRollback { .. },
 });
 
 impl FaultOptions {
     pub(crate) fn is_in_background(&self) -> bool {
         self.background == Some(true)
+    }
+
+    pub(crate) fn is_detected(&self) -> bool {
+        self.detected == Some(true)
     }
 }
 

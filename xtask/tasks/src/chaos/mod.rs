@@ -2,6 +2,7 @@
 
 mod floods;
 mod history;
+mod lost_commits;
 mod plan;
 mod report;
 mod scene;
@@ -49,6 +50,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FAULT", requires = "infrastructure")]
     #[arg(value_delimiter = ',', value_parser = fault_named)]
     only: Vec<InfrastructureFault>,
+    /// Instead of all other faults, promote lagging standbys of PostgreSQL and restore base backups
+    /// under the running servers. Fails if a job runs after its end was seen, or a batch's id repeats.
+    #[arg(long, conflicts_with_all = ["cluster_mode", "containers", "infrastructure"])]
+    lost_commits: bool,
     /// How drivers reach the stores.
     #[arg(long, value_enum, default_value_t)]
     driver_access: DriverAccess,
@@ -101,6 +106,10 @@ impl Options {
 pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let step = Step::begin("build doyen and doyen-sim");
     let program = build_doyen(options.common.profile.into())?;
+    if options.lost_commits {
+        step.done("");
+        return lost_commits::run(&options, &program).await;
+    }
     let simulator = build_package("doyen-sim")?;
     step.done("");
     let mut scene = Scene::start(&program, options.mode(), options.driver_access).await?;

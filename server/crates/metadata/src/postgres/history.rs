@@ -7,12 +7,14 @@
 //! a gap.
 //!
 //! The process that finds a gap records it. Every process that used the store before that record
-//! exits, also one that saw no lost commit itself: its peers may have told it of one. To the cluster
-//! this is a crash of all its processes, which it recovers from.
+//! exits, also one that saw no lost commit itself: its peers may have told it of one. A server that
+//! starts finds the record, and repairs the site (rule F12).
 
-use super::connect::Connection;
+use super::connect::{Connection, text};
 use super::problem::explain;
 use anyhow::{anyhow, bail};
+use doyen_core::jobs::recovery::{Lineage, StoreHistory};
+use doyen_core::time::Stamp;
 use doyen_support::health::{self, Cause};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -26,8 +28,10 @@ pub(super) const STATUS: &str = "
     SELECT coalesce((SELECT commits FROM doyen_history WHERE run = doyen_run()), 0) AS commits,
         current_setting('transaction_read_only')::boolean AS is_read_only, count(*) AS losses,
         (sum(lost) FILTER (WHERE lost_at IS NOT NULL))::bigint AS lost,
-        date_trunc('second', max(lost_at))::text AS lost_at
+        date_trunc('second', max(lost_at))::text AS lost_at,
+        (extract(epoch FROM max(lost_at)) * 1000)::bigint AS lost_ms
     FROM doyen_history WHERE lost > 0";
+const SYSTEM: &str = "SELECT system_identifier::text FROM pg_control_system()";
 
 /// What one process has seen of the store's history, over all its connections.
 #[derive(Debug, Default)]
@@ -39,8 +43,11 @@ struct Observed {
     commits: BTreeMap<i64, i64>,
     /// The timeline of the last server that was used.
     timeline: u32,
-    /// How many losses were on record at the first connection.
+    /// Its system identifier.
+    system: String,
+    /// How many losses were on record at the first connection, and when the last was found.
     losses: Option<i64>,
+    found_at: Option<Stamp>,
     /// The recorded losses that the operator has not cleared.
     report: Option<String>,
     /// Whether commits were lost while this process ran.
@@ -52,6 +59,7 @@ pub(super) struct Status {
     pub(super) commits: i64,
     pub(super) is_read_only: bool,
     losses: i64,
+    found_at: Option<Stamp>,
     report: Option<String>,
 }
 
@@ -79,6 +87,7 @@ impl Status {
             commits: row.try_get("commits")?,
             is_read_only: row.try_get("is_read_only")?,
             losses: row.try_get("losses")?,
+            found_at: row.try_get::<_, Option<i64>>("lost_ms")?.map(super::stamp),
             report,
         })
     }
@@ -109,7 +118,9 @@ impl History {
         for (run, lost) in &gaps {
             record_loss(client, *run, *lost).await.map_err(failed)?;
         }
-        let status = Status::of(client).await.map_err(failed)?;
+        // Some hosted services lack the function.
+        let (status, system) = tokio::join!(Status::of(client), text(client, SYSTEM));
+        let status = status.map_err(failed)?;
         let mut observed = self.observed();
         observed.report = status.report;
         if !gaps.is_empty() || status.losses > *observed.losses.get_or_insert(status.losses) {
@@ -118,6 +129,8 @@ impl History {
         }
         observed.commits = found;
         observed.timeline = connection.timeline;
+        observed.system = system.unwrap_or_default();
+        observed.found_at = status.found_at;
         Ok(run)
     }
 
@@ -144,6 +157,20 @@ impl History {
     /// How many losses were on record at the first connection.
     pub(super) fn losses(&self) -> u64 {
         self.observed().losses.map_or(0, i64::unsigned_abs)
+    }
+
+    /// The same, with all else that a starting server decides from.
+    pub(super) fn evidence(&self) -> StoreHistory {
+        let losses = self.losses();
+        let observed = self.observed();
+        StoreHistory {
+            losses,
+            found_at: observed.found_at,
+            lineage: Some(Lineage {
+                system: observed.system.clone(),
+                timeline: observed.timeline,
+            }),
+        }
     }
 
     /// The losses on record, for operators.

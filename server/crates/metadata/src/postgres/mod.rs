@@ -30,6 +30,7 @@ use anyhow::anyhow;
 use async_trait::async_trait;
 use batch::Batcher;
 use connect::{Connection, setup_timed_out, text};
+use doyen_core::jobs::recovery::StoreHistory;
 use doyen_core::store::transaction::{Change, CommitOutcome, Query, Snapshot, Transaction};
 use doyen_core::time::Stamp;
 use doyen_support::named_file;
@@ -102,6 +103,15 @@ impl PostgresOptions {
 
 /// The store in PostgreSQL.
 pub type PostgresStore = Line<PostgresSession>;
+
+impl PostgresStore {
+    /// What it says of its own past; `None` while it is not connected.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn history(&self) -> Option<StoreHistory> {
+        self.with_session(|session| session.primary.history.evidence())
+    }
+}
 
 /// A connection to it.
 pub struct PostgresSession {

@@ -92,6 +92,10 @@ causes! {
     NoUsableServer: "no-usable-server", Critical,
         "No context can start",
         "Run `doyen drain SERVER --undo`, fix a broken host, or start another server.";
+    CommitsInDoubt: "commits-in-doubt", Warning,
+        "The store may have lost commits",
+        "Check the latest jobs, contexts and binaries. If you have put back an earlier copy of the \
+         store, run `doyen repair --force`.";
     BucketUnsafe: "bucket-unsafe", Warning,
         "The bucket does not check conditional writes",
         "Upgrade the S3 service and restart the servers, or use another binary store. The cleanup \

@@ -6,10 +6,10 @@
 //! | `false-alarm` | no process reports damage before there is any, or if it started after the repair |
 //! | `ready`, `member`, `unnamed`, `unsealed`, `hidden` | see `servers` |
 //! | `fence`, `overwritten`, `stuck` | see `site` |
-//! | `rerun`, `overlap` | see `runs` |
+//! | `rerun`, `ended-rerun`, `overlap` | see `runs` |
 //!
 //! All other oracles but `no_panic` assume one history, so the damage suspends them. `other-oracles`
-//! counts those runs as excused. Rules F9 to F11.
+//! counts those runs as excused. Rules F9 to F12.
 
 mod runs;
 mod servers;
@@ -92,6 +92,9 @@ impl Oracle for StoreDamage {
 
     fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
         self.servers.observe(seen, facts);
+        if let Seen::Store(written) = seen {
+            self.runs.written(written);
+        }
         match (seen, &mut self.site) {
             (Seen::Began { .. }, _) => {
                 self.is_expected = facts.faults.iter().any(FaultKind::is_damage);
@@ -122,9 +125,10 @@ impl Oracle for StoreDamage {
                 excused!(NAME, "other-oracles");
                 self.site = Some(Site::new(cluster, store));
             }
+            (TaskSeen::LossDetected, Some(site)) => site.is_detected = true,
             (TaskSeen::StoreRepaired { store, is_complete }, Some(site)) => {
                 site.store.clone_from(store);
-                site.repaired = is_complete.then_some(at);
+                site.repaired = site.repaired.or(is_complete.then_some(at));
             }
             (TaskSeen::Store(written), Some(site)) => site.written(at, written, facts)?,
             _ => {}

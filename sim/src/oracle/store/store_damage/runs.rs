@@ -3,23 +3,29 @@
 //! No attempt of a job starts twice (`rerun`). Another driver of the damaged cluster is excused: until
 //! the seal, nothing tells it what its predecessor ran. A context that the repair starts again has no
 //! engine while its predecessor has one (`overlap`); this assumes accurate clocks.
+//!
+//! No job starts after its end was stored, whatever became of that record (`ended-rerun`). Until the
+//! seal this assumes that the store's clients detect the loss.
 
 use super::NAME;
 use super::site::Site;
 use crate::oracle::Violation;
 use crate::oracle::support::envelope;
 use crate::oracle::support::facts::Facts;
+use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::support::report::ensure_unless;
-use crate::trace::seen::{Deed, NodeId, Seen};
+use crate::trace::seen::{Deed, NodeId, Seen, Written};
 use doyen_core::identity::{ContextId, Incarnation, JobId};
 use doyen_core::output::{Effect, Output};
 use doyen_core::time::Time;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Runs {
     /// The driver that started each attempt of a job.
     jobs: BTreeMap<(JobId, Option<u32>), NodeId>,
+    /// The jobs whose end was stored at any time.
+    ended: BTreeSet<JobId>,
     /// The engines that run now.
     engines: BTreeMap<Incarnation, ContextId>,
 }
@@ -30,6 +36,11 @@ fn lineage(context: &ContextId) -> &str {
 }
 
 impl Runs {
+    pub(super) fn written(&mut self, written: &Written<'_>) {
+        let done = written.changed.iter().filter(|key| kind(key) == Kind::Done);
+        self.ended.extend(done.map(|key| JobId::new(key.name())));
+    }
+
     pub(super) fn seen(
         &mut self,
         seen: &Seen<'_>,
@@ -51,6 +62,16 @@ impl Runs {
                     earlier.is_none(),
                     "rerun",
                     "{} started job {} again after the damage",
+                    facts.name_at(*node),
+                    job.id
+                );
+                ensure_unless!(
+                    !site.is_detected && !site.is_new(&job.context),
+                    NAME,
+                    at,
+                    !self.ended.contains(&job.id),
+                    "ended-rerun",
+                    "{} started job {}, which had ended",
                     facts.name_at(*node),
                     job.id
                 );

@@ -1,7 +1,7 @@
 //! The store from its damage on.
 //!
 //! Once `singleton` is gone, no holder decides and no roster changes in the damaged cluster. Once every
-//! `owner` is gone too, no driver writes a job or its status (`fence`). No process replaces the record
+//! `owner` is gone too, no driver writes a job or its status (`fence`). Only a repair replaces the record
 //! of another cluster, or the marker of a repair (`overwritten`). Both assume nothing.
 //!
 //! In the end all servers are ready in a new cluster, no old driver runs, and no work is open (`stuck`).
@@ -30,6 +30,8 @@ pub(super) struct Site {
     /// Of the damaged cluster.
     pub(super) layout: Layout,
     pub(super) store: StoreModel,
+    /// Whether the store's clients have detected the loss.
+    pub(super) is_detected: bool,
     /// When the repair was complete.
     pub(super) repaired: Option<Time>,
 }
@@ -46,6 +48,7 @@ impl Site {
             damaged: damaged.clone(),
             layout: Layout::new(damaged),
             store: store.clone(),
+            is_detected: false,
             repaired: None,
         }
     }
@@ -76,7 +79,11 @@ impl Site {
         written: &Written<'_>,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        if written.changed.contains(&cluster_key()) && self.has(&cluster_key()) {
+        let is_of_repair = written.transaction.id.0.starts_with("restore/");
+        if is_of_repair && cluster_of(written.store).is_some_and(|id| id != self.damaged) {
+            self.repaired.get_or_insert(at);
+        }
+        if written.changed.contains(&cluster_key()) && self.has(&cluster_key()) && !is_of_repair {
             ensure!(
                 NAME,
                 at,

@@ -134,6 +134,20 @@ fn the_damaged_cluster_writes_neither_after_its_seal_nor_over_its_successor() {
 }
 
 #[test]
+fn an_ended_job_never_starts_after_a_detected_loss() {
+    let job = Box::new(job_record("c", "j", JobState::Submitted));
+    let done = layout().done(&job.id);
+    let start = Output::Effect(Effect::StartJob { job });
+    let mut history = rolled_back();
+    write(&mut history, |end| end.create(done, "{}".into()));
+    history.sees_task(&TaskSeen::LossDetected);
+    assert_eq!(
+        history.output(8, &start).fails(),
+        "store_damage/ended-rerun"
+    );
+}
+
+#[test]
 fn no_job_or_engine_runs_twice() {
     let job = Box::new(job_record("c", "j", JobState::Submitted));
     let start = Output::Effect(Effect::StartJob { job });

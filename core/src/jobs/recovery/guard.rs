@@ -1,0 +1,370 @@
+//! What a starting server does before it may change the roster: it looks in the store for evidence of
+//! a lost history, and repairs the site if there is any (rules F12, F13).
+//!
+//! | the store shows | the server |
+//! | --- | --- |
+//! | a loss that was found since the cluster began | repairs |
+//! | a server's repair | waits for it, and takes over when its marker stalls |
+//! | work that would run again, in a cluster that it does not remember and that was not stopped gracefully | waits for a heartbeat of the holder or of that work's driver; repairs when their leases have expired |
+//! | another timeline than the cluster last used, or such a cluster without that work | is admitted, and warns unless another server saw the change |
+//! | anything else, also damage that needs a person (F9) | is admitted |
+
+use super::history::{Doubt, HistoryRecord, history_key};
+use super::marker::{Automatic, Marker};
+use super::repair::{RepairOptions, carry_out, plan};
+use super::site::{FolderWalk, Outcome, Site};
+use super::target::Target;
+use super::{Recovery, Report, StoreHistory};
+use crate::identity::{ClusterId, ContextId};
+use crate::planted::planted;
+use crate::records::cluster::ClusterRecord;
+use crate::records::context::{ContextRecord, DriverPhase, LifeRecord};
+use crate::records::job::JobRecord;
+use crate::records::layout::{Layout, cluster_key};
+use crate::records::restart::{RestartPolicy, RestartWhen};
+use crate::store::key::Key;
+use crate::store::transaction::{Operation, Query, Snapshot, Transaction, TransactionId};
+use crate::time::Stamp;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A repair's marker may stall for this long. The time doubles with each take-over, up to 32 times
+/// as much, so that a repair whose steps are slower still ends.
+const TAKE_OVER_AFTER: Duration = Duration::from_secs(10);
+const DOUBLINGS_MAX: u32 = 5;
+/// After so many, the repair is left to a person.
+const TAKE_OVERS_MAX: u32 = 12;
+/// The time in which a server that has lived through a failover notes the new timeline.
+const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
+/// After an outage of all hosts, one that remembers the site gets this long for its turn to bootstrap (F4).
+const PEERS_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long operators are warned that commits may have been lost.
+const DOUBT_LASTS: Duration = Duration::from_secs(3_600);
+/// The jobs that are read of each context, and the drivers whose heartbeats are awaited.
+const JOBS_READ_MAX: usize = 16;
+const DRIVERS_WATCHED_MAX: usize = 256;
+
+const LOST: &str = "the store has lost acknowledged commits";
+const COPY: &str = "no server remembers this site, and its drivers' leases have expired: the store may \
+     be an earlier copy, in which jobs that have ended still run";
+const AS_REPAIR: &str = "The servers repair the site, as `doyen repair` does";
+const REMEDY: &str =
+    "Check what clients did last. If it is an earlier copy, run `doyen repair --force`";
+
+/// The task that each server runs from its start. It ends if the store has no lineage to follow.
+pub type Guard = Recovery<()>;
+
+/// The result of one look at the store.
+enum Finding {
+    /// The server may serve.
+    Sound(Suspicion),
+    /// Something has changed, or was repaired.
+    LookAgain,
+}
+
+/// Why commits may have been lost, although nothing shows that they were.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Suspicion {
+    None,
+    /// The site was not stopped gracefully, so a change of the lineage may have cut off commits.
+    Lineage,
+    /// The same, long ago, and this server does not remember the site.
+    Forgotten,
+}
+
+impl Guard {
+    /// Whether the host must refuse this commit of the server's own until [`Report::Admitted`].
+    #[must_use]
+    pub fn holds_back(transaction: &Transaction) -> bool {
+        let mut operations = transaction.operations.iter();
+        operations.any(|it| matches!(it, Operation::Put { key, .. } if *key == cluster_key()))
+    }
+
+    /// Begins with the first look at the store.
+    #[must_use]
+    pub fn guard() -> Self {
+        Self::of(|host| async move {
+            let site = Site(host);
+            let suspicion = loop {
+                match look(&site).await {
+                    Ok(Finding::Sound(suspicion)) => break suspicion,
+                    Ok(Finding::LookAgain) => {}
+                    Err(_) => site.wait(POLL_INTERVAL).await,
+                }
+            };
+            site.report(Report::Admitted).await;
+            follow_lineage(&site, suspicion).await;
+        })
+    }
+}
+
+async fn read_cluster(site: &Site<()>) -> Outcome<(Snapshot, Option<ClusterRecord>)> {
+    let found = site
+        .read(Query::keys([cluster_key(), history_key()]))
+        .await?;
+    let stored = found.records.get(&cluster_key());
+    let cluster = stored.and_then(|stored| stored.value.read().ok());
+    Ok((found, cluster))
+}
+
+async fn look(site: &Site<()>) -> Outcome<Finding> {
+    let (found, cluster) = read_cluster(site).await?;
+    let Some(cluster) = cluster else {
+        return match Marker::of(&found) {
+            Some(marker) => await_repair(site, &found, marker).await,
+            None => Ok(Finding::Sound(Suspicion::None)),
+        };
+    };
+    let evidence = site.evidence(&cluster.id).await?;
+    let record = HistoryRecord::of(&found, &cluster.id);
+    let layout = Layout::new(&cluster.id);
+    let was_graceful = cluster.roster.listed.is_empty();
+    // Without the record, the servers were of a release that may have kept no watermark.
+    let is_forgotten = record.is_some() && !evidence.is_remembered && !was_graceful;
+    let ordinary = Finding::Sound(match was_graceful {
+        true => Suspicion::None,
+        false => Suspicion::Lineage,
+    });
+    if evidence.history.losses == 0 && !is_forgotten {
+        return Ok(ordinary);
+    }
+    let beat = site.read(Query::keys([layout.pulse()])).await?;
+    let pulse = modified(&beat, &layout.pulse());
+    let is_lost = evidence
+        .history
+        .has_new_loss(record.as_ref(), pulse, beat.stamp);
+    planted!(LossIgnored => let is_lost = false);
+    let cause = if is_lost {
+        LOST
+    } else if !is_forgotten {
+        return Ok(ordinary);
+    } else {
+        let leases = restartable_work(site, &layout).await?;
+        if leases.is_empty() {
+            let is_old = pulse.after(RestartPolicy::new(RestartWhen::Always).lease()) < beat.stamp;
+            return Ok(match is_old {
+                true => Finding::Sound(Suspicion::Forgotten),
+                false => ordinary,
+            });
+        }
+        let has_peers = cluster.roster.listed.len() > 1;
+        if has_heartbeat(site, &layout, leases, has_peers).await? {
+            return Ok(ordinary);
+        }
+        COPY
+    };
+    begin_repair(site, &found, &evidence.history, cause).await
+}
+
+fn modified(found: &Snapshot, key: &Key) -> Stamp {
+    found.records.get(key).map_or(Stamp(0), |it| it.modified)
+}
+
+/// The status and the lease of each driver whose unfinished jobs would run again. A driver that has
+/// reported its end has also told what became of its jobs.
+async fn restartable_work(site: &Site<()>, layout: &Layout) -> Outcome<BTreeMap<Key, Duration>> {
+    let mut leases = BTreeMap::new();
+    let mut walk = FolderWalk::new(layout.contexts());
+    while let Some(page) = site.page(&mut walk).await? {
+        let policies = page.iter().filter_map(|(_, stored)| {
+            let context: ContextRecord = stored.value.read().ok()?;
+            Some((context.restart_policy()?.lease(), context.id))
+        });
+        for (lease, id) in Vec::from_iter(policies) {
+            if leases.len() < DRIVERS_WATCHED_MAX && has_open_work(site, layout, &id).await? {
+                leases.insert(layout.life(&id), lease);
+            }
+        }
+    }
+    Ok(leases)
+}
+
+async fn has_open_work(site: &Site<()>, layout: &Layout, id: &ContextId) -> Outcome<bool> {
+    let (life, jobs) = (layout.life(id), layout.jobs(id));
+    let query = Query::keys([life.clone()]).with_page(jobs.clone(), JOBS_READ_MAX);
+    let found = site.read(query).await?;
+    let status = found.records.get(&life);
+    let has_ended = status
+        .and_then(|stored| stored.value.read::<LifeRecord>().ok())
+        .is_some_and(|status| matches!(status.phase, DriverPhase::Ended { .. }));
+    let has_job = found.in_folder(&jobs).any(|(_, stored)| {
+        let job = stored.value.read::<JobRecord>();
+        !job.is_ok_and(|job| job.state.is_final())
+    });
+    Ok(!has_ended && (has_job || !found.more.is_empty()))
+}
+
+/// Whether a holder or one of these drivers writes before their leases expire. Such a process
+/// remembers the site, and would have noticed a loss (F9).
+async fn has_heartbeat(
+    site: &Site<()>,
+    layout: &Layout,
+    mut leases: BTreeMap<Key, Duration>,
+    has_peers: bool,
+) -> Outcome<bool> {
+    leases.insert(layout.pulse(), RestartPolicy::LEASE_MIN);
+    let query = Query::keys(leases.keys().cloned());
+    let first = site.read(query.clone()).await?;
+    let left = leases.iter().map(|(key, lease)| {
+        let expiry = modified(&first, key).after(*lease);
+        // The store's clock may be behind the one that has dated the record.
+        Duration::from_millis(expiry.0.saturating_sub(first.stamp.0)).min(*lease)
+    });
+    let for_peers = has_peers.then_some(PEERS_TIMEOUT);
+    let left = left.chain(for_peers).max().unwrap_or_default();
+    let mut waited = Duration::ZERO;
+    while waited < left {
+        if waited == WITNESS_TIMEOUT {
+            let text = format!(
+                "this server does not remember the site, whose store may be an earlier copy. It waits \
+                 up to {} s for a server or a driver that does, and then does what `doyen repair` does",
+                left.as_secs()
+            );
+            site.report(Report::Waiting(text)).await;
+        }
+        site.wait(POLL_INTERVAL).await;
+        waited = waited.saturating_add(POLL_INTERVAL);
+        let found = site.read(query.clone()).await?;
+        let is_newer = |key: &Key| modified(&found, key) != modified(&first, key);
+        if leases.keys().any(is_newer) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn begin_repair(
+    site: &Site<()>,
+    found: &Snapshot,
+    history: &StoreHistory,
+    cause: &str,
+) -> Outcome<Finding> {
+    site.report(Report::Waiting(format!("{cause}. {AS_REPAIR}")))
+        .await;
+    // The server reads the old cluster's secret meanwhile, which it needs to tell that cluster's drivers.
+    site.wait(POLL_INTERVAL).await;
+    let options = RepairOptions {
+        is_forced: true,
+        ..RepairOptions::default()
+    };
+    let mut repair = plan(site, found, &options).await?;
+    repair.automatic = Some(Automatic {
+        cause: cause.to_owned(),
+        take_overs: 0,
+    });
+    let marker = Marker {
+        restoring: site.draw().await.0.cluster,
+        repair: Some(repair),
+    };
+    // From here on, one more loss needs one more repair: the new cluster may have run in what it took.
+    let record = HistoryRecord::new(marker.restoring.clone(), history);
+    let target = Target::claim(site, found, marker, Some(record.write(found))).await?;
+    repair_as(target).await
+}
+
+/// Waits for another server's repair, or takes it over.
+async fn await_repair(site: &Site<()>, found: &Snapshot, mut marker: Marker) -> Outcome<Finding> {
+    let automatic = marker.repair.as_mut().and_then(|it| it.automatic.as_mut());
+    let Some(automatic) = automatic.filter(|it| it.take_overs < TAKE_OVERS_MAX) else {
+        return Ok(Finding::Sound(Suspicion::None));
+    };
+    let text = format!("{}. {AS_REPAIR}", automatic.cause);
+    site.report(Report::Waiting(text)).await;
+    let factor = 2_u32.pow(automatic.take_overs.min(DOUBLINGS_MAX));
+    let due = site.now().after(TAKE_OVER_AFTER.saturating_mul(factor));
+    automatic.take_overs = automatic.take_overs.saturating_add(1);
+    loop {
+        site.wait(POLL_INTERVAL).await;
+        let (current, _) = read_cluster(site).await?;
+        let version = |found: &Snapshot| found.records.get(&cluster_key()).map(|it| it.version);
+        if version(&current) != version(found) {
+            return Ok(Finding::LookAgain);
+        }
+        planted!(RepairAbandoned => continue);
+        if site.now() >= due {
+            return repair_as(Target::claim(site, &current, marker, None).await?).await;
+        }
+    }
+}
+
+async fn repair_as(target: Target<'_, ()>) -> Outcome<Finding> {
+    let site = target.site;
+    let report = match carry_out(target, &RepairOptions::default()).await {
+        Ok(repaired) => Report::Repaired(Box::new(repaired)),
+        Err(error) => Report::Retrying(format!("this server's repair has stopped: {error}")),
+    };
+    site.report(report).await;
+    Ok(Finding::LookAgain)
+}
+
+/// Keeps the record `history` current. A server that lives through a change of the lineage is its
+/// witness: it would have exited if commits had been lost.
+async fn follow_lineage(site: &Site<()>, mut suspicion: Suspicion) {
+    let mut noted: Option<(ClusterId, StoreHistory)> = None;
+    loop {
+        let is_current = match &noted {
+            Some((_, history)) if history.lineage.is_none() => return,
+            Some((id, history)) => (site.evidence(id).await)
+                .map_or(true, |evidence| evidence.history.lineage == history.lineage),
+            None => false,
+        };
+        if !is_current && let Ok(Some(current)) = note_history(site, suspicion).await {
+            noted = Some(current);
+            suspicion = Suspicion::None;
+        }
+        site.wait(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns what the record has, if it is current now.
+async fn note_history(
+    site: &Site<()>,
+    suspicion: Suspicion,
+) -> Outcome<Option<(ClusterId, StoreHistory)>> {
+    let (mut found, Some(cluster)) = read_cluster(site).await? else {
+        return Ok(None);
+    };
+    let history = site.evidence(&cluster.id).await?.history;
+    let former = |found: &Snapshot| {
+        let lineage = HistoryRecord::of(found, &cluster.id)?.lineage?;
+        Some(lineage).filter(|it| history.lineage.as_ref().is_some_and(|now| now != it))
+    };
+    if suspicion == Suspicion::Lineage && former(&found).is_some() {
+        site.wait(WITNESS_TIMEOUT).await;
+        found = read_cluster(site).await?.0;
+    }
+    let doubt = match (suspicion, former(&found).zip(history.lineage.as_ref())) {
+        (Suspicion::None, _) | (Suspicion::Lineage, None) => None,
+        (_, Some((former, current))) => Some(format!(
+            "the site was last written on {former}, and is on {current} now. No running server saw \
+             that change, so the last commits before it may be lost. {REMEDY}"
+        )),
+        (Suspicion::Forgotten, None) => Some(format!(
+            "this server does not remember the site, which was not stopped gracefully, so it cannot \
+             tell whether the store has all commits. {REMEDY}"
+        )),
+    };
+    let stored = HistoryRecord::of(&found, &cluster.id);
+    let fresh = HistoryRecord::new(cluster.id.clone(), &history);
+    let since = found.stamp;
+    let mut record = stored.clone().unwrap_or_else(|| fresh.clone());
+    (record.losses, record.lineage) = (fresh.losses, fresh.lineage);
+    record.doubt = doubt.map(|text| Doubt { since, text }).or(record.doubt);
+    if stored.as_ref() != Some(&record) {
+        let id = TransactionId(format!("history/{:x}", site.draw().await.1));
+        let mut transaction = Transaction::new(id);
+        transaction.operations.push(record.write(&found));
+        if !site.commit(transaction).await? {
+            return Ok(None);
+        }
+    }
+    if let Some(doubt) = record.doubt {
+        let left = doubt.since.after(DOUBT_LASTS).0.saturating_sub(since.0);
+        if left > 0 {
+            let lasts = Duration::from_millis(left).min(DOUBT_LASTS);
+            site.report(Report::InDoubt(doubt.text, lasts)).await;
+        }
+    }
+    Ok(Some((cluster.id, history)))
+}

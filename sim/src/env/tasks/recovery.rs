@@ -1,0 +1,47 @@
+//! Each server's guard, if the schedule has a loss that is detected. Every server remembers the site.
+
+use super::{Progress, Running, StepResult, SystemResponse};
+use crate::env::Env;
+use crate::env::events::Life;
+use crate::env::executor::Executor;
+use crate::trace::seen::Sink;
+use doyen_core::jobs::recovery::{Evidence, Guard, Report, Request, Response};
+use std::time::Duration;
+
+impl SystemResponse for Response {
+    fn of(result: StepResult) -> Option<Self> {
+        match result {
+            StepResult::Recovery(response) => Some(*response),
+            _ => None,
+        }
+    }
+}
+
+impl<X: Executor, S: Sink> Env<X, S> {
+    pub(in crate::env) fn plan_guard(&mut self, life: Life) {
+        if (self.schedule.fault_options.iter()).any(|options| options.is_detected()) {
+            self.start_task(life, Duration::ZERO, Running::Guard(Guard::guard()));
+        }
+    }
+
+    pub(super) fn resume_guard(&mut self, life: Life, mut task: Guard, result: StepResult) {
+        let response = match self.advance_task(life, &mut task, result) {
+            Progress::Done(()) => return,
+            Progress::Waits => None,
+            Progress::Requests(Request::Evidence(_)) => Some(Response::Evidence(Some(Evidence {
+                history: self.damage.history.clone(),
+                is_remembered: true,
+            }))),
+            Progress::Requests(Request::Report(Report::Admitted)) => {
+                self.tasks(life).is_admitted = true;
+                Some(Response::Noted)
+            }
+            Progress::Requests(request) => Some(self.respond_to_recovery(request)),
+        };
+        if let Some(response) = response {
+            let result = StepResult::Recovery(Box::new(response));
+            self.respond_later(life, Duration::ZERO, result);
+        }
+        self.suspend(life, Running::Guard(task));
+    }
+}
