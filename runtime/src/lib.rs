@@ -55,6 +55,8 @@ pub mod dial;
 pub mod host;
 pub mod launcher;
 pub mod member;
+#[doc(hidden)]
+pub mod own_name;
 mod platform;
 pub mod store;
 #[doc(hidden)]

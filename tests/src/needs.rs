@@ -129,6 +129,10 @@ define! {
     HaProxy,
     /// nginx.
     Nginx,
+    /// nginx 1.30, from conda-forge.
+    NewNginx,
+    /// The module `myhostname` of glibc's resolver.
+    MyHostname,
     /// Monit.
     Monit,
     /// Prometheus' `promtool`.
@@ -212,6 +216,8 @@ impl Need {
             Self::OidcProvider => crate::services::openid::certified::install(say).map(drop),
             Self::HaProxy => debian::tool("haproxy", "haproxy", say).map(drop),
             Self::Nginx => debian::tool("nginx", "nginx", say).map(drop),
+            Self::NewNginx => conda::program(conda::NGINX, "nginx", say).map(drop),
+            Self::MyHostname => crate::services::names::myhostname(say).map(drop),
             Self::Monit => debian::tool("monit", "monit", say).map(drop),
             Self::Promtool => debian::tool("prometheus", "promtool", say).map(drop),
             Self::Minio => conda::program(minio::PACKAGE, "minio", say).map(drop),

@@ -2,6 +2,7 @@
 
 use super::BindError;
 use crate::dial::{DialError, LOOKUP_TIMEOUT, Step};
+use crate::own_name::listen_addresses;
 use crate::platform::{
     TcpListener, TcpStream, Tuning, is_outdated, listen, lookup_host, timeout, tune,
 };
@@ -90,26 +91,23 @@ async fn connect_one(target: SocketAddr) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Debian writes the host's own name beside 127.0.1.1.
 fn warn_of_loopback(address: &Address, target: SocketAddr) {
     let is_name = address.host() != "localhost" && address.host().parse::<IpAddr>().is_err();
     if is_name && target.ip().is_loopback() {
         tracing::warn!(
-            "{address} is {} on this machine, so no other host reaches this server: mend /etc/hosts, or set \
-             akka.remote.netty.tcp.hostname to an IP address",
+            "{address} is {} on this machine, so no other host reaches this server: give that \
+             name this host's network address in /etc/hosts or DNS",
             target.ip()
         );
     }
 }
 
-/// Listens on exactly this address.
+/// Listens on this address, or on all if `/etc/hosts` hides it.
 pub(crate) async fn bind(address: &Address) -> Result<TcpListener, BindError> {
     let error = |source: io::Error| BindError::new(address, source);
     let mut last = io::Error::other("the host name has no address");
-    for target in lookup_host((address.host(), address.port()))
-        .await
-        .map_err(error)?
-    {
+    let found = lookup_host((address.host(), address.port())).await;
+    for target in listen_addresses(address.host(), found.map_err(error)?) {
         match listen(target, BACKLOG) {
             Ok(listener) => {
                 warn_of_loopback(address, target);

@@ -71,10 +71,12 @@ pub(super) fn relay(
     if !serves_connect && config.api.spark_ui.port.is_none() {
         return Ok(None);
     }
-    let launcher = std::iter::once(&config.cluster.member.address);
+    let member = &config.cluster.member;
+    // The seed nodes show this host's address even while its server is the only member.
+    let servers = std::iter::once(&member.address).chain(&args.servers);
     Ok(Some(Relay {
         driver: args.incarnation,
-        servers: launcher.chain(&args.servers).cloned().collect(),
+        servers: servers.chain(&member.seeds).cloned().collect(),
         serves_connect,
         ports: config.api.driver_ports.clone(),
         tls: cluster_tls(config)?,

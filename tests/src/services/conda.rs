@@ -15,6 +15,8 @@ pub const HELM: &str = "kubernetes-helm=4";
 pub const KUBECTL: &str = "kubernetes-client=1.34";
 /// The packages of sparklyr, which bring R. With dbplyr 2.6 it writes SQL that Spark rejects.
 pub const SPARKLYR: &str = "r-sparklyr=1.9.3 r-dbplyr=2.5.2";
+/// The package of an nginx that keeps its connections to servers by default.
+pub const NGINX: &str = "nginx=1.30";
 /// The package of Java 21.
 pub const JAVA_21: &str = "openjdk=21";
 /// Marks an environment whose installation finished.

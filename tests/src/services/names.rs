@@ -5,10 +5,12 @@
 
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
+use super::debian::{Tool, tool_below};
 use crate::running::run;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::{env, fs, thread};
@@ -33,6 +35,32 @@ impl NameServer {
     /// there. In that run it returns the name servers. Call it first, on the test's thread.
     #[must_use]
     pub fn isolate() -> Option<Self> {
+        Self::isolate_with(None)
+    }
+
+    /// The same with RHEL's `hosts: files dns myhostname`, where a silent name server makes every name
+    /// unknown. That takes 2 s.
+    #[must_use]
+    pub fn isolate_with_myhostname() -> Option<Self> {
+        let module = myhostname(&mut |_| ()).unwrap();
+        let names = Self::isolate_with(module.environment())?;
+        // Both files are covered by now.
+        let servers = fs::read_to_string("/etc/resolv.conf").unwrap();
+        fs::write(
+            "/etc/resolv.conf",
+            servers + "options timeout:1 attempts:1\n",
+        )
+        .unwrap();
+        let sources = fs::read_to_string("/etc/nsswitch.conf").unwrap();
+        fs::write(
+            "/etc/nsswitch.conf",
+            sources.replace("dns", "dns myhostname"),
+        )
+        .unwrap();
+        Some(names)
+    }
+
+    fn isolate_with(variable: Option<(&str, &Path)>) -> Option<Self> {
         let mounts = fs::read_link("/proc/self/ns/mnt").unwrap();
         if let Some(outside) = env::var_os(OUTSIDE) {
             assert_ne!(mounts, outside, "the test has no mounts of its own");
@@ -50,7 +78,7 @@ impl NameServer {
         for name in ["http_proxy", "https_proxy", "all_proxy", "res_options"] {
             again.env_remove(name).env_remove(name.to_uppercase());
         }
-        let output = again.env(OUTSIDE, mounts).output().unwrap();
+        let output = again.envs(variable).env(OUTSIDE, mounts).output().unwrap();
         let output = [output.stdout, output.stderr].concat();
         let output = String::from_utf8_lossy(&output);
         assert!(output.contains("ok. 1 passed"), "{output}");
@@ -115,6 +143,19 @@ impl NameServer {
             .copied()
             .unwrap_or(0)
     }
+}
+
+/// The module `myhostname` of glibc's resolver, which is fetched once.
+///
+/// # Errors
+/// It is not installed and cannot be fetched.
+pub fn myhostname(say: &mut dyn FnMut(&str)) -> anyhow::Result<Tool> {
+    let module = format!(
+        "usr/lib/{}-linux-gnu/libnss_myhostname.so.2",
+        env::consts::ARCH
+    );
+    let find = |root: &Path| Some(root.join(&module)).filter(|path| path.is_file());
+    tool_below("libnss-myhostname", "libnss_myhostname.so.2", &find, say)
 }
 
 /// Covers a file in this mount namespace.

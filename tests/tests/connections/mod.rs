@@ -5,6 +5,7 @@ pub(crate) mod list;
 mod passwords;
 
 use doyen::storage::binaries::hdfs::{HdfsBinaries, HdfsOptions};
+use doyen::store::postgres::{PlainConnection, PostgresOptions};
 use doyen::store::zookeeper::{Tls, ZooKeeperOptions, ZooKeeperStore};
 use doyen_core::records::layout::cluster_key;
 use doyen_core::store::transaction::{Query, ReadOutcome};
@@ -13,12 +14,15 @@ use doyen_support::net::dial;
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{SOON, prepare_process_context};
 use doyen_tests::program::find_doyen;
+use doyen_tests::running::run;
 use doyen_tests::services::names::{HangingPeer, NameServer, SilentPeer};
+use doyen_tests::services::postgres::Postgres;
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use doyen_tests::wait;
 use futures_util::future::join_all;
 use std::fs;
 use std::net::Ipv4Addr;
+use std::process::Command;
 use std::time::Duration;
 
 const FIRST: Ipv4Addr = Ipv4Addr::LOCALHOST;
@@ -42,6 +46,63 @@ async fn a_slow_look_up_is_shared_reported_and_not_needed_to_connect_again() {
     assert_eq!(dial::lookup_problems()[0].host, "peer.test");
     names.silence_all(true);
     connect().await.unwrap();
+}
+
+#[needs(Heavy, Mounts, MyHostname, Postgres)]
+#[tokio::test]
+async fn postgresql_is_reached_again_while_a_silent_name_server_makes_its_name_unknown() {
+    let Some(names) = NameServer::isolate_with_myhostname() else {
+        return; // Not a skip: it has run in its own namespaces
+    };
+    let server = Postgres::start().await.unwrap();
+    names.set("db.test", &[FIRST]);
+    let url = server.url(server.port).replace("127.0.0.1", "db.test");
+    let options = PostgresOptions {
+        config: url.parse().unwrap(),
+        password_file: None,
+        store_call: SOON,
+    };
+    PlainConnection::open(&options).await.unwrap();
+    names.silence_all(true);
+    let failed = wait::until("a failed look-up", SOON, async || {
+        let measured = dial::SITE_NAMES.measure("db.test").await;
+        measured.err().ok_or("it succeeds")
+    });
+    let failure = failed.await.unwrap().to_string();
+    assert!(failure.contains("not known"), "{failure}");
+    PlainConnection::open(&options).await.unwrap();
+    assert_eq!(dial::lookup_problems()[0].error, Some(failure));
+}
+
+#[needs(Mounts)]
+#[tokio::test]
+async fn doctor_accepts_the_own_name_on_loopback_and_has_a_remedy_for_others() {
+    let Some(names) = NameServer::isolate() else {
+        return; // Not a skip: it has run in its own namespaces
+    };
+    names.set("debian.test", &[Ipv4Addr::new(127, 0, 1, 1)]);
+    names.set("other.test", &[SECOND]);
+    run(Command::new("ip").args(["address", "add", "192.0.2.1/32", "dev", "lo"])).unwrap();
+    for (own, verdict, words) in [
+        ("debian.test", "warn", "start that server"),
+        ("other.test", "fail", "in /etc/hosts or DNS"),
+        (
+            "127.0.0.1",
+            "fail",
+            "spark.jobserver.ha.masters on every host",
+        ),
+    ] {
+        let settings = format!(
+            "akka.remote.netty.tcp {{ hostname = {own:?}, port = 2552 }}\n\
+             spark.jobserver.ha.masters = [\"{own}:2552\", \"192.0.2.1:2552\"]\n\
+             doyen {{ store = postgres, binary-store = postgres, postgres.url = \"postgres://a@127.0.0.1:1/a\" }}"
+        );
+        let line = list::doctor("peer", &settings, &[]).await;
+        assert!(
+            line.to_lowercase().starts_with(verdict) && line.contains(words),
+            "{own}: {line}"
+        );
+    }
 }
 
 #[needs(Heavy)]

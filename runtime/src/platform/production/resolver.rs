@@ -1,8 +1,11 @@
 //! Looks up host names with the system's resolver, which blocks and cannot be cancelled.
 //!
 //! A name has at most one look-up in flight, on a thread that no runtime waits for. Its result is
-//! kept even if every caller has given up. While the name servers are slow or down, callers get
-//! the last addresses; each call starts the next look-up, so a name that moves is followed.
+//! kept even if every caller has given up. While look-ups are slow or fail, callers get the last
+//! addresses; each call starts the next look-up, so a name that moves is followed.
+//!
+//! That includes "not known". glibc reports only the last source in `nsswitch.conf`, so with
+//! `hosts: files dns myhostname` a silent name server gives that answer too.
 
 use crate::platform::LOOKUP_TIMEOUT;
 use std::collections::BTreeMap;
@@ -36,7 +39,7 @@ type Answer = Result<Vec<SocketAddr>, Failure>;
 #[derive(Clone)]
 struct Failure {
     message: String,
-    /// No name server has answered. Otherwise the name does not exist.
+    /// Certainly no name server has answered.
     is_temporary: bool,
 }
 
@@ -60,6 +63,8 @@ struct Name {
     running_since: Option<Instant>,
     last: Option<Finished>,
     addresses: Option<(Instant, Vec<SocketAddr>)>,
+    /// When a caller last got the addresses.
+    used_at: Option<Instant>,
 }
 
 #[derive(Clone)]
@@ -75,10 +80,8 @@ impl Name {
         let took = at - self.running_since.take().unwrap_or(at);
         let failure = answer.as_ref().err().cloned();
         self.last = Some(Finished { at, took, failure });
-        match answer {
-            Ok(addresses) => self.addresses = Some((at, addresses)),
-            Err(failure) if failure.is_temporary => {}
-            Err(_) => self.addresses = None,
+        if let Ok(addresses) = answer {
+            self.addresses = Some((at, addresses));
         }
     }
 
@@ -110,8 +113,10 @@ impl Name {
         let running = self.running_since.map(|since| since.elapsed());
         let elapsed = running.max(last.map(|last| last.took))?;
         let failure = last.and_then(|last| last.failure.as_ref());
-        let failure = failure.filter(|failure| failure.is_temporary);
-        (elapsed > SLOW_AFTER || failure.is_some()).then(|| LookupProblem {
+        // The name of a retired host may vanish.
+        let is_used = self.used_at.is_some_and(|at| at.elapsed() < RECENT);
+        let has_failed = failure.is_some_and(|failure| failure.is_temporary || is_used);
+        (elapsed > SLOW_AFTER || has_failed).then(|| LookupProblem {
             host: host.to_owned(),
             elapsed,
             error: failure.map(|failure| failure.message.clone()),
@@ -119,7 +124,7 @@ impl Name {
     }
 }
 
-/// A look-up that is slow, or that no name server answers.
+/// A look-up that is slow, that no name server answers, or that fails for a name in use.
 #[derive(Clone, Debug)]
 pub struct LookupProblem {
     /// The name.
@@ -192,6 +197,13 @@ impl Resolver {
             name.outcome()?;
             return Err(io::Error::other("the name has no address"));
         };
+        if let Some(name) = self.names().get(host) {
+            // Those who wait for a look-up are not woken.
+            name.send_if_modified(|name| {
+                name.used_at = Some(Instant::now());
+                false
+            });
+        }
         let mut addresses = addresses.to_vec();
         for address in &mut addresses {
             address.set_port(port);
@@ -205,7 +217,7 @@ impl Resolver {
         wait(&mut changes, LOOKUP_TIMEOUT).await.outcome()
     }
 
-    /// The names whose latest look-up was slow or unanswered. It repeats look-ups in the background,
+    /// The names whose latest look-up is a problem. It repeats look-ups in the background,
     /// so regular calls keep both the problems and the addresses current.
     pub fn problems(&self) -> Vec<LookupProblem> {
         let names = self.names().clone();
@@ -247,6 +259,7 @@ impl Resolver {
                     failure: None,
                 }),
                 addresses: now.checked_sub(age).map(|found| (found.min(at), addresses)),
+                used_at: None,
             };
             self.names()
                 .entry(host)
@@ -356,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_outlast_the_name_servers_but_not_their_name() {
+    fn addresses_outlast_any_failure() {
         let mut name = Name::default();
         name.finish(Ok(address(1)));
         assert!(name.problem("a").is_none() && name.addresses(Duration::ZERO).is_none());
@@ -366,9 +379,25 @@ mod tests {
                 message,
                 is_temporary,
             }));
-            assert_eq!(name.addresses(Duration::MAX).is_some(), is_temporary);
+            assert_eq!(name.addresses(Duration::MAX).unwrap(), address(1));
             assert_eq!(name.problem("a").is_some(), is_temporary);
         }
+    }
+
+    #[tokio::test]
+    async fn a_name_that_has_vanished_is_reported_once_it_is_used() {
+        let ask = |_: &str| {
+            Err(Failure {
+                message: "not known".to_owned(),
+                is_temporary: false,
+            })
+        };
+        let resolver = Resolver::new(ask, Duration::MAX);
+        resolver.adopt([("a".to_owned(), (RECENT, address(1)))].into());
+        resolver.measure("a").await.unwrap_err();
+        assert!(resolver.problems().is_empty());
+        assert_eq!(resolver.look_up("a", 1).await.unwrap(), address(1));
+        assert_eq!(resolver.problems()[0].error.as_deref(), Some("not known"));
     }
 
     #[tokio::test]

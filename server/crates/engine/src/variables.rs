@@ -6,6 +6,7 @@
 use crate::target::TargetPolicy;
 use doyen_core::records::cluster::Secret;
 use doyen_runtime::dial::SITE_NAMES;
+use doyen_runtime::own_name;
 use rustix::fs::{MemfdFlags, memfd_create};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,7 +21,9 @@ const TARGET_POLICY: &str = "doyen.target-policy";
 
 /// Adds the addresses of the site's hosts: one slow look-up would use up the time of a launch (E10).
 pub(super) fn add_addresses(variables: &mut BTreeMap<String, String>) {
-    let known = SITE_NAMES.known();
+    let mut known = SITE_NAMES.known();
+    // The driver may run on another host.
+    known.retain(|host, (_, found)| !own_name::is_on_loopback(host, found));
     if !known.is_empty() {
         variables.insert(ADDRESSES.to_owned(), serde_json::json!(known).to_string());
     }

@@ -3,7 +3,9 @@
 use super::finding::Finding;
 use doyen_config::Settings;
 use doyen_core::identity::Address;
+use doyen_runtime::own_name::listen_addresses;
 use doyen_support::net::dial::{self, DialError};
+use doyen_support::net::host;
 use doyen_support::net::tls::cluster::{ClusterTlsSettings, explained};
 use futures_util::future::join_all;
 use std::io::{self, ErrorKind};
@@ -25,7 +27,8 @@ pub(super) async fn is_free(address: &Address) -> io::Result<bool> {
 
 pub(super) async fn peers(settings: &Settings, tls: Option<&ClusterTlsSettings>) -> Vec<Finding> {
     let own = &settings.cluster.address;
-    let is_local = resolve(own).await.is_ok_and(|found| is_loopback(&found));
+    let found = resolve(own).await;
+    let is_local = found.is_ok_and(|found| is_loopback(&listen_addresses(own.host(), found)));
     let others = settings.cluster.seeds.iter().filter(|seed| *seed != own);
     join_all(others.map(|seed| peer(seed, own, is_local, tls))).await
 }
@@ -46,8 +49,14 @@ async fn peer(
     };
     if is_local && !is_loopback(&found) {
         let evidence = format!("{own} is a loopback address, which {peer} cannot reach");
-        let remedy = "set akka.remote.netty.tcp.hostname to this host's network address, or \
-                      correct its entry in /etc/hosts";
+        let remedy = match host::is_loopback(own.host()) {
+            true => {
+                "use this host's name or network address instead: in \
+                 akka.remote.netty.tcp.hostname, in spark.jobserver.ha.masters on every host, and \
+                 in its certificate if it has one"
+            }
+            false => "give that name this host's network address in /etc/hosts or DNS",
+        };
         return Finding::failed("peer", evidence, remedy);
     }
     let connected = dial::connect_to(peer.host(), &found, CONNECT_TIMEOUT).await;

@@ -24,6 +24,8 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use doyen_core::identity::Address;
+use doyen_runtime::own_name::listen_addresses;
+use doyen_support::net::dial;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -90,7 +92,9 @@ impl Staging {
                  doyen.cluster-mode.staging-port"
             )
         };
-        let listener = TcpListener::bind((host, port)).await.map_err(cannot)?;
+        let found = dial::look_up(host, port).await;
+        let targets = listen_addresses(host, found.map_err(|error| cannot(error.into()))?);
+        let listener = TcpListener::bind(&*targets).await.map_err(cannot)?;
         let address = Address::new(host, listener.local_addr().map_err(cannot)?.port());
         let shared = Arc::new(Shared {
             programs_dir,

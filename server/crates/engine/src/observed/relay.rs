@@ -12,6 +12,7 @@ use doyen_core::identity::{Address, Incarnation};
 use doyen_core::input::EffectReport;
 use doyen_core::records::cluster::{ClusterRecord, Secret};
 use doyen_core::records::layout::cluster_key;
+use doyen_runtime::own_name;
 use doyen_runtime::transport::Encryption;
 use doyen_stores::logs::endpoint::{EndpointRecord, endpoint_key};
 use doyen_support::net::dial;
@@ -106,18 +107,24 @@ impl Relay {
         )))
     }
 
-    /// The address from which this host reaches the servers: loopback if they are on loopback.
+    /// The address from which this host reaches the servers: loopback if all are on loopback.
     async fn own_address(&self) -> io::Result<IpAddr> {
+        let mut loopback = None;
         for server in &self.servers {
             if is_loopback(server.host()) {
                 return Ok(server.host().parse().unwrap_or(Ipv4Addr::LOCALHOST.into()));
             }
             let found = dial::look_up(server.host(), server.port()).await;
-            if let Some(own) = found.into_iter().flatten().find_map(source_towards) {
-                return Ok(own);
+            let found = found.unwrap_or_default();
+            match found.iter().copied().find_map(source_towards) {
+                Some(own) if own_name::is_on_loopback(server.host(), &found) => {
+                    loopback = Some(own);
+                }
+                Some(own) => return Ok(own),
+                None => {}
             }
         }
-        Err(io::Error::other("this host has no route to any server"))
+        loopback.ok_or_else(|| io::Error::other("this host has no route to any server"))
     }
 
     /// Whether one more client of Spark Connect is served.
