@@ -1,5 +1,6 @@
 //! nginx with the shipped configuration, before servers of a test.
 
+use super::conda;
 use super::debian::tool;
 use crate::fixtures::SOON;
 use crate::ports;
@@ -9,10 +10,12 @@ use anyhow::{Result, bail};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process::Command;
 
-/// One process, so that a kill leaves no worker. It writes only into its folder.
+/// One process, so that a kill leaves no worker. It writes only into its folder. It keeps its user,
+/// but as root it looks up the configured one, whose default may lack a group.
 const MAIN: &str =
-    "daemon off; master_process off; pid nginx.pid; events { worker_connections 1000; }
+    "user root; daemon off; master_process off; pid nginx.pid; events { worker_connections 1000; }
 http {
   access_log access.log;
   client_body_temp_path body; proxy_temp_path proxy;
@@ -45,12 +48,30 @@ impl Nginx {
     /// # Errors
     /// As [`Self::start`].
     pub async fn start_with_ui(http: Route<'_>, ui: Route<'_>, folder: &Path) -> Result<Self> {
+        let command = tool("nginx", "nginx", &mut |_| ())?.command();
+        Self::launch(command, http, ui, folder).await
+    }
+
+    /// The same with [`conda::NGINX`].
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub async fn start_new(http: Route<'_>, ui: Route<'_>, folder: &Path) -> Result<Self> {
+        let command = Command::new(conda::program(conda::NGINX, "nginx", &mut |_| ())?);
+        Self::launch(command, http, ui, folder).await
+    }
+
+    async fn launch(
+        mut command: Command,
+        http: Route<'_>,
+        ui: Route<'_>,
+        folder: &Path,
+    ) -> Result<Self> {
         let shipped = fs::read_to_string(root().join("docs/deploy/nginx.conf"))?;
         let folder = folder.join("nginx");
         fs::create_dir_all(&folder)?;
         fs::write(folder.join("nginx.conf"), MAIN)?;
         fs::write(folder.join("doyen.conf"), configure(&shipped, http, ui)?)?;
-        let mut command = tool("nginx", "nginx", &mut |_| ())?.command();
         command
             .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
             .arg(&folder);

@@ -7,13 +7,17 @@ use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::http::{Call, Client};
 use doyen_tests::ports;
 use doyen_tests::program::find_doyen;
+use doyen_tests::services::names::SilentPeer;
 use doyen_tests::services::nginx::Nginx;
 use doyen_tests::services::openid::{Provider, UserAgent, Vendor};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 fn free_address() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into()
@@ -50,6 +54,63 @@ async fn a_post_is_repeated_only_if_it_has_a_key() {
         assert_eq!(Client::new(address).call(call).await.unwrap().status, 502);
         assert_eq!(posts.swap(0, Ordering::SeqCst), expected);
     }
+}
+
+/// A server that keeps connections unless it is asked not to. Once its task is aborted, it accepts
+/// none, and leaves those that it has open and unanswered.
+async fn keeping_connections() -> (SocketAddr, JoinHandle<()>) {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let serve = async |stream: TcpStream, alive: Weak<()>| {
+        let (mut stream, mut head) = (BufReader::new(stream), String::new());
+        while !head.to_lowercase().contains("connection: close") {
+            head.clear();
+            while stream.read_line(&mut head).await? > 2 {}
+            if head.is_empty() || alive.strong_count() == 0 {
+                std::future::pending::<()>().await;
+            }
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+                .await?;
+        }
+        std::io::Result::Ok(())
+    };
+    let task = tokio::spawn(async move {
+        let alive = Arc::new(());
+        loop {
+            let (stream, _) = listener.accept().await.unwrap();
+            tokio::spawn(serve(stream, Arc::downgrade(&alive)));
+        }
+    });
+    (address, task)
+}
+
+#[needs(Heavy, NewNginx)]
+#[tokio::test]
+async fn no_request_waits_on_an_old_connection_to_a_silent_host() {
+    let ((healthy, _task), (dying, task)) =
+        (keeping_connections().await, keeping_connections().await);
+    let (servers, [http, ui]) = ([healthy, dying], [free_address(), free_address()]);
+    let folder = tempfile::tempdir().unwrap();
+    let _proxy = Nginx::start_new((http, &servers), (ui, &servers), folder.path())
+        .await
+        .unwrap();
+    let post_some = async || {
+        for address in [http, ui].repeat(4) {
+            let client = Client::new(address);
+            let reply = timeout(
+                Duration::from_secs(20),
+                client.call(Call::post("/jobs", "")),
+            )
+            .await;
+            assert_eq!(reply.unwrap().unwrap().status, 200);
+        }
+    };
+    post_some().await;
+    task.abort();
+    task.await.unwrap_err();
+    let _silent = SilentPeer::at(dying);
+    post_some().await;
 }
 
 /// A server that answers 503, and counts its requests.
