@@ -28,6 +28,8 @@ const SAFE: &str = "drivers.namespace=spark,drivers.image=spark,networkPolicy.en
                     postgres.passwordSecret.name=db";
 const BEHIND_INGRESS: &str = "ingress.host=jobs.example.org,sparkUi.enabled=true,\
                               ingress.sparkUiHost=spark.example.org";
+const BEHIND_GATEWAY: &str = "httpRoute.host=jobs.example.org,httpRoute.parentRefs[0].name=public,\
+                              httpRoute.parentRefs[0].sectionName=https";
 
 /// Helm, without the user's own configuration and clusters.
 fn helm(home: &Path, arguments: &[&str]) -> Command {
@@ -94,6 +96,19 @@ fn the_chart_refuses_incomplete_or_unsafe_values() {
             "ingress.host=a,sparkUi.enabled=true,ingress.sparkUiHost=a",
             "must differ",
         ),
+        ("httpRoute.host=a", "httpRoute.parentRefs"),
+        (
+            "httpRoute.host=a,httpRoute.parentRefs[0].name=a",
+            "sectionName",
+        ),
+        (
+            &format!("{BEHIND_GATEWAY},sparkUi.enabled=true"),
+            "httpRoute.sparkUiHost",
+        ),
+        (
+            &format!("{BEHIND_GATEWAY},tls.secretName=a"),
+            "httpRoute.caConfigMapName",
+        ),
         ("replicas=2", "'replicas' not allowed"),
     ] {
         let error = refusal(&mut template(home.path(), values));
@@ -125,7 +140,7 @@ fn unsafe_values_are_warned() {
     for (values, part) in [
         // As `helm upgrade --reuse-values` from an older chart has them.
         (
-            "drivers=null,ingress=null,networkPolicy=null,openShift=null",
+            "drivers=null,httpRoute=null,ingress=null,networkPolicy=null,openShift=null",
             "the pod's memory",
         ),
         (
@@ -143,8 +158,50 @@ fn unsafe_values_are_warned() {
         ),
         ("drivers.namespace=a,drivers.image=a", "ask for a login"),
         (BEHIND_INGRESS, "set trustedProxies"),
+        (BEHIND_GATEWAY, "set trustedProxies"),
     ] {
         assert!(notes(values).contains(part), "{values}");
+    }
+}
+
+#[needs(Helm)]
+#[test]
+fn a_gateway_gets_a_route_for_each_name_and_the_authority_of_the_servers() {
+    let home = tempfile::tempdir().unwrap();
+    let render = |values: &str| output(&mut template(home.path(), values));
+    assert!(!render(BEHIND_INGRESS).contains("gateway.networking"));
+    assert!(!render(BEHIND_GATEWAY).contains("BackendTLSPolicy"));
+    let objects = render(&format!(
+        "{BEHIND_GATEWAY},sparkUi.enabled=true,httpRoute.sparkUiHost=spark.example.org,\
+         service.port=443,tls.secretName=http,httpRoute.caConfigMapName=ca"
+    ));
+    assert!(!objects.contains("kind: Ingress"));
+    let route = r#"parentRefs: [{"name":"public","sectionName":"https"}]"#;
+    let expected: [&[&str]; 4] = [
+        &[
+            route,
+            r#"["jobs.example.org"]"#,
+            "jobs-doyen, port: 443 ",
+            "request: 0s",
+        ],
+        &[route, r#"["spark.example.org"]"#, "jobs-doyen, port: 8095 "],
+        &[
+            "BackendTLSPolicy",
+            "hostname: jobs-doyen.default.svc\n",
+            r#"name: "ca""#,
+        ],
+        &[
+            r#""jobs.example.org","spark.example.org"]"#,
+            r#"console-url = "https://jobs.example.org""#,
+            r#"spark-ui.url = "https://spark.example.org""#,
+        ],
+    ];
+    for parts in expected {
+        let has_all = |object: &str| parts.iter().all(|part| object.contains(part));
+        assert!(
+            objects.split("\n---\n").any(has_all),
+            "{parts:?}: {objects}"
+        );
     }
 }
 
@@ -219,6 +276,7 @@ fn every_store_and_login_of_the_chart_passes_config_check() {
     for values in [
         SAFE,
         BEHIND_INGRESS,
+        BEHIND_GATEWAY,
         "postgres.passwordSecret.name=db,tls.secretName=http,tls.clusterSecretName=peers",
         "store=zookeeper,zookeeper.connectionString=zk:2181,zookeeper.loginSecret.name=zk,\
          binaryStore=hdfs,hdfs.url=hdfs://namenode:8020/doyen",

@@ -54,10 +54,10 @@ auth:
   oidc: { issuer: "", audience: "" }
   # Install without either. Unless extraConfig sets up a login, every pod can then run code here.
   allowAnonymous: false
-# Names that clients use besides those of the Service and of `ingress`.
+# Names that clients use besides those of the Service, `httpRoute` and `ingress`.
 hostNames: []
 # Origins of web pages that may call the API. The console needs its own here if browsers reach it by
-# a name other than ingress.host: https://jobs.example.org
+# a name other than httpRoute.host or ingress.host: https://jobs.example.org
 allowedOrigins: []
 # Addresses or networks of proxies whose X-Forwarded-For names the client, as 10.42.7.0/24. Any pod
 # in them can choose its address in the audit log and for the limit on failed logins.
@@ -124,6 +124,21 @@ sparkUi:
   enabled: false
 clusterDomain: cluster.local
 
+# Routes of the Gateway API. They may stand beside `ingress` while you move from one to the other; links
+# then have the Ingress's names.
+httpRoute:
+  # Serves the API and the console at https://HOST. Also set trustedProxies.
+  host: ""
+  # Another name, for Spark's UI. Required with host and sparkUi.enabled.
+  sparkUiHost: ""
+  # The HTTPS listeners of your Gateway, which has the certificate. Required with host:
+  # [{ name: public, namespace: gateways, sectionName: https }]
+  parentRefs: []
+  # With tls.secretName: a ConfigMap whose ca.crt has signed that certificate, which must name
+  # SERVICE.NAMESPACE.svc. It needs Gateway API 1.4.
+  caConfigMapName: ""
+  annotations: {}
+
 ingress:
   # Serves the API and the console at https://HOST. Also set trustedProxies.
   host: ""
@@ -142,8 +157,8 @@ networkPolicy:
   # It needs a network plugin that enforces it. It limits no outgoing connection, so the stores must ask
   # for a login.
   enabled: false
-  # Who may reach the Service's ports, as the `from` of a NetworkPolicy. Include the Ingress
-  # controller and Prometheus. Default: everyone.
+  # Who may reach the Service's ports, as the `from` of a NetworkPolicy. Include the Gateway
+  # or the Ingress controller, and Prometheus. Default: everyone.
   clients: []
   # Spark's workers outside drivers.namespace, in the same form. They may reach every port.
   workers: []

@@ -4,7 +4,7 @@
 {{- $name := include "doyen.name" . -}}
 {{- $domain := include "doyen.podDomain" . -}}
 {{- $service := printf "%s.%s" $name .Release.Namespace -}}
-{{- $hostNames := concat (list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service $values.clusterDomain)) $values.hostNames (compact (list ($values.ingress).host ($values.ingress).sparkUiHost)) -}}
+{{- $hostNames := concat (list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service $values.clusterDomain)) $values.hostNames (compact (list ($values.ingress).host ($values.ingress).sparkUiHost ($values.httpRoute).host ($values.httpRoute).sparkUiHost)) -}}
 {{- $seeds := list -}}
 {{- range $index := until (int $values.replicaCount) -}}
 {{- $seeds = append $seeds (printf "%s-%d%s:2552" $name $index $domain) -}}
@@ -32,10 +32,10 @@ spark.context-settings.spark.kubernetes.namespace = {{ toJson .Release.Namespace
 {{- end }}
 {{- end }}
 doyen.host-names = {{ toJson $hostNames }}
-{{- with ($values.ingress).host }}
+{{- with ($values.ingress).host | default ($values.httpRoute).host }}
 doyen.console-url = "https://{{ . }}"
 {{- end }}
-{{- with ($values.ingress).sparkUiHost }}
+{{- with ($values.ingress).sparkUiHost | default ($values.httpRoute).sparkUiHost }}
 doyen.spark-ui.url = "https://{{ . }}"
 {{- end }}
 {{- with $values.allowedOrigins }}

@@ -55,3 +55,16 @@ httpGet:
   scheme: {{ if $values.tls.secretName }}HTTPS{{ else }}HTTP{{ end }}
 {{ get ($values.probes | default dict) (index . 1) | default dict | mergeOverwrite (index . 3) | toYaml }}
 {{- end }}
+
+{{/* Takes the root, and "ingress" or "httpRoute". */}}
+{{- define "doyen.checkHosts" -}}
+{{- $values := (index . 0).Values }}
+{{- $key := index . 1 }}
+{{- $hosts := get $values $key | default dict }}
+{{- if ne (empty $hosts.sparkUiHost) (empty (and $hosts.host ($values.sparkUi).enabled)) }}
+{{- fail (printf "set %s.sparkUiHost if, and only if, both %s.host and sparkUi.enabled are set" $key $key) }}
+{{- end }}
+{{- if and $hosts.sparkUiHost (eq $hosts.sparkUiHost $hosts.host) }}
+{{- fail (printf "%s.sparkUiHost must differ from %s.host" $key $key) }}
+{{- end }}
+{{- end }}

@@ -1,11 +1,6 @@
 {{- $ingress := .Values.ingress | default dict }}
 {{- $name := include "doyen.name" . }}
-{{- if ne (empty $ingress.sparkUiHost) (empty (and $ingress.host (.Values.sparkUi).enabled)) }}
-{{- fail "set ingress.sparkUiHost if, and only if, both ingress.host and sparkUi.enabled are set" }}
-{{- end }}
-{{- if and $ingress.sparkUiHost (eq $ingress.sparkUiHost $ingress.host) }}
-{{- fail "ingress.sparkUiHost must differ from ingress.host" }}
-{{- end }}
+{{- include "doyen.checkHosts" (list . "ingress") }}
 {{- /* Servers stream uploads, limit their size themselves, and answer once they are stored. The UI's paths hold passes. */}}
 {{- $api := dict "name" $name "port" "http" "host" $ingress.host "annotations" $ingress.annotations
   "nginx" (dict "proxy-body-size" "0" "proxy-request-buffering" "off" "proxy-read-timeout" "1800") }}
