@@ -281,7 +281,7 @@ impl Logins {
     /// The user of a single sign-on.
     pub async fn signed_on(&self, tokens: &sign_on::Tokens) -> Verdict {
         let sign_on = self.sign_on.as_ref().ok_or(Rejection::Missing)?;
-        if sign_on.uses_access_token() {
+        if sign_on.uses_access_token() && !tokens.has_old_id {
             return self.in_time(self.jwt(&tokens.bearer)).await;
         }
         let id = tokens.id.as_deref().ok_or(Rejection::Expired)?;
@@ -291,7 +291,7 @@ impl Logins {
         if let Some(identity) = cache.get(key) {
             return Ok(identity);
         }
-        let verified = Box::pin(sign_on.verify(id, &tokens.bearer, grants));
+        let verified = Box::pin(sign_on.verify(id, tokens, grants));
         let (identity, valid_for) = self.in_time(verified).await?;
         cache.insert(key, &identity, valid_for);
         Ok(identity)

@@ -6,7 +6,7 @@ use super::{Identity, Rejection, UserName};
 use doyen_support::lock::lock;
 use hashlink::LruCache;
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{AlgorithmFamily, Header, Validation};
+use jsonwebtoken::{AlgorithmFamily, Header, Validation, get_current_timestamp};
 use reqwest::Client;
 use serde_json::Value;
 use std::sync::{Arc, Mutex};
@@ -61,9 +61,15 @@ impl Oidc {
     }
 
     pub(super) async fn verify(&self, token: &str, grants: &Grants) -> Accepted {
+        let claims = Claims::verify(token, &self.keys, Some(&self.settings.issuer)).await?;
+        self.check_for_api(&claims)?;
+        self.accept(&claims, grants)
+    }
+
+    /// Whether a token with these claims is meant for this API.
+    pub(super) fn check_for_api(&self, claims: &Claims) -> Result<(), Rejection> {
         let settings = &self.settings;
-        let claims = Claims::verify(token, &self.keys, Some(&settings.issuer)).await?;
-        if !self.is_audience_of(&claims) {
+        if !self.is_audience_of(claims) {
             return Err(Rejection::Invalid("the token is for another audience"));
         }
         if settings
@@ -87,7 +93,7 @@ impl Oidc {
                 "the token's client is not in doyen.access.oidc.clients",
             ));
         }
-        self.accept(&claims, grants)
+        Ok(())
     }
 
     /// The user of claims whose audience has been checked.
@@ -143,11 +149,21 @@ impl Claims {
         keys: &SigningKeys,
         issuer: Option<&str>,
     ) -> Result<Self, Rejection> {
+        Self::verify_with_grace(token, keys, issuer, Duration::ZERO).await
+    }
+
+    /// The same for a token that may have expired up to `grace` ago.
+    pub(super) async fn verify_with_grace(
+        token: &str,
+        keys: &SigningKeys,
+        issuer: Option<&str>,
+        grace: Duration,
+    ) -> Result<Self, Rejection> {
         // `alg: none` is not among the algorithms that the library reads.
         let header = jsonwebtoken::decode_header(token).ok();
         let header = header.filter(|header| header.alg.family() != AlgorithmFamily::Hmac);
         let header = header.ok_or(Rejection::Invalid("not a JWT signed with a public key"))?;
-        let decode = |set: &KeySet| Self::decode(token, &header, set, issuer);
+        let decode = |set: &KeySet| Self::decode(token, &header, set, issuer, grace);
         if let Some(decoded) = keys.known().and_then(|set| decode(&set)) {
             return decoded;
         }
@@ -161,11 +177,13 @@ impl Claims {
         header: &Header,
         set: &KeySet,
         issuer: Option<&str>,
+        grace: Duration,
     ) -> Option<Result<Self, Rejection>> {
         let mut validation = Validation::new(header.alg);
         validation.set_required_spec_claims(&["exp", "iss"]);
         validation.set_issuer(&[issuer.unwrap_or(&set.issuer)]);
-        validation.leeway = CLOCK_SKEW;
+        // The library subtracts it from the time.
+        validation.leeway = (CLOCK_SKEW + grace.as_secs()).min(get_current_timestamp());
         validation.validate_nbf = true;
         validation.validate_aud = false;
         set.candidates(header).find_map(|key| {
@@ -265,9 +283,12 @@ impl Claims {
         let permissions = grants.of(&user, reported.iter().copied());
         let roles = grants.roles_of(&user, reported.into_iter());
         let identity = Identity::verified(user, permissions, roles, method)?;
+        Ok((identity, self.valid_for()))
+    }
+
+    pub(super) fn valid_for(&self) -> Duration {
         let expires = self.values["exp"].as_u64().unwrap_or_default();
-        let seconds = expires.saturating_sub(jsonwebtoken::get_current_timestamp());
-        Ok((identity, Duration::from_secs(seconds)))
+        Duration::from_secs(expires.saturating_sub(get_current_timestamp()))
     }
 }
 

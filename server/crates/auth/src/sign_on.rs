@@ -15,7 +15,7 @@
 //! | Core 9 | `client_secret_basic`, or `client_secret_post` if the provider lists only that, or a public client. |
 //! | Core 10.1.1 | An unknown key causes a fetch, at most one a second. |
 //! | Core 11 | Where `offline_access` needs it, the operator sets `console.parameters.prompt = consent`. |
-//! | Core 12.2 | A renewed ID token is checked again, and must have the stored one's `sub`. Where the access token gives the user, an invalid one is dropped. |
+//! | Core 12.2 | A renewed ID token is checked again, and must have the stored one's `sub`. Where the access token gives the user, an invalid one is dropped. Without a new one, the old one goes on after its expiry for as long as UserInfo confirms the access token. |
 //! | RP-Initiated Logout | Sends `client_id`, and an `id_token_hint` that is not too long. No front-channel or back-channel logout. |
 //!
 //! With `claims-from = access-token`, an access token that is no JWT of the issuer is replaced by
@@ -32,6 +32,7 @@ use reqwest::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;
+use std::time::Duration;
 use url::Url;
 
 pub const CALLBACK_PATH: &str = "/console/login/callback";
@@ -59,6 +60,9 @@ pub struct Tokens {
     /// Release 0.4.0 does not keep it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<String>,
+    /// The ID token names the user, but the last renewal has brought only an access token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_old_id: bool,
 }
 
 impl Tokens {
@@ -139,12 +143,12 @@ impl SignOn {
             ));
         }
         let granted = self.exchange(Grant::Code(code, challenge.verifier)).await?;
-        let claims = self.id_claims(id_token(&granted)?).await?;
+        let claims = self.id_claims(id_token(&granted)?, Duration::ZERO).await?;
         if claims.values["nonce"] != challenge.nonce {
             return Err(ANOTHER_LOGIN);
         }
         self.check_age(&claims)?;
-        let tokens = self.tokens(&granted)?;
+        let tokens = self.tokens(&granted);
         if self.uses_access_token()
             && !self
                 .provider
@@ -158,12 +162,20 @@ impl SignOn {
         Ok(tokens)
     }
 
+    /// Even a failure can replace the refresh token: a provider revokes the login if it gets a used one.
+    pub async fn renew(&self, tokens: &mut Tokens) -> Result<(), Rejection> {
+        let mut new = self.tokens(&self.refresh(tokens).await?);
+        new.refresh = new.refresh.or_else(|| tokens.refresh.take());
+        tokens.refresh.clone_from(&new.refresh);
+        *tokens = self.checked(new, tokens).await?;
+        Ok(())
+    }
+
     /// Core, 12.2: a new ID token is optional, and must be of the same user.
-    pub async fn renew(&self, old: &Tokens) -> Result<Tokens, Rejection> {
-        let mut new = self.tokens(&self.refresh(old).await?)?;
+    async fn checked(&self, mut new: Tokens, old: &Tokens) -> Result<Tokens, Rejection> {
         if let Some(token) = &new.id {
             let before = old.id.as_deref().map(unverified_claims);
-            match self.id_claims(token).await {
+            match self.id_claims(token, Duration::ZERO).await {
                 Ok(claims)
                     if before.is_some_and(|before| before["sub"] != claims.values["sub"]) =>
                 {
@@ -175,8 +187,11 @@ impl SignOn {
                 Err(why) => return Err(why),
             }
         }
-        new.refresh = new.refresh.or_else(|| old.refresh.clone());
         new.id = new.id.or_else(|| old.id.clone());
+        if new.has_old_id {
+            // A cookie has the ID token only once.
+            new.id.get_or_insert_with(|| old.bearer.clone());
+        }
         Ok(new)
     }
 
@@ -191,7 +206,8 @@ impl SignOn {
         };
         let hint = match tokens {
             Some(tokens) if tokens.id.is_none() => {
-                self.renew(tokens).await.ok().and_then(|new| new.id)
+                let mut new = tokens.clone();
+                self.renew(&mut new).await.ok().and(new.id)
             }
             Some(tokens) => tokens.id.clone(),
             None => None,
@@ -212,7 +228,7 @@ impl SignOn {
         let mut tokens = tokens.clone();
         tokens.id.take_if(|id| {
             let is_large = tokens.bearer.len() + id.len() > SMALL_TOKENS_BYTES_MAX;
-            self.uses_access_token() && (tokens.refresh.is_some() || is_large)
+            self.uses_access_token() && !tokens.has_old_id && (tokens.refresh.is_some() || is_large)
         });
         tokens
     }
@@ -222,12 +238,46 @@ impl SignOn {
     }
 
     /// The user of an ID token. No bearer token of a request gets here.
-    pub(crate) async fn verify(&self, id: &str, access: &str, grants: &Grants) -> Accepted {
-        let mut claims = self.id_claims(id).await?;
+    pub(crate) async fn verify(&self, id: &str, tokens: &Tokens, grants: &Grants) -> Accepted {
+        let grace = match tokens.has_old_id {
+            true => self.settings.lifetime,
+            false => Duration::ZERO,
+        };
+        let mut claims = self.id_claims(id, grace).await?;
+        if self.uses_access_token() {
+            self.provider.check_for_api(&claims)?;
+        }
+        if tokens.has_old_id && claims.valid_for().is_zero() {
+            self.confirm(&mut claims.values, &tokens.bearer).await?;
+            let (identity, _) = self.provider.accept(&claims, grants)?;
+            return Ok((identity, grace));
+        }
         if self.settings.claims_from == ClaimSource::UserInfo {
-            add_user_info(&mut claims.values, &self.user_info(access).await?)?;
+            add_user_info(&mut claims.values, &self.user_info(&tokens.bearer).await?)?;
         }
         self.provider.accept(&claims, grants)
+    }
+
+    /// An expired ID token proves no login, so the provider must accept the access token as that of
+    /// the same user. What it says of the user now replaces the old claims.
+    async fn confirm(&self, claims: &mut Value, access: &str) -> Result<(), Rejection> {
+        let keys = self.provider.keys.current().await?;
+        if keys.endpoint("userinfo_endpoint").is_err() {
+            return Err(Rejection::Invalid(
+                "the provider renews no ID token, and has no userinfo_endpoint to confirm the old one",
+            ));
+        }
+        let mut info = self.user_info(access).await?;
+        if let (Some(old), Some(new)) = (claims.as_object_mut(), info.as_object_mut()) {
+            if self.settings.claims_from != ClaimSource::UserInfo {
+                new.retain(|name, _| old.contains_key(name));
+            }
+            if new.contains_key("email") && new.get("email") != old.get("email") {
+                old.remove("email_verified");
+            }
+            old.retain(|name, _| name == "sub" || !new.contains_key(name));
+        }
+        add_user_info(claims, &info)
     }
 
     /// Sends a code that was never issued. A provider that knows the client refuses only the code.
@@ -249,8 +299,9 @@ impl SignOn {
     }
 
     /// Core, 2 and 3.1.3.7, except for what holds only at the login.
-    async fn id_claims(&self, token: &str) -> Result<Claims, Rejection> {
-        let claims = self.claims(token).await?;
+    async fn id_claims(&self, token: &str, grace: Duration) -> Result<Claims, Rejection> {
+        let issuer = Some(self.provider.settings.issuer.as_str());
+        let claims = Claims::verify_with_grace(token, &self.provider.keys, issuer, grace).await?;
         let is_ours = |client: &str| client == self.settings.client;
         let is_trusted = |name: &str| is_ours(name) || name == self.provider.settings.audience;
         let is_issued_to_us = match &claims.values["azp"] {
@@ -309,17 +360,17 @@ impl SignOn {
         Box::pin(self.endpoint.exchange(client, grant)).await
     }
 
-    fn tokens(&self, granted: &Granted) -> Result<Tokens, Rejection> {
-        let access = granted.access_token().secret();
-        let bearer = match !self.uses_access_token() || self.provider.is_named_by(access) {
-            true => access,
-            false => id_token(granted)?,
-        };
-        Ok(Tokens {
-            bearer: bearer.to_owned(),
+    fn tokens(&self, granted: &Granted) -> Tokens {
+        let access = granted.access_token().secret().as_str();
+        let id = id_token(granted).ok();
+        let names_user = self.uses_access_token() && self.provider.is_named_by(access);
+        let replacement = id.filter(|_| self.uses_access_token() && !names_user);
+        Tokens {
+            bearer: replacement.unwrap_or(access).to_owned(),
             refresh: granted.refresh_token().cloned(),
-            id: id_token(granted).ok().map(str::to_owned),
-        })
+            id: id.map(str::to_owned),
+            has_old_id: id.is_none() && !names_user,
+        }
     }
 
     async fn client(&self) -> Result<Client, Rejection> {

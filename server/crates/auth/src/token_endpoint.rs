@@ -14,8 +14,10 @@ use oauth2::{
     ExtraTokenFields, HttpRequest, HttpResponse, PkceCodeVerifier, RedirectUrl, RefreshToken,
     RequestTokenError, StandardRevocableToken, StandardTokenResponse, TokenUrl,
 };
+use reqwest::StatusCode;
 use serde::{Deserialize, Serialize};
 use std::io;
+use std::sync::{Arc, OnceLock};
 use url::Url;
 
 /// With these, a refresh needs the user: Core, 3.1.2.6, as Entra ID and Auth0 apply it here.
@@ -95,7 +97,9 @@ impl TokenEndpoint {
             secret = file.get().await;
             client = client.set_client_secret(ClientSecret::new(secret.clone()));
         }
-        let http = |request| send(self.http.clone(), request);
+        // The library's errors lack it.
+        let status = Arc::new(OnceLock::new());
+        let http = |request| send(self.http.clone(), request, Arc::clone(&status));
         let is_refresh = matches!(grant, Grant::Refresh(_));
         let (sent, granted) = match grant {
             Grant::Code(code, verifier) => {
@@ -114,7 +118,8 @@ impl TokenEndpoint {
                 (token.secret().as_str(), request.request_async(&http).await)
             }
         };
-        granted.map_err(|error| rejection(error, [&secret, sent], is_refresh))
+        granted
+            .map_err(|error| rejection(error, status.get().copied(), [&secret, sent], is_refresh))
     }
 }
 
@@ -125,10 +130,15 @@ pub(super) fn id_token(granted: &Granted) -> Result<&str, Rejection> {
         .secret())
 }
 
-async fn send(http: reqwest::Client, request: HttpRequest) -> io::Result<HttpResponse> {
+async fn send(
+    http: reqwest::Client,
+    request: HttpRequest,
+    noted: Arc<OnceLock<StatusCode>>,
+) -> io::Result<HttpResponse> {
     let request = request.try_into().map_err(io::Error::other)?;
     let sent = outbound::send(reqwest::RequestBuilder::from_parts(http, request)).await;
     let (status, mut body) = sent.map_err(io::Error::other)?;
+    noted.get_or_init(|| status);
     // Doyen uses neither, so their form must not fail a login: Entra ID's v1 quotes the number.
     if let Some(fields) = body.as_object_mut() {
         fields.remove("expires_in");
@@ -142,6 +152,7 @@ async fn send(http: reqwest::Client, request: HttpRequest) -> io::Result<HttpRes
 /// A provider may quote the `secrets` that it was sent.
 fn rejection(
     error: RequestTokenError<io::Error, BasicErrorResponse>,
+    status: Option<StatusCode>,
     secrets: [&str; 2],
     is_refresh: bool,
 ) -> Rejection {
@@ -153,7 +164,9 @@ fn rejection(
             }
             let code: &str = refusal.error().as_ref();
             let reason = describe_error(code, description.as_deref());
-            if is_refresh && NEEDS_USER.contains(&code) {
+            // Dex says this of a dead refresh token, and with 500 of its own failures.
+            let is_dead = code == "invalid_request" && status == Some(StatusCode::BAD_REQUEST);
+            if is_refresh && (is_dead || NEEDS_USER.contains(&code)) {
                 tracing::info!(reason, "a login was not renewed");
                 return Rejection::Expired;
             }

@@ -120,7 +120,7 @@ impl BrowserLogin {
                 let renewed = slot.renew(&service, sign_on, &self.tokens).await?;
                 (self.tokens, self.is_stored) = (renewed.tokens, renewed.is_stored);
             } else {
-                self.tokens = sign_on.renew(&self.tokens).await?;
+                sign_on.renew(&mut self.tokens).await?;
             }
             Ok(self)
         });

@@ -60,6 +60,10 @@ pub struct Behavior {
     pub is_down: bool,
     /// The token endpoint answers with this error.
     pub token_error: Option<&'static str>,
+    /// The status of that error, if it is not 400.
+    pub token_error_status: Option<u16>,
+    /// A refresh brings no ID token.
+    pub renews_no_id_token: bool,
     /// The discovery document.
     pub discovery: Value,
     /// The document with the keys.
@@ -198,7 +202,10 @@ impl State {
             );
         }
         if let Some(error) = self.behavior.token_error {
-            return refusal(error, "by policy");
+            let mut response = refusal(error, "by policy");
+            let status = self.behavior.token_error_status.unwrap_or(400);
+            *response.status_mut() = status.try_into().unwrap();
+            return response;
         }
         let is_refresh = form.get("grant_type") == "refresh_token";
         let mut grant = form
@@ -221,6 +228,9 @@ impl State {
                 .nth(1)
                 .unwrap();
             self.issued["id_token"] = format!("{header}.{claims}.").into();
+        }
+        if is_refresh && self.behavior.renews_no_id_token {
+            self.issued.as_object_mut().unwrap().remove("id_token");
         }
         if self.vendor.gives_refresh_token(&login) {
             if !is_refresh || self.vendor.rotates() {

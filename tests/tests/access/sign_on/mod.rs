@@ -4,6 +4,7 @@ mod certified;
 mod checks;
 mod cookies;
 mod provider;
+mod renewal;
 
 use super::support::{Server, TokenFile, status};
 use doyen_tests::cluster::{Cluster, Options};

@@ -188,8 +188,14 @@ impl Flow<'_> {
 
     async fn renewed(&mut self) -> Result<BrowserLogin, Rejection> {
         let login = self.cookies.login(&self.request.headers).await?;
-        let login = login.renew(Arc::clone(self.cookies.service)).await?;
-        self.identify(&login).await.map(|()| login)
+        let renewed = match login.renew(Arc::clone(self.cookies.service)).await {
+            Ok(login) => self.identify(&login).await.map(|()| login),
+            Err(why) => Err(why),
+        };
+        if let Err(why @ Rejection::Invalid(_)) = &renewed {
+            self.access.warn_refused(&why.to_string());
+        }
+        renewed
     }
 
     /// The browser forgets its login in any case.

@@ -87,12 +87,14 @@ impl Slot {
         found: &OpenSlot,
         left: &SlotRecord,
     ) -> Result<Renewed, Rejection> {
-        let renewed = sign_on.renew(&found.tokens).await;
-        if renewed.is_err() {
-            // If this fails too, the user logs in again.
-            let _ = with_retries(service, || self.swap(service, left, &found.record)).await;
+        let mut tokens = found.tokens.clone();
+        if let Err(why) = sign_on.renew(&mut tokens).await {
+            // Puts the latest refresh token back. If this fails too, the user logs in again.
+            if let Ok(record) = SlotRecord::new(&tokens, left.ends, &self.secret) {
+                let _ = with_retries(service, || self.swap(service, left, &record)).await;
+            }
+            return Err(why);
         }
-        let tokens = renewed?;
         let is_stored = self.update(service, &tokens, left.ends).await.is_ok();
         Ok(Renewed { tokens, is_stored })
     }
