@@ -154,7 +154,7 @@ impl Postgres {
         let pgbouncer = tool("pgbouncer", "pgbouncer", &mut |_| ())?;
         let (port, folder) = (ports::free(1)?[0], self.folder.path());
         let name = format!("pgbouncer-{port}");
-        fs::write(folder.join("users"), "\"doyen\" \"\"\n")?;
+        fs::write(folder.join("users"), "\"doyen\" \"\"\n\"other\" \"\"\n")?;
         let settings = format!(
             "[databases]\n* = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
              listen_port = {port}\nunix_socket_dir =\nauth_type = trust\nauth_file = users\n\
@@ -264,6 +264,16 @@ impl Postgres {
         psql.args(["--tuples-only", "--no-align"]);
         psql.args(["--no-psqlrc", "--set=ON_ERROR_STOP=1", "--command", text]);
         run(psql.arg(self.url(self.port)))
+    }
+
+    /// The records about transactions between two positions of the WAL.
+    ///
+    /// # Errors
+    /// What `pg_waldump` says.
+    pub fn dump_wal(&self, start: &str, end: &str) -> Result<String> {
+        let mut dump = self.command("pg_waldump");
+        dump.args(["--rmgr=Transaction", "--start", start, "--end", end]);
+        run(dump.arg("--path").arg(self.data().join("pg_wal")))
     }
 
     /// What the server has logged.

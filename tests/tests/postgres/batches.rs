@@ -81,7 +81,7 @@ async fn waiting_commits_share_a_flush_in_order() {
     let store = store(&server, server.port, SOON);
     commit(&store, "first").await;
     server.sql(COUNT_FLUSHES).unwrap();
-    for (versions, bytes, flushes) in [(0..64, 1, 1), (64..129, 1, 2), (129..138, 250_000, 3)] {
+    for (versions, bytes, flushes) in [(0..63, 1, 1), (63..127, 1, 2), (127..136, 250_000, 3)] {
         let outcomes = together(&store, versions.map(|version| put(version, bytes))).await;
         assert!(outcomes.iter().all(is_committed), "{outcomes:?}");
         assert_eq!(take_flushes(&server), flushes);
@@ -89,7 +89,33 @@ async fn waiting_commits_share_a_flush_in_order() {
     let refused = together(&store, [put(0, 1), put(1, 1)]).await;
     assert_eq!(refused, vec![CommitOutcome::Refused { operation: 0 }; 2]);
     assert_eq!(take_flushes(&server), 0);
-    assert_eq!(number(&server, "SELECT doyen_commits()"), 139);
+    assert_eq!(number(&server, "SELECT doyen_commits()"), 137);
+}
+
+/// Whether the WAL of this work tells standbys that a transaction has more subtransactions than they keep.
+async fn overflows(server: &Postgres, work: impl Future<Output = ()>) -> bool {
+    let position = || server.query("SELECT pg_current_wal_flush_lsn()").unwrap();
+    let start = position();
+    work.await;
+    let dump = server.dump_wal(start.trim(), position().trim()).unwrap();
+    assert!(dump.contains("subxacts:"), "{dump}");
+    dump.contains("ASSIGNMENT")
+}
+
+#[needs(Postgres)]
+#[tokio::test]
+async fn no_batch_overflows_the_cache_of_subtransactions() {
+    let server = server().await;
+    let store = store(&server, server.port, SOON);
+    commit(&store, "first").await;
+    let commits = async {
+        let outcomes = together(&store, (0..100).map(|version| put(version, 1))).await;
+        assert!(outcomes.iter().all(is_committed), "{outcomes:?}");
+    };
+    assert!(!overflows(&server, commits).await);
+    let one_more = "SAVEPOINT s; UPDATE doyen_records SET value = ''; RELEASE s;".repeat(64);
+    let by_hand = async { server.sql(&format!("BEGIN; {one_more} COMMIT")).unwrap() };
+    assert!(overflows(&server, by_hand).await);
 }
 
 #[needs(Postgres)]
@@ -312,7 +338,7 @@ async fn an_operation_is_one_prepared_statement() {
         [0, 7],
         "{log}"
     );
-    let keep_alives = count("statement: SELECT\n") + count("statement: SELECT string_agg");
+    let keep_alives = count("statement: SELECT\n") + count("; SELECT string_agg");
     assert_eq!(count("statement: "), keep_alives, "{log}");
 }
 

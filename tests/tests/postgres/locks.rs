@@ -5,7 +5,7 @@ use super::standby::upload;
 use super::{STORE_CALL, commit, create, has, open, options, server, store, wait_for_backends};
 use crate::health::{assert_gone, assert_named};
 use doyen::storage::binaries::postgres::PostgresBinaries;
-use doyen::store::postgres::{DriverOptions, PostgresStore};
+use doyen::store::postgres::{DriverOptions, PlainConnection, PostgresStore};
 use doyen_runtime::store::conformance::{check_binaries, check_metadata};
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use doyen_support::health::Cause;
@@ -91,6 +91,38 @@ async fn a_commit_needs_no_sync_and_an_older_release_loses_its_lock() {
     tokio::join!(
         check_a_lost_sync(&direct, direct.port),
         check_a_lost_sync(&pooled, port)
+    );
+}
+
+#[needs(Postgres)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_login_that_acts_as_another_role_names_and_ends_its_silent_session() {
+    let server = server().await;
+    let roles = "CREATE ROLE owner; CREATE SCHEMA AUTHORIZATION owner;
+        CREATE ROLE site LOGIN NOINHERIT IN ROLE owner; ALTER ROLE site SET role = owner";
+    server.sql(roles).unwrap();
+    let url = server.url(server.port).replace("doyen@", "site@");
+    open(&url, SOON).store_id().await.unwrap();
+    let lossy = losing_sync(&server, server.port).await;
+    let silent = connect(&lossy.replace("doyen@", "site@")).await;
+    tokio::spawn(async move {
+        let call = "SELECT doyen_commit($1, '{}', '{}', '{}', '{}', '{}')";
+        silent.query_one(call, &[&MARKER]).await
+    });
+    let holds_the_lock = "backend_xid IS NOT NULL AND wait_event = 'ClientRead'";
+    wait_for_backends(&server, holds_the_lock, 1).await;
+    let observer = PlainConnection::open(&options(&url, SOON)).await.unwrap();
+    assert_eq!(
+        observer.blockage().await.unwrap().cause,
+        Cause::CommitsBlocked
+    );
+    commit(&open(&url, STORE_CALL), "other").await;
+    assert_eq!(
+        server
+            .query("SELECT name FROM owner.doyen_records")
+            .unwrap()
+            .trim(),
+        "other"
     );
 }
 
@@ -180,8 +212,9 @@ async fn a_driver_sweeps_only_when_it_connects() {
         let last = heartbeats.next_back().ok_or("none")?;
         let with_pid = &last[last.find('[').unwrap()..];
         let count = |rest: &str| log.matches(&format!("{with_pid}{rest}")).count();
+        let sweep = with_pid.replace("SELECT", "SET LOCAL ROLE NONE; SELECT string_agg");
         (count("\n") >= 7)
-            .then(|| count(" string_agg"))
+            .then(|| log.matches(&sweep).count())
             .ok_or("too few")
     });
     assert!(sweeps.await.unwrap() <= 1);

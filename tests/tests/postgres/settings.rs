@@ -1,14 +1,17 @@
 //! Settings of PostgreSQL that differ from its defaults, and PgBouncer.
 
+use super::locks::connect;
 use super::{commit, create, open, reports, server, store};
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{Change, CommitOutcome};
 use doyen_runtime::store::MetaDataDao;
 use doyen_tests::fixtures::SOON;
+use doyen_tests::running::run;
+use doyen_tests::services::debian::tool;
 use futures_util::StreamExt;
 use futures_util::future::{join_all, ready};
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// For a store that is expected to be refused: each read waits this long for a connection.
 const SHORT: Duration = Duration::from_millis(200);
@@ -20,6 +23,7 @@ async fn the_defaults_of_a_database_do_not_change_how_commits_work() {
     let defaults = "CREATE PUBLICATION everything FOR ALL TABLES;
         ALTER DATABASE postgres SET synchronous_commit = off;
         ALTER DATABASE postgres SET default_transaction_isolation = 'repeatable read';
+        ALTER DATABASE postgres SET exit_on_error = on;
         ALTER DATABASE postgres SET lock_timeout = 1";
     server.sql(defaults).unwrap();
     let stores = [(); 3].map(|()| store(&server, server.port, SOON));
@@ -27,6 +31,7 @@ async fn the_defaults_of_a_database_do_not_change_how_commits_work() {
     // Fails a commit that would be acknowledged before it is durable, and makes commits overlap.
     let check = "CREATE FUNCTION durable() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
             ASSERT current_setting('synchronous_commit') = 'on';
+            ASSERT current_setting('exit_on_error') = 'off';
             PERFORM pg_sleep(0.01);
             RETURN NULL;
         END $$;
@@ -88,4 +93,52 @@ async fn pgbouncer_works_in_session_mode_and_is_refused_in_transaction_mode() {
     commit(&writer, "a").await;
     let mut wanted = changes.filter(|change| ready(*change == Change::Record(Key::new("c/a"))));
     assert!(timeout(SOON, wanted.next()).await.unwrap().is_some());
+}
+
+#[needs(Postgres)]
+#[tokio::test]
+async fn doctor_warns_if_sessions_cannot_be_watched() {
+    let server = server().await;
+    server
+        .sql("ALTER ROLE doyen SET track_activities = off")
+        .unwrap();
+    let url = server.url(server.port);
+    let settings = format!("doyen {{ store = postgres, postgres.url = {url:?} }}");
+    let report = crate::connections::list::doctor("store", &settings, &[]).await;
+    assert!(report.contains("track_activities = on"), "{report}");
+}
+
+/// Debian 12 has PgBouncer 1.18. A later one in `PATH` also gets the timeout for one user.
+#[needs(Heavy, Postgres, PgBouncer)]
+#[tokio::test]
+async fn the_settings_of_the_book_leave_other_users_of_pgbouncer_alone() {
+    let server = server().await;
+    server.sql("CREATE DATABASE doyen").unwrap();
+    server.sql("CREATE ROLE other LOGIN").unwrap();
+    let pgbouncer = tool("pgbouncer", "pgbouncer", &mut |_| ()).unwrap();
+    let version = run(pgbouncer.command().arg("--version")).unwrap();
+    let limits_users = version.split('.').nth(1).unwrap().parse::<u32>().unwrap() >= 24;
+    let page = include_str!("../../../docs/src/operations/postgresql.md");
+    let blocks = page
+        .split("```ini\n")
+        .skip(1)
+        .take(1 + usize::from(limits_users));
+    let blocks = blocks.map(|rest| rest.split_once("```").unwrap().0);
+    let mut sections: Vec<_> = blocks.flat_map(|block| block.split("\n\n")).collect();
+    // The file ends in that section.
+    sections.sort_by_key(|section| !section.starts_with("[pgbouncer]"));
+    let lines = sections.join("\n").replace("[pgbouncer]", "");
+    let lines = lines.replace("db1", &format!("127.0.0.1 port={}", server.port));
+    let (_pooler, port) = server.pgbouncer_with("transaction", &lines).await.unwrap();
+
+    let url = format!("postgres://doyen@127.0.0.1:{port}/doyen");
+    let store = open(&url, SOON);
+    commit(&store, "first").await;
+    let other = connect(&server.url(port).replace("doyen@", "other@")).await;
+    other.batch_execute("SELECT").await.unwrap();
+    let paused = connect(&url).await;
+    sleep(Duration::from_secs(23)).await;
+    other.batch_execute("SELECT").await.unwrap();
+    assert_eq!(paused.batch_execute("SELECT").await.is_err(), limits_users);
+    commit(&store, "second").await;
 }

@@ -28,7 +28,8 @@ const POSTGRES_FACTS: &str = "
         coalesce(has_schema_privilege(current_schema(), 'CREATE'), false),
         clock_timestamp(),
         has_function_privilege(
-            to_regproc(CASE $1 WHEN 'doyen_store' THEN 'doyen_apply_batch' ELSE 'doyen_write' END), 'EXECUTE')";
+            to_regproc(CASE $1 WHEN 'doyen_store' THEN 'doyen_apply_batch' ELSE 'doyen_write' END), 'EXECUTE'),
+        current_setting('track_activities') = 'on'";
 
 pub(super) async fn metadata(settings: &Settings) -> Vec<Finding> {
     match &settings.store {
@@ -133,6 +134,7 @@ async fn postgres(
     let may_create: bool = facts.try_get(4).map_err(failed)?;
     let time: SystemTime = facts.try_get(5).map_err(failed)?;
     let may_call: Option<bool> = facts.try_get(6).map_err(failed)?;
+    let shows_activity: bool = facts.try_get(7).map_err(failed)?;
     let place = format!("the PostgreSQL database {name}");
     let finding = if !["UTF8", "SQL_ASCII"].contains(&encoding) {
         let remedy = "use one made with `createdb --encoding=UTF8 --template=template0`";
@@ -160,6 +162,9 @@ async fn postgres(
         );
         let remedy = "grant it CREATE on its schema for one start, or EXECUTE if they exist";
         Finding::warning(check, evidence, remedy)
+    } else if !shows_activity {
+        let evidence = format!("{place} hides what its sessions do, so silent ones are not ended");
+        Finding::warning(check, evidence, "set track_activities = on for this login")
     } else if may_write.is_some() {
         Finding::ok(check, format!("{place} accepts writes and has {table}"))
     } else {

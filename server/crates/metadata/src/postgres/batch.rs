@@ -21,8 +21,9 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
-/// Each is a subtransaction. With more than 64, the snapshots of all other sessions get slower.
-const BATCH_TRANSACTIONS_MAX: usize = 64;
+/// Each is a subtransaction. With 64 the snapshots on a standby overflow their cache and get slower,
+/// and with 65 those on the primary.
+const BATCH_TRANSACTIONS_MAX: usize = 63;
 const BATCH_BYTES_MAX: usize = 4 * TRANSACTION_BYTES_MAX;
 /// One batch in flight, and one that fills.
 pub(super) const COMMITS_MAX: usize = 2 * BATCH_TRANSACTIONS_MAX;

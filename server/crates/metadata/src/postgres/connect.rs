@@ -345,6 +345,13 @@ pub(super) async fn text(client: &Client, query: &str) -> Result<String, Error> 
     Ok(value.unwrap_or_default().to_owned())
 }
 
+/// The same for a query of `pg_stat_activity`. After `ALTER ROLE login SET role = owner`, a session
+/// could neither see nor end the other sessions of its login.
+pub(super) async fn text_as_login(client: &Client, query: &str) -> Result<String, Error> {
+    // The statements of one message are one transaction.
+    text(client, &format!("SET LOCAL ROLE NONE; {query}")).await
+}
+
 /// Drives a connection and passes its notifications on; returns why it ended.
 async fn drive(
     mut socket: Transport,

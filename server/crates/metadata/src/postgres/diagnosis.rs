@@ -1,7 +1,7 @@
 //! Finds out why one more client could not connect or commit. It only reads.
 
 use super::PostgresOptions;
-use super::connect::{CONNECT_TIMEOUT, logins, text};
+use super::connect::{CONNECT_TIMEOUT, logins, text, text_as_login};
 use super::login::Login;
 pub use super::problem::Problem;
 use doyen_support::health::Cause;
@@ -30,17 +30,23 @@ const UNREPLICATED_COMMIT: &str = "
 const NO_STANDBY: &str = "
     SELECT true WHERE current_setting('synchronous_standby_names') <> ''
         AND NOT EXISTS (SELECT FROM pg_stat_replication)";
-const BLOCKER: &str = "
-    SELECT format('process %s (transaction %s)', pid, virtualtransaction)
-    FROM pg_locks JOIN pg_stat_activity USING (pid)
-    WHERE database = datid AND datname = current_database() AND granted
-        AND (relation = to_regclass('doyen_store') AND mode LIKE 'Row%' AND backend_xid IS NOT NULL
-            OR relation IN (to_regclass('doyen_store'), to_regclass('doyen_records'), to_regclass('doyen_history'))
-                AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock'))
-        -- Not a commit of ours that is only slow, or waits itself.
-        AND (application_name <> current_setting('application_name') OR wait_event_type = 'Client')
-        AND cardinality(pg_blocking_pids(pid)) = 0
-    ORDER BY pid LIMIT 1";
+
+/// `store` is the id of the table `doyen_store`: the login's own search path may lack it.
+fn blocker_query(store: u32) -> String {
+    format!(
+        "SELECT format('process %s (transaction %s)', pid, virtualtransaction)
+        FROM pg_locks JOIN pg_stat_activity USING (pid) JOIN pg_class ON pg_class.oid = relation
+        WHERE database = datid AND datname = current_database() AND granted
+            AND relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = {store})
+            AND (relname = 'doyen_store' AND mode LIKE 'Row%' AND backend_xid IS NOT NULL
+                OR relname IN ('doyen_store', 'doyen_records', 'doyen_history')
+                    AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock'))
+            -- Not a commit of ours that is only slow, or waits itself.
+            AND (application_name <> current_setting('application_name') OR wait_event_type = 'Client')
+            AND cardinality(pg_blocking_pids(pid)) = 0
+        ORDER BY pid LIMIT 1"
+    )
+}
 
 /// `None` if a host of the URL is well. A pooler also queues its clients while the database is down,
 /// so [`Cause::NoConnectionLeft`] holds only if open connections work.
@@ -88,7 +94,8 @@ pub(super) async fn blockage(client: &Client) -> Option<Problem> {
     if waits_for_standby(client).await || lasting(client, NO_STANDBY).await.is_some() {
         return Some(Problem::new(Cause::StandbyMissing, STANDBY_MISSING));
     }
-    let blocker = lasting(client, BLOCKER).await?;
+    let store = text(client, "SELECT to_regclass('doyen_store')::oid").await;
+    let blocker = lasting(client, &blocker_query(store.ok()?.parse().ok()?)).await?;
     let text = format!("{blocker} holds a lock that every commit needs; end that transaction");
     Some(Problem::new(Cause::CommitsBlocked, text))
 }
@@ -100,11 +107,11 @@ pub(super) async fn waits_for_standby(client: &Client) -> bool {
 
 /// The value of a query, if it has one and keeps it over all samples.
 async fn lasting(client: &Client, query: &str) -> Option<String> {
-    let first = text(client, query).await.ok();
+    let first = text_as_login(client, query).await.ok();
     let first = first.filter(|value| !value.is_empty())?;
     for _ in 0..SAMPLES {
         sleep(SAMPLE_INTERVAL).await;
-        if text(client, query).await.ok()? != first {
+        if text_as_login(client, query).await.ok()? != first {
             return None;
         }
     }

@@ -152,6 +152,8 @@ fn settings(store_call: Duration) -> String {
             -- These would end the wait for a standby, and so publish an unreplicated commit.
             ('statement_timeout', '0'), ('transaction_timeout', '0'),
             ('client_min_messages', 'warning'),
+            -- A refused commit is an error, after which the session goes on.
+            ('exit_on_error', 'off'),
             -- An abandoned statement ends.
             ('lock_timeout', '{lock_millis}'),
             ('client_connection_check_interval', CASE WHEN version() ~ 'linux' THEN '500' ELSE '0' END),

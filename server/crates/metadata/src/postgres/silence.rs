@@ -80,7 +80,7 @@ pub(super) async fn sweep(client: &Client, store_call: Duration) {
                 WHEN 'object' THEN query LIKE 'NOTIFY doyen%'
             END"
     );
-    match super::connect::text(client, &statement).await {
+    match super::connect::text_as_login(client, &statement).await {
         Ok(pids) if pids.is_empty() => {}
         Ok(pids) => tracing::info!(pids, "ended the PostgreSQL sessions of silent clients"),
         Err(error) => tracing::debug!(%error, "cannot end the sessions of silent clients"),
