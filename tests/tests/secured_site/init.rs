@@ -160,6 +160,11 @@ fn a_refused_command_changes_nothing() {
             1,
             "cannot sign a name in that domain",
         ),
+        ("renew --dir one --public-name 192.0.2.1", 1, "or network"),
+        ("--hosts a --network 10.1/16", 2, "10.1.0.0/16"),
+        ("remove-host b --dir one", 2, "only a.example.org"),
+        ("remove-host A.example.org --dir one", 2, "only host"),
+        ("remove-host a", 2, "--dir names"),
         ("renew", 2, "--dir names"),
         ("renew --dir mixed", 1, "restore the ca.key"),
     ] {
@@ -257,4 +262,45 @@ fn adding_and_renewing_keep_what_they_replace() {
     openssl("x509 -in common/ca.crt -signkey ca.key -days 30 -out short.crt");
     fs::rename(site.join("short.crt"), site.join("common/ca.crt")).unwrap();
     assert!(doyen(folder, "init renew", 1).contains("shorten --valid-for"));
+}
+
+#[test]
+fn a_removed_host_stays_away_until_it_is_added_again() {
+    let folder = folder();
+    let folder = folder.path();
+    let site = folder.join("site");
+    doyen(
+        folder,
+        &format!("init --hosts first,by-hand,kept {POSTGRES}"),
+        0,
+    );
+    let key = fs::read(site.join("hosts/first/host.key")).unwrap();
+    let said = doyen(folder, "init remove-host first", 0);
+    assert!(said.contains("for host in by-hand kept;"), "{said}");
+    assert_eq!(
+        fs::read(site.join("old/1/hosts/first/host.key")).unwrap(),
+        key
+    );
+
+    fs::remove_dir_all(site.join("hosts/by-hand")).unwrap();
+    let servers = site.join("common/servers.conf");
+    let edited = fs::read_to_string(&servers).unwrap();
+    fs::write(&servers, edited.replace("\"by-hand:2552\",", "")).unwrap();
+    for line in ["remove-host by-hand", "renew", "add-host new"] {
+        let said = doyen(folder, &format!("init {line}"), 0);
+        assert!(!said.contains("Merge"), "{line}: {said}");
+    }
+    let current = contents(&site).into_iter();
+    for (path, text) in current.filter(|(path, _)| !path.starts_with(site.join("old"))) {
+        let all = format!("{}\n{text}", path.display());
+        for gone in ["first:", "/first/", "\"first\"", "by-hand"] {
+            assert!(!all.contains(gone), "{all}");
+        }
+    }
+
+    doyen(folder, "init add-host first", 0);
+    assert_ne!(fs::read(site.join("hosts/first/host.key")).unwrap(), key);
+    let seeds = r#"["kept:2552","new:2552","first:2552"]"#;
+    assert!(fs::read_to_string(&servers).unwrap().contains(seeds));
+    assert_eq!(report(&site, "first")["unknown"], json!([]));
 }

@@ -1,5 +1,6 @@
 //! `doyen init`, and certificates that cannot work.
 
+mod authority;
 mod certificates;
 mod init;
 

@@ -2,6 +2,8 @@
 
 use super::site::Host;
 use clap::{Args, Subcommand, value_parser};
+use ipnet::IpNet;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,6 +16,7 @@ Examples:
   doyen init --hosts 10.0.0.11,10.0.0.12 --store zookeeper://z1:2181,z2:2181 \\
     --binaries hdfs://namenode:8020/doyen --master yarn
   doyen init add-host d.example.org
+  doyen init remove-host a.example.org
   doyen init renew
 
 The site has TLS, tokens, an account for jobs, and Spark's UI. The command
@@ -23,7 +26,7 @@ writes one new folder, contacts no host, and prints the next commands:
   ca.key        the key of the site's authority; keep it off the servers
   admin.token   an administrator's token for 90 days, which client.env uses
 
-Nothing is overwritten: add-host and renew keep what they replace in old/.
+Nothing is overwritten: later commands keep what they replace in old/.
 
 Exit codes: 0 written, 1 failure, 2 invalid usage.";
 
@@ -35,6 +38,15 @@ Examples:
 Writes hosts/HOST, and adds the host to common/servers.conf and client.env.
 The previous files stay in old/.";
 
+const REMOVE_HOST_EXAMPLES: &str = "\
+Examples:
+  doyen init remove-host a.example.org
+  doyen init remove-host 10.0.0.14 --dir production
+
+Takes the host out of common/servers.conf and client.env, and moves hosts/HOST
+and the previous files to old/. It contacts no host, and prints the commands
+that drain and stop the server. The host's certificate is valid until it expires.";
+
 const RENEW_EXAMPLES: &str = "\
 Examples:
   doyen init renew
@@ -44,6 +56,7 @@ Examples:
 Copy the new files to their hosts: servers use them without a restart. The
 previous ones stay in old/, and are valid until they expire.";
 
+const DEFAULT_DIR: &str = "site";
 const DAY: u64 = 86_400;
 /// Apple's systems refuse a server's certificate that lasts more than 825 days.
 const VALID_DAYS_MAX: u64 = 800;
@@ -63,6 +76,11 @@ pub(crate) struct InitArgs {
     /// site's authority can sign names only in these domains and in those of the names above
     #[arg(long, value_name = "DOMAIN")]
     pub(super) domain: Vec<Host>,
+    /// A further network, such as 10.1.0.0/16, in which hosts may be added later by their IP
+    /// address; repeat it for more. The authority can sign addresses only in these networks and in
+    /// the /24 or /64 of the addresses above
+    #[arg(long, value_name = "NETWORK", value_delimiter = ',', value_parser = network)]
+    pub(super) network: Vec<IpNet>,
     /// The port of the API and the console
     #[arg(long, value_name = "PORT", default_value_t = 8090, value_parser = value_parser!(u16).range(1..))]
     pub(super) http_port: u16,
@@ -84,7 +102,7 @@ pub(crate) struct InitArgs {
 #[derive(Debug, Args)]
 pub(super) struct FolderArgs {
     /// The site's folder on this machine
-    #[arg(long, value_name = "DIR", default_value = "site")]
+    #[arg(long, value_name = "DIR", default_value = DEFAULT_DIR)]
     pub(super) dir: PathBuf,
     /// How long the hosts' new certificates last, 1d to 800d
     #[arg(long, value_name = "DURATION", default_value = "365d", value_parser = lifetime)]
@@ -123,6 +141,15 @@ pub(super) enum Change {
         #[command(flatten)]
         folder: FolderArgs,
     },
+    /// Retire a server of a site that this command has written
+    #[command(after_help = REMOVE_HOST_EXAMPLES)]
+    RemoveHost {
+        /// Its DNS name or IP address
+        host: Host,
+        /// The site's folder on this machine
+        #[arg(long, value_name = "DIR", default_value = DEFAULT_DIR)]
+        dir: PathBuf,
+    },
     /// Give hosts new certificates and keys
     #[command(after_help = RENEW_EXAMPLES)]
     Renew {
@@ -135,6 +162,14 @@ pub(super) enum Change {
         #[command(flatten)]
         folder: FolderArgs,
     },
+}
+
+fn network(text: &str) -> Result<IpNet, &'static str> {
+    let text = text.trim();
+    let parsed = text
+        .parse()
+        .or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+    parsed.map_err(|_| "expected a network such as 10.1.0.0/16, or one IP address")
 }
 
 fn lifetime(text: &str) -> Result<Duration, String> {

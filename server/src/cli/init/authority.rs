@@ -2,11 +2,12 @@
 
 use super::site::Host;
 use doyen_support::hex::hex;
+use ipnet::IpNet;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::KeyUsagePurpose::{CrlSign, DigitalSignature, KeyCertSign};
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair,
-    NameConstraints,
+    BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType, GeneralSubtree,
+    IsCa, Issuer, KeyIdMethod, KeyPair, NameConstraints, PKCS_ECDSA_P256_SHA256,
 };
 use sha2::{Digest, Sha256};
 use time::{Duration, OffsetDateTime};
@@ -24,14 +25,24 @@ pub(super) struct Issued {
 }
 
 impl Authority {
-    /// With `domains`, whoever steals its key cannot pose as other web sites to a browser that trusts it.
-    pub(super) fn generate(domains: Option<Vec<String>>) -> Result<Issued, rcgen::Error> {
-        let key = KeyPair::generate()?;
+    /// Whoever steals its key cannot pose as other web sites to a browser that trusts it. A kind of
+    /// name with an empty list is not constrained.
+    pub(super) fn generate(
+        domains: Vec<String>,
+        networks: &[IpNet],
+    ) -> Result<Issued, rcgen::Error> {
+        let key = new_key()?;
         let mut params = own_params(&key);
-        params.name_constraints = domains.map(|domains| NameConstraints {
-            permitted_subtrees: domains.into_iter().map(GeneralSubtree::DnsName).collect(),
+        let subnet =
+            |network: &IpNet| CidrSubnet::from_addr_prefix(network.network(), network.prefix_len());
+        let networks = networks.iter().map(subnet).map(GeneralSubtree::IpAddress);
+        let domains = domains.into_iter().map(GeneralSubtree::DnsName);
+        params.name_constraints = Some(NameConstraints {
+            permitted_subtrees: domains.chain(networks).collect(),
             excluded_subtrees: Vec::new(),
         });
+        // Nor can they sign mail or programs.
+        params.extended_key_usages = vec![ServerAuth, ClientAuth];
         Ok(Issued {
             certificate: params.self_signed(&key)?.pem(),
             key: key.serialize_pem(),
@@ -52,9 +63,7 @@ impl Authority {
         let names: Vec<_> = names.iter().map(ToString::to_string).collect();
         let mut params = CertificateParams::new(names)?;
         // A host's name may exceed the 64 characters of a common name.
-        params
-            .distinguished_name
-            .push(DnType::CommonName, "Doyen server");
+        params.distinguished_name = common_name("Doyen server");
         params.not_before = OffsetDateTime::now_utc() - BACKDATING;
         params.not_after = until;
         params.is_ca = IsCa::ExplicitNoCa;
@@ -62,7 +71,7 @@ impl Authority {
         params.extended_key_usages = vec![ServerAuth, ClientAuth];
         // Python 3.13 requires it.
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         Ok(Issued {
             certificate: params.signed_by(&key, &self.0)?.pem(),
             key: key.serialize_pem(),
@@ -70,15 +79,27 @@ impl Authority {
     }
 }
 
-/// The name follows from the key, so that two sites' authorities differ. Existing sites can renew only
-/// as long as this rule stays.
+/// In TLS 1.2 a client must list the certificate's curve, and some list no other than this one.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+}
+
+fn common_name(name: &str) -> DistinguishedName {
+    let mut subject = DistinguishedName::new();
+    subject.push(DnType::CommonName, name);
+    subject
+}
+
+/// Name and identifier follow from the key, so that two sites' authorities differ. Existing sites can
+/// renew only as long as this rule stays.
 fn own_params(key: &KeyPair) -> CertificateParams {
     let name = format!(
         "Doyen CA {}",
         hex(&Sha256::digest(key.public_key_raw())[..6])
     );
     let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, name);
+    params.distinguished_name = common_name(&name);
+    params.key_identifier_method = KeyIdMethod::Sha256;
     params.not_before = OffsetDateTime::now_utc() - BACKDATING;
     params.not_after = params.not_before + LIFETIME;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

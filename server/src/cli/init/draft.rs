@@ -15,6 +15,8 @@ pub(super) struct Draft {
     folder: TempDir,
     /// In the order in which they were written.
     names: Vec<String>,
+    /// What [`Self::merge`] takes out of its folder.
+    removed: Vec<String>,
     /// Tells other commands that the folder is in use.
     _lock: Option<File>,
 }
@@ -37,6 +39,7 @@ impl Draft {
         Ok(Self {
             folder,
             names: Vec::new(),
+            removed: Vec::new(),
             _lock: lock,
         })
     }
@@ -93,13 +96,18 @@ impl Draft {
         self.write(name, &(lines.join("\n") + "\n"))
     }
 
+    /// Notes a file or folder that is to go, if it exists.
+    pub(super) fn remove(&mut self, name: &str) {
+        self.removed.push(name.to_owned());
+    }
+
     /// Makes it a new folder. The system refuses to replace anything but an empty one.
     pub(super) fn create(self, target: &Path) -> anyhow::Result<()> {
         fs::rename(self.path(), target)
             .with_context(|| format!("cannot create {}", target.display()))
     }
 
-    /// Moves the files into a folder. What they replace is first copied to `old/NUMBER` there.
+    /// Moves the files into a folder. What is replaced or removed is kept in `old/NUMBER` there.
     pub(super) fn merge(self, target: &Path) -> anyhow::Result<()> {
         let mut numbered = (1..u32::MAX).map(|number| target.join(format!("old/{number}")));
         let old = numbered
@@ -113,6 +121,16 @@ impl Draft {
                 "doyen: The previous {name} is kept as {}",
                 copy.display()
             ));
+        }
+        for name in self
+            .removed
+            .iter()
+            .filter(|name| target.join(name).exists())
+        {
+            let kept = old.join(name);
+            let moved = create_parent(&kept).and_then(|()| fs::rename(target.join(name), &kept));
+            moved.with_context(|| format!("cannot move {name} to {}", old.display()))?;
+            text::error(&format!("doyen: {name} is kept as {}", kept.display()));
         }
         for name in &self.names {
             let path = target.join(name);

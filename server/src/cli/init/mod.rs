@@ -1,4 +1,4 @@
-//! `doyen init`: writes the files of a secured site, and later adds a host or renews certificates.
+//! `doyen init`: writes the files of a secured site, and later changes its hosts or renews certificates.
 
 mod args;
 mod authority;
@@ -40,6 +40,7 @@ pub(super) fn run(args: &InitArgs) -> ExitCode {
     let done = match &args.change {
         None => create(args),
         Some(Change::AddHost { host, folder }) => add_host(host, folder),
+        Some(Change::RemoveHost { host, dir }) => remove_host(host, dir),
         Some(Change::Renew {
             hosts,
             public_name,
@@ -100,7 +101,8 @@ fn create(args: &InitArgs) -> anyhow::Result<String> {
         draft.write(&format!("common/{name}"), text)?;
     }
     write_token(&mut draft)?;
-    let authority = Authority::generate(site.domains(&args.domain))?;
+    let domains = site.domains(&args.domain).unwrap_or_default();
+    let authority = Authority::generate(domains, &site.networks(&args.network))?;
     draft.write(CA_KEY, &authority.key)?;
     draft.write(CA_CERTIFICATE, &authority.certificate)?;
     let root = draft.path().to_owned();
@@ -131,6 +133,17 @@ fn add_host(host: &Host, folder: &FolderArgs) -> anyhow::Result<String> {
         &before.hosts,
         &quoted(dir),
     ))
+}
+
+fn remove_host(host: &Host, dir: &Path) -> anyhow::Result<String> {
+    let (_lock, mut site) = open(dir).map_err(Usage)?;
+    let before = site.clone();
+    site.remove(host).map_err(Usage)?;
+    let mut draft = Draft::within(dir)?;
+    draft.remove(&format!("hosts/{host}"));
+    write_host_lists(&mut draft, dir, &before, &site)?;
+    draft.merge(dir)?;
+    Ok(next_steps::after_removal(host, &site.hosts, &quoted(dir)))
 }
 
 fn renew(
@@ -233,8 +246,9 @@ fn write_certificate(
     if let Some(flaw) = self_check::of_member(&identity, &trust, host.as_str())?.first() {
         ensure!(
             *flaw != Flaw::ExcludedName,
-            "the site's authority cannot sign a name in that domain: use an IP address, or a \
-             domain that `openssl x509 -text -in {}` lists as permitted",
+            "the site's authority cannot sign a name in that domain or network: use one that \
+             `openssl x509 -text -in {}` lists as permitted, or change the authority as the \
+             manual's page on TLS says",
             quoted(&root.join(CA_CERTIFICATE))
         );
         bail!(

@@ -22,11 +22,31 @@ pub(super) fn after_creation(site: &Site, dir: &str) -> String {
 
 pub(super) fn after_addition(host: &Host, others: &[Host], dir: &str) -> String {
     format!(
-        "Added {host}. Start its server:\n\n{}\n\n\
-         Give the other hosts the new list of servers:\n\n{}\n\n\
-         Then run `systemctl restart doyen@site` on one of them at a time.",
+        "Added {host}. Start its server:\n\n{}\n\n{}",
         start(std::slice::from_ref(host), dir),
-        for_each(others, &copy(&format!("{dir}/common/servers.conf"), others))
+        new_list(others, dir)
+    )
+}
+
+pub(super) fn after_removal(host: &Host, others: &[Host], dir: &str) -> String {
+    format!(
+        "Removed {host}. If it still runs, move its contexts away, stop its server, and\n\
+         delete its secrets:\n\n  \
+         . {dir}/client.env\n  \
+         host={host}\n  \
+         doyen drain $host --timeout 30m &&\n    \
+         ssh root@$host systemctl disable --now doyen@site &&\n    \
+         ssh root@$host rm -r /etc/doyen/site &&\n    \
+         doyen drain $host --undo\n\n{}",
+        new_list(others, dir)
+    )
+}
+
+fn new_list(hosts: &[Host], dir: &str) -> String {
+    format!(
+        "Give the other hosts the new list of servers:\n\n{}\n\n\
+         Then run `systemctl restart doyen@site` on one of them at a time.",
+        for_each(hosts, &copy(&format!("{dir}/common/servers.conf"), hosts))
     )
 }
 
@@ -64,7 +84,7 @@ fn start(hosts: &[Host], dir: &str) -> String {
     for_each(
         hosts,
         &format!(
-            "ssh root@$host install -d -m 700 /etc/doyen/site\n    {copy}\n    \
+            "ssh root@$host install -d -m 700 /etc/doyen/site &&\n    {copy} &&\n    \
              ssh root@$host sh /etc/doyen/site/start.sh"
         ),
     )
@@ -77,10 +97,11 @@ fn copy(files: &str, hosts: &[Host]) -> String {
     }
 }
 
+/// The loop stops at a failure, whose cause is then the last output.
 fn for_each(hosts: &[Host], commands: &str) -> String {
     let hosts: Vec<_> = hosts.iter().map(Host::as_str).collect();
     format!(
-        "  for host in {}; do\n    {commands}\n  done",
+        "  for host in {}; do\n    {commands} || break\n  done",
         hosts.join(" ")
     )
 }

@@ -1,12 +1,13 @@
 //! The hosts of a site, and the files that follow from them.
 
 use doyen_core::identity::Address;
+use ipnet::IpNet;
 use rustls::pki_types::DnsName;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 /// A DNS name in lower case, or an IP address. It is safe as a folder's name and in a shell.
@@ -100,6 +101,38 @@ impl Site {
         }
         self.hosts.push(host.clone());
         Ok(())
+    }
+
+    pub(super) fn remove(&mut self, host: &Host) -> anyhow::Result<()> {
+        let hosts: Vec<_> = self.hosts.iter().map(Host::as_str).collect();
+        anyhow::ensure!(
+            self.hosts.contains(host),
+            "the site has no host {host}, only {}",
+            hosts.join(", ")
+        );
+        anyhow::ensure!(
+            hosts.len() > 1,
+            "{host} is the site's only host: first add another with `doyen init add-host`"
+        );
+        self.hosts.retain(|other| other != host);
+        Ok(())
+    }
+
+    /// The /24 or /64 of each of its addresses, and `more`.
+    pub(super) fn networks(&self, more: &[IpNet]) -> Vec<IpNet> {
+        let addresses = self.hosts.iter().chain(&self.public_names);
+        let addresses = addresses.filter_map(|host| host.0.parse::<IpAddr>().ok());
+        let around = |ip: IpAddr| IpNet::new_assert(ip, if ip.is_ipv4() { 24 } else { 64 });
+        // An empty list would permit every address.
+        let loopback = [
+            IpNet::new_assert(Ipv4Addr::LOCALHOST.into(), 8),
+            IpNet::new_assert(Ipv6Addr::LOCALHOST.into(), 128),
+        ];
+        let all = addresses
+            .map(around)
+            .chain(loopback)
+            .chain(more.iter().copied());
+        IpNet::aggregate(&all.map(|network| network.trunc()).collect())
     }
 
     /// The DNS domains of its names, and `more`. `None` if a name has none, so that the next host's

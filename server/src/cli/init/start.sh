@@ -22,6 +22,7 @@ User=root
 StateDirectory=
 END
 
-doyen doctor --config $config --ca-file /etc/doyen/site/ca.crt
+doyen doctor --config $config --ca-file /etc/doyen/site/ca.crt ||
+    { echo "The server on $(uname -n) was not started: correct what has failed above." >&2 && exit 1; }
 systemctl daemon-reload
 systemctl enable --now doyen@site
