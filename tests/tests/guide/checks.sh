@@ -12,6 +12,17 @@ env -i sh -c "$(cut -d' ' -f6- nightly.cron)" || code=$?
 [ $code = 10 ]
 grep -q 'no orders for' nightly.log
 
+## operations/secured-site.md: Write the site
+# The next section with a wrong password, in a shell like the reader's, which goes on after a failure.
+echo wrong >site/common/postgres-password
+code=0
+timeout 60 bash -c "$(python3 "$PAGES" commands 'operations/secured-site.md: Start the servers')" >failed 2>&1 || code=$?
+cat failed; [ $code = 1 ]
+grep -q '^FAIL.*password' failed
+[ "$(tail -2 failed | grep -c 'a.example.org')" = 2 ]
+ssh root@b.example.org test ! -e /etc/doyen/site
+cp db-password site/common/postgres-password
+
 ## operations/secured-site.md: Start the servers
 up() { until [ "$(doyen members | grep -c ':2552 .* Up')" = $1 ]; do sleep 1; done; }
 status() { curl -s -o /dev/null -w '%{http_code}' --cacert site/common/ca.crt "$@"; }
@@ -46,8 +57,20 @@ until doyen contexts --token-file ann.token --json >seen; do sleep 1; done
 
 ## operations/secured-site.md: Add a host
 up 4
+# New contexts go to the hosts that have the fewest.
+for number in 1 2 3; do doyen contexts create moving-$number --engine process --set doyen.restart.policy=on-failure; done
+doyen drain d.example.org --dry-run >before; grep moving- before
+
+## operations/secured-site.md: Retire a host
+up 3
+doyen members >members; [ "$(grep -c d.example.org members)" = 0 ]
+ssh root@d.example.org test ! -e /etc/doyen/site
+for host in $HOSTS; do ssh root@$host cmp /etc/doyen/site/servers.conf $PWD/site/common/servers.conf; done
+until [ "$(doyen contexts | grep -c 'moving-.*RUNNING')" = 3 ]; do sleep 1; done
+for number in 1 2 3; do doyen contexts delete moving-$number; done
 
 ## operations/secured-site.md: Renew the certificates
+[ ! -e site/hosts/d.example.org ]
 presented() { openssl s_client -connect $1:8090 </dev/null 2>/dev/null | openssl x509; }
 for host in $HOSTS; do
   until [ "$(presented $host)" = "$(cat site/hosts/$host/host.crt)" ]; do sleep 1; done
@@ -64,6 +87,18 @@ doyen jobs --token-file prometheus/doyen.token || code=$?
 ## operations/backup.md: Rehearse a restore
 [ "$(stat -c %a monday.backup)" = 600 ]
 cmp rehearsal-tokens site/common/tokens
+
+## operations/backup.md: Restore
+up 3
+[ "$(doyen data download "$proof")" = north,30 ]
+databases="SELECT DISTINCT datname FROM pg_stat_activity WHERE usename = 'doyen'"
+[ "$(ssh root@db.example.org runuser -u postgres -- psql -At <<<"$databases")" = doyen_restored ]
+until doyen contexts | grep 'first.*RUNNING'; do sleep 1; done
+
+## operations/backup.md: Repair
+[ "$(grep -c '^Repaired the site' page.out)" = 2 ]
+up 3
+[ "$(doyen data download "$proof")" = north,30 ]
 
 ## operations/running.md: Reload
 until grep -q config-reloaded server.log; do sleep 0.1; done

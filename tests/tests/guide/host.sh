@@ -5,13 +5,17 @@ set -eu
 name=$1
 umask 022
 mkdir "$LAB/$name" && mount -t tmpfs -o mode=755 none "$LAB/$name" && cd "$LAB/$name"
-for folder in /etc /home /opt /usr/local /var; do
+for folder in /etc /home /opt /root /usr/local /var; do
     mkdir -p "upper$folder" "work$folder"
     mount -t overlay none -o "lowerdir=$folder,upperdir=$PWD/upper$folder,workdir=$PWD/work$folder" $folder
 done
 echo "$name" >/proc/sys/kernel/hostname
 echo "$name" | md5sum | cut -c-32 >/etc/machine-id
 cp "$LAB/hosts" /etc/hosts
+case $name in
+# As Debian's installer writes it.
+[abc].example.org) sed "s/^.* $name\$/127.0.1.1 $name ${name%%.*}/" "$LAB/hosts" >/etc/hosts ;;
+esac
 
 mkdir -p /etc/doyen /opt/pyspark /usr/local/share/doyen/jvm
 touch /usr/local/bin/doyen
@@ -28,11 +32,11 @@ done
 
 if [ "$name" = db.example.org ]; then
     id postgres || useradd --system postgres
-    ln -sf "$POSTGRES/psql" /usr/local/bin/psql
+    ln -sf "$POSTGRES/psql" "$POSTGRES/createdb" /usr/local/bin/
     install -d -o postgres data
     mount -t tmpfs none /run && install -d -o postgres /run/postgresql
     runuser -u postgres -- "$POSTGRES/initdb" --no-sync --locale=C --auth-local=peer --auth-host=reject data
-    echo 'hostssl doyen doyen samenet scram-sha-256' >>data/pg_hba.conf
+    grep -o 'hostssl [^`]*' "$PAGE" >>data/pg_hba.conf
     openssl req -x509 -nodes -subj /CN=ca -keyout ca.key -out "$LAB/db-ca.crt"
     openssl req -x509 -nodes -subj /CN=db -keyout data/server.key -out data/server.crt -CA "$LAB/db-ca.crt" \
         -CAkey ca.key -addext "subjectAltName=DNS:$name" -addext basicConstraints=CA:FALSE

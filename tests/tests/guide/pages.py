@@ -3,6 +3,7 @@
     script PART       print the script of one of `PARTS`
     audit             fail if a page of the guide or of "Operate" is in no part,
                       or a block is neither run nor excused
+    commands TITLE    print the commands of the section `PAGE: HEADING`
     cells PAGE        run a page's cells in IPython
     compare EXPECTED  compare standard input with a shown output
 
@@ -88,7 +89,7 @@ def checks() -> dict[str, str]:
 
 def script(part: str) -> str:
     program = shlex.quote(str(PROGRAM))
-    lines = ['set -eux -o pipefail; cd "$LAB"']
+    lines = ['set -eux -o pipefail; cd "$LAB"', f"PAGES={program}"]
     if part == "operate":
         lines.append(PROGRAM.with_name("server.sh").read_text(encoding="utf-8"))
     for page in PARTS[part]:
@@ -112,6 +113,8 @@ def script(part: str) -> str:
                     cells_ran = True
                 elif step.kind == "sh" and step.output is None:
                     lines.append(step.text)
+                    # `set -e` overlooks a failure within `a && b`.
+                    lines.append("[ $? = 0 ]" if part == "site" else "")
                 elif step.kind == "sh" and step.output is not None:
                     lines.append(f'{{\n{step.text}}} >"$LAB/shown"')
                     expected = shlex.quote(step.output)
@@ -172,6 +175,9 @@ if __name__ == "__main__":
     verb, *arguments = sys.argv[1:]
     if verb == "script":
         print(script(arguments[0]))
+    elif verb == "commands":
+        section = sections(arguments[0].partition(": ")[0])[arguments[0]]
+        print("".join(step.text for step in section if step.kind == "sh"))
     elif verb == "compare":
         compare(arguments[0], sys.stdin.read())
     elif verb == "cells":

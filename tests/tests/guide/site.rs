@@ -67,6 +67,7 @@ impl Lab {
             .env("LAB", self.folder.path())
             .env("PROGRAM", find_doyen())
             .env("UNIT", root().join("docs/deploy/doyen@.service"))
+            .env("PAGE", root().join("docs/src/operations/secured-site.md"))
             .env("PYSPARK", Need::Spark.python().ancestors().nth(2).unwrap())
             .env("RULES", root().join("docs/deploy/prometheus-rules.yml"))
             .env("PROMTOOL", promtool.program())
@@ -109,8 +110,10 @@ async fn an_operator_secures_monitors_and_backs_up_a_site() {
     let advised = printed
         .lines()
         .filter(|line| line.starts_with("    s") && line.contains("root@"));
-    let advised: Vec<_> = advised.map(str::trim).collect();
-    assert_eq!(advised.len(), 8, "{printed}");
+    let advised: Vec<_> = advised
+        .map(|line| line.trim().trim_end_matches(" || break"))
+        .collect();
+    assert_eq!(advised.len(), 11, "{printed}");
     assert!(
         advised.iter().all(|line| script.contains(line)),
         "{advised:?}"

@@ -24,7 +24,7 @@ case "${0##*/} $*" in
     done ;;
 "systemctl daemon-reload") ;;
 "systemctl enable --now doyen@site" | "systemctl start doyen@site") start ;;
-"systemctl stop doyen@site") stop ;;
+"systemctl stop doyen@site" | "systemctl disable --now doyen@site") stop ;;
 "systemctl restart doyen@site") stop && start ;;
 *) echo "no stand-in for: $0 $*" >&2 && exit 1 ;;
 esac
