@@ -21,6 +21,7 @@ impl Site {
     }
 }
 
+#[needs(Heavy)]
 #[tokio::test]
 async fn a_login_outlasts_an_id_token_that_is_not_renewed_while_user_info_confirms_it() {
     let sources = ["access-token", "id-token", "userinfo"];
@@ -58,6 +59,7 @@ async fn a_login_outlasts_an_id_token_that_is_not_renewed_while_user_info_confir
     .await;
 }
 
+#[needs(Heavy)]
 #[tokio::test]
 async fn a_dead_refresh_token_is_no_outage_and_a_used_one_is_not_sent_again() {
     let (site, provider) = Site::start(Vendor::Okta, "").await;
