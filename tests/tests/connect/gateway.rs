@@ -129,7 +129,7 @@ async fn calls_need_a_login_the_permission_and_the_context_and_are_bound_to_the_
     ] {
         channel.call("Config", "s").await.is(code, words);
     }
-    channel.call("NewMethod", "s").await.is(12, "3.5 to 4.1");
+    channel.call("NewMethod", "s").await.is(12, "3.5 to 4.3");
     assert_eq!(site.service.calls.lock().unwrap().len(), 3);
     let expected = json!([
         ["al", "Config", 200, "ok"],

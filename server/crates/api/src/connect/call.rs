@@ -97,7 +97,7 @@ async fn admit(
         .map_err(Error::from)?;
     client.admit(caller)?;
     let method = method.ok_or_else(|| {
-        let text = "the gateway passes on only the methods of Spark Connect 3.5 to 4.1";
+        let text = "the gateway passes on only the methods of Spark Connect 3.5 to 4.3";
         Code::Unimplemented.because(text)
     })?;
     let context = context_of(head).ok_or_else(|| {
