@@ -117,15 +117,43 @@ impl Description {
         let count = json!({"type": "integer", "minimum": 0, "maximum": u64::MAX});
         let state = json!({"type": "string", "enum": ["open", "complete", "truncated"]});
         self.details(
-            "Offsets are the same at every server. To resume, set `from` to `Doyen-Log-Offset` plus \
-             the bytes received. Without `from`, the server adds notes about missing parts.",
+            "Offsets are the same at every server. To resume, set `from` to `Doyen-Log-Offset` \
+             plus the bytes received. Without `from`, the server adds notes about missing parts. \
+             Stop when `Doyen-Log-State` is not `open` and `from` has reached `Doyen-Log-End`. \
+             `request-timeout` does not apply to `follow`. The response is aborted if the server \
+             shuts down, has no store for 30 s, or the client falls behind what is kept; and a \
+             proxy may close a silent one. A damaged log gets 500.",
         )
-        .query("from", &offset, "The first byte; if negative, counted from the end.")
+        .query(
+            "from",
+            &offset,
+            "The first byte; if negative, counted from the end.",
+        )
         .query("size", &count, "The most bytes to return.")
-        .query("follow", &boolean(false), "Keep sending until the log is complete.")
+        .query(
+            "follow",
+            &boolean(false),
+            "Keep sending until the log is complete.",
+        )
         .content(200, TEXT, &string(), "The log.")
-        .header(200, "Doyen-Log-Offset", &count, "The offset of the body's first byte.")
-        .header(200, "Doyen-Log-End", &count, "The log's length when the response began.")
-        .header(200, "Doyen-Log-State", &state, "`truncated`: it has ended, and its end may be lost.")
+        .header(
+            200,
+            "Doyen-Log-Offset",
+            &count,
+            "The offset of the body's first byte. It is greater than `from` if that part was \
+             dropped.",
+        )
+        .header(
+            200,
+            "Doyen-Log-End",
+            &count,
+            "The log's length when the response began, with what was dropped.",
+        )
+        .header(
+            200,
+            "Doyen-Log-State",
+            &state,
+            "`truncated`: it has ended, and its end may be lost.",
+        )
     }
 }

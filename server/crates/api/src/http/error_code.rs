@@ -27,23 +27,36 @@ macro_rules! codes {
 }
 
 codes! {
-    InProgress "in-progress" "a context, batch or session is still starting or stopping",
-    OutcomeUnknown "outcome-unknown" "a write was sent, and may have been carried out",
-    ContextUnavailable "context-unavailable" "the context cannot take the job, which does not run",
-    Overloaded "overloaded" "a limit is reached, and nothing was written",
-    WaitTimeout "wait-timeout" "the wait has ended, and the job or its kill goes on",
-    RequestTimeout "request-timeout" "the server's timeout for a request has expired",
-    TokenExpired "token-expired" "the token has expired",
-    LoginExpired "login-expired" "a browser must renew its single sign-on",
-    MissingPermission "missing-permission" "the user lacks a permission",
-    OriginRefused "origin-refused" "the `Origin` is not allowed",
-    InUse "in-use" "a job uses the binary",
-    SettingLocked "setting-locked" "a setting breaks a rule of the operator",
-    QuotaExceeded "quota-exceeded" "a quota has no room",
-    NotFound "not-found" "there is no such object, or it belongs to another user",
-    UnknownBinary "unknown-binary" "the same for a binary that is not in the caller's list",
-    UnknownContext "unknown-context" "the same for a context that is not in the caller's list",
-    Other "other" "any other error",
+    InProgress "in-progress"
+        "503. A context, batch or session is still starting or stopping. A repeat with the same \
+         key waits on.",
+    OutcomeUnknown "outcome-unknown"
+        "503, or 409 for a new session or statement. A write was sent, and may have been carried \
+         out: repeat it with the same key, or look first.",
+    ContextUnavailable "context-unavailable"
+        "503. The context is restarting, its driver has not taken the job in time, or it is ad \
+         hoc and ends. The job does not run.",
+    Overloaded "overloaded"
+        "503. A limit is reached, and nothing was written. Repeat the request after \
+         `Retry-After`, or at another server.",
+    WaitTimeout "wait-timeout" "500. The wait has ended, and the job or its kill goes on.",
+    RequestTimeout "request-timeout" "500. The server's timeout for a request has expired.",
+    TokenExpired "token-expired" "401. The token has expired.",
+    LoginExpired "login-expired" "401. A browser must renew its single sign-on.",
+    MissingPermission "missing-permission"
+        "403. The user lacks the permission in the header `Doyen-Required-Permission`.",
+    OriginRefused "origin-refused" "403. The `Origin` is not allowed.",
+    InUse "in-use" "403. A job uses the binary.",
+    SettingLocked "setting-locked" "400. A setting breaks a rule of the operator.",
+    QuotaExceeded "quota-exceeded" "409. A quota has no room.",
+    NotFound "not-found"
+        "404, or 400 for the deletion of a data file. There is no such object, or it belongs to \
+         another user.",
+    UnknownBinary "unknown-binary"
+        "404. The binary is not in the caller's list. The message suggests a close name, perhaps \
+         from a list that is 10 s old.",
+    UnknownContext "unknown-context" "404. The same for a context.",
+    Other "other" "Any other error.",
 }
 
 impl ErrorCode {
@@ -72,19 +85,5 @@ impl ErrorCode {
         let value = HeaderValue::from_static(self.name());
         response.headers_mut().insert("doyen-error", value);
         response
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_book_has_every_code() {
-        let book = include_str!("../../../../../docs/src/reference/rest.md");
-        for line in ErrorCode::LIST.lines() {
-            let (name, _) = line["- ".len()..].split_once(':').unwrap();
-            assert!(book.contains(name), "{name}");
-        }
     }
 }

@@ -172,6 +172,32 @@ pub enum ErrorReason {
     Exception(Exception),
 }
 
+/// The values of `errorClass` that no code of a job has thrown, as a list in Markdown.
+pub(crate) const ERROR_CLASSES: &str = "\
+- `java.lang.Throwable`: Validation has failed.
+- `spark.jobserver.JobManagerActor$JobKilledException`: The job was killed.
+- `doyen.LoadingFailed`: A binary is missing, damaged, of the wrong kind, or built for another \
+  Scala or Java.
+- `doyen.ProgramFailed`: An executable ended with a code other than 0, or by a signal.
+- `doyen.ApplicationFailed`: An application ended with a code other than 0.
+- `doyen.QueryFailed`: A statement of a query failed, or its rows exceed the size limit.
+- `doyen.InvalidStatement`: A session's statement is malformed, or its context has too many \
+  sessions.
+- `doyen.SessionLost`: The statement's session has lost its variables: create a new one.
+- `doyen.JobProcessEnded`: A Python job's process ended without a result.
+- `doyen.ResultRefused`: The result is not JSON, too large, endless or cyclic. A Python job has \
+  `ResultRefused`.
+- `doyen.RecordTooLarge`: The job's record exceeds the store's limit: return less.
+- `doyen.EngineFailed`: Spark did not start.
+- `doyen.EngineEnded`: Spark ended while the job ran.
+- `doyen.EngineError`: The engine refused a job that it had reported as running.
+- `doyen.LaunchFailed`: The driver could not start.
+- `doyen.DriverTerminated`: A signal ended the driver.
+- `doyen.DriverError`: The driver could not use its files.
+- `doyen.Drained`: A drain moved the context of this synchronous job.
+- `doyen.Restored`: The job had not ended in the backup from which the site was restored.
+- `doyen.InvalidTemplate`: The settings of a pool of spares were refused.";
+
 /// An exception of a job, a driver or the server.
 #[derive(Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]

@@ -136,6 +136,13 @@ pub(crate) fn describe_create() -> Description {
     body["properties"]["args"] = fields::texts_schema();
     let targets = ["getBatch", "getBatchState", "getBatchLog", "deleteBatch"];
     super::for_user("Run an application as a batch")
+        .details(
+            "`file` is a jar, or a script whose name ends in `.py`. A jar needs `className`, \
+             unless its manifest names one. `conf` has Spark's settings and those of a context. \
+             `name` becomes `spark.app.name`, and can stand for the id unless it is a number. It \
+             is unique among batches, or among the owner's where uploads are private. The batch \
+             appears under `GET /jobs` once its context is up.",
+        )
         .body(&[(JSON, body)], true, "What `spark-submit` takes.")
         .json(
             201,
@@ -169,6 +176,7 @@ pub(crate) fn describe_log() -> Description {
 }
 
 pub(crate) fn describe_delete() -> Description {
-    let text = "Nothing of it runs any more.";
+    let text = "Nothing of it runs any more. Its job and log stay in the history, and a running job \
+        becomes `ERROR`.";
     super::describe_object("Stop and delete a batch").json(200, &schema("LivyMessage"), text)
 }

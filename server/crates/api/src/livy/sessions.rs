@@ -174,6 +174,15 @@ pub(crate) fn describe_create() -> Description {
     let text = "The key `doyen.context` of `conf` attaches it to a context that exists.";
     let wrong = "A field is unknown or wrong, the name is taken, or a file is not allowed.";
     super::for_user("Create a session")
+        .details(
+            "`kind` is `spark` or `scala`, `pyspark` or `python`, `sql`, or by default `shared`, \
+             where each statement names its kind. The session ends after `idleTimeout` without a \
+             statement, as `30m`, by default `doyen.livy.session-idle-timeout`. With \
+             `heartbeatTimeoutInSecond` it ends if no request names it for that long and a \
+             quarter more, and with `ttl` at that age, even while it is busy. \
+             `livy.rsc.sql.num-rows` of `conf` limits the rows of an SQL statement, by default \
+             to 1,000.",
+        )
         .body(&[(JSON, body)], true, text)
         .json(201, &schema("LivySession"), "It is stored, and starts.")
         .header(201, "Location", &string(), "The path of the session.")

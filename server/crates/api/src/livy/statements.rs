@@ -193,7 +193,7 @@ fn describe_one(summary: &str) -> Description {
 const NOT_READY: &str = "A field is unknown or wrong, or the session is neither idle nor busy.";
 
 pub(crate) fn describe_post() -> Description {
-    let text = "It is stored, and runs after those before it.";
+    let text = "It is stored, and runs at most once, after those before it. 1,000 may wait.";
     super::describe_object("Run a statement")
         .body(
             &[(JSON, code_schema())],
@@ -211,7 +211,7 @@ pub(crate) fn describe_list() -> Description {
         .query("from", &count, "How many to skip.")
         .query("size", &count, "How many to return: all by default.")
         .query("order", &string(), "`desc` for the newest first.")
-        .json(200, &schema("LivyStatements"), "Those that are kept.")
+        .json(200, &schema("LivyStatements"), "The last 100.")
 }
 
 pub(crate) fn describe_get() -> Description {
@@ -226,7 +226,8 @@ pub(crate) fn describe_cancel() -> Description {
 pub(crate) fn describe_complete() -> Description {
     let mut body = code_schema();
     body["properties"]["cursor"] = fields::count_schema();
-    let text = "`cursor` counts characters, and is the end by default.";
+    let text = "`cursor` counts characters, and is the end by default. A completion waits for a \
+             running statement, and gets 500 if that takes too long.";
     super::describe_object("Complete a name")
         .body(&[(JSON, body)], true, text)
         .json(200, &schema("LivyCompletion"), "None for SQL.")

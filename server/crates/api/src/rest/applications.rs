@@ -211,7 +211,11 @@ pub(super) async fn delete_file(app: &App, request: &ApiRequest) -> Outcome {
 pub(super) fn describe_submit() -> Description {
     let others = ["getJob", "getJobLog", "killJob"];
     Description::new(TAG, "Run a Spark application")
-        .details("It is a job: a class with `main`, or a Python script, as under `spark-submit`.")
+        .details(
+            "It is a job: a class with `main`, or a Python script, as under `spark-submit`. \
+             Fields that are options of `spark-submit` override `conf`. A `file:` URI names a \
+             file of the driver's host.",
+        )
         .idempotency_key()
         .body(&[(JSON, schema("Application"))], true, "What to run.")
         .json(202, &schema("Job"), "The job is stored.")

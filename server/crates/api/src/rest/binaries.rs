@@ -235,9 +235,10 @@ pub(super) fn describe_upload() -> Description {
         .body(
             &content,
             true,
-            "The file. `Content-Type` says what kind it is.",
+            "The file. `Content-Type` gives its `binary-type`: `Jar`, `Wheel`, `Executable`, or \
+             `Egg` for all other Python.",
         )
-        .success(201, "It is stored.")
+        .success(201, "It is stored, with `warnings` if it may not run.")
         .links(
             201,
             &["getBinary", "deleteBinary"],
@@ -246,7 +247,8 @@ pub(super) fn describe_upload() -> Description {
         )
         .error(
             400,
-            "The body is empty or not the archive that its type says.",
+            "The body is empty, not the archive that its type says, a script that cannot run, or \
+             Python in UTF-16.",
         )
         .error(
             403,

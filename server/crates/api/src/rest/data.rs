@@ -141,14 +141,22 @@ pub(super) fn describe_list() -> Description {
 
 pub(super) fn describe_reset() -> Description {
     Description::new("data", "Delete all data files")
-        .details("Another value of `reset` gets 200 with the text `ERROR`, as in spark-jobserver.")
+        .details(
+            "It deletes those that the caller may delete. Another value of `reset` gets 200 with \
+             the text `ERROR`, as in spark-jobserver.",
+        )
         .reset()
         .content(200, TEXT, &string(), "Done; with `sync=false`, begun.")
 }
 
 pub(super) fn describe_get() -> Description {
     of_data_file("Download a data file")
-        .content(200, BYTES, &binary(), "Its content.")
+        .content(
+            200,
+            BYTES,
+            &binary(),
+            "Its content. If that is damaged, the connection breaks before its end.",
+        )
         .error(404, "There is no such file.")
 }
 

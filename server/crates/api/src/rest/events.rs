@@ -87,16 +87,29 @@ fn frame(name: &str, data: &impl Serialize) -> Bytes {
 
 pub(super) fn describe() -> Description {
     let kind = json!({"type": "string", "enum": ["job", "context"]});
-    Description::new("monitoring", "Follow the state changes of jobs and contexts")
-        .details(
-            "Server-sent events, each with JSON data. `ready` comes first: read the current state \
-             after it, since there is no replay. `job` and `context` carry the changed object. After \
-             `missed`, read the current state again.",
-        )
-        .query("type", &kind, "Only events of this type.")
-        .query("context", &string(), "Only this context and its jobs.")
-        .query("job", &string(), "Only this job.")
-        .query("user", &string(), "Only this user's objects.")
-        .query("status", &string(), "Only these states, separated by commas.")
-        .content(200, "text/event-stream", &string(), "A stream without end.")
+    Description::new(
+        "monitoring",
+        "Follow the state changes of jobs and contexts",
+    )
+    .details(
+        "Server-sent events, each with JSON data. `ready` comes first: read the current \
+             state after it, since there is no replay. `job` and `context` carry the changed \
+             object. After `missed`, read the current state again. It means that the client has \
+             fallen too far behind, or that the server has lost notifications of the store. A \
+             state that lasts only milliseconds may be skipped, but no terminal one. The events \
+             of one job or context are in order. A `job` is as in `GET /jobs`, without \
+             `binaries`; a `context` has `id`, `name`, `state`, `user` and `startTime`, and \
+             perhaps `endTime` and `error`. An error has no `stack`, and the first 2 KiB of its \
+             `message`. After 15 s without an event, the stream has a comment.",
+    )
+    .query("type", &kind, "Only events of this type.")
+    .query("context", &string(), "Only this context and its jobs.")
+    .query("job", &string(), "Only this job.")
+    .query("user", &string(), "Only this user's objects.")
+    .query(
+        "status",
+        &string(),
+        "Only these states, separated by commas.",
+    )
+    .content(200, "text/event-stream", &string(), "A stream without end.")
 }

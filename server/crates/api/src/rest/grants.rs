@@ -171,7 +171,10 @@ pub(super) fn describe_share(kind: Kind) -> Description {
             "schema": {"type": "string", "enum": ["see", "use"]},
             "description": "It replaces the grantee's present right. `use` includes `see`.",
         }))
-        .success(200, "The grant holds on every server.")
+        .success(
+            200,
+            "The grant holds on every server. One without effect gets `warnings`.",
+        )
         .error(
             400,
             "The grantee is unknown or the owner, or there are too many grants.",

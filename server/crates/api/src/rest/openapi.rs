@@ -8,7 +8,7 @@ use super::{
 use crate::description::{Description, common};
 use crate::http::error_code::ErrorCode;
 use crate::http::operation::{OPERATIONS, Operation};
-use crate::http::reply::{self, ErrorResponse, Success};
+use crate::http::reply::{self, ERROR_CLASSES, ErrorResponse, Success};
 use crate::livy;
 use axum::body::Bytes;
 use axum::http::StatusCode;
@@ -28,6 +28,9 @@ server is configured for one.
 
 The header `Doyen-Error` tells errors of one status apart. Treat an unknown or absent code as \
 `other`.";
+
+const OF_ERROR_CLASSES: &str = "\
+The `errorClass` of a failed job is the Java or Python class that it threw, or one of these:";
 
 /// The types of the responses; those that they refer to come along.
 #[derive(OpenApi)]
@@ -79,12 +82,18 @@ fn document() -> Value {
     }
     let mut components = json!(Schemas::openapi().components);
     components["securitySchemes"] = common::security_schemes();
+    let lists = [
+        INTRODUCTION,
+        ErrorCode::LIST,
+        OF_ERROR_CLASSES,
+        ERROR_CLASSES,
+    ];
     json!({
         "openapi": "3.1.0",
         "info": {
             "title": "Doyen",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": format!("{INTRODUCTION}\n\n{}", ErrorCode::LIST),
+            "description": lists.map(str::trim).join("\n\n"),
             "license": {"name": "Apache License 2.0", "identifier": env!("CARGO_PKG_LICENSE")},
         },
         "security": common::security(),

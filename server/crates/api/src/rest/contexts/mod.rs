@@ -106,6 +106,11 @@ pub struct ContextReport {
     pub driver_silent_since: Option<String>,
 }
 
+/// A context is `STARTED` until its driver is ready. It ends as `FINISHED` if it is deleted or
+/// reset, reaches its idle timeout or maximum age, or is ad hoc and its job has ended or never
+/// came. It is `KILLED` if its driver or engine dies, is terminated or is declared lost, if a job
+/// fails under `stop-context-on-job-error`, or if the site is restored; with a restart policy it is
+/// `RESTARTING` instead. `ERROR` means that it cannot start, or has used up its restarts.
 #[derive(PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum ContextState {

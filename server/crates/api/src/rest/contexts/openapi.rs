@@ -88,7 +88,7 @@ pub(crate) fn create() -> Description {
         )
         .idempotency_key()
         .configuration(body, "Settings, in the block `spark.context-settings`.")
-        .success(200, "It runs.")
+        .success(200, "It runs: `Context initialized`.")
         .links(200, &others, "name", "$request.path.name")
         .links(200, &["submitJob"], "context", "$request.path.name")
         .error(
@@ -96,7 +96,7 @@ pub(crate) fn create() -> Description {
             "The name is in use or not allowed, or a setting is invalid.",
         )
         .error(404, "A binary of its class path does not exist.")
-        .error(500, "It has failed to start.")
+        .error(500, "It has failed to start: `CONTEXT INIT ERROR`.")
         .error(503, "With `in progress`, it is still starting.")
 }
 
@@ -107,8 +107,11 @@ pub(crate) fn delete() -> Description {
             &boolean(false),
             "Kill its driver instead of asking it to stop.",
         )
-        .success(200, "It has stopped.")
-        .empty(202, "It is still stopping.")
+        .success(200, "It has stopped: `Context stopped`.")
+        .empty(
+            202,
+            "It is still stopping after `context-deletion-timeout`, or was stopping already.",
+        )
         .header(202, "Location", &string(), "Where to ask for its state.")
         .error(500, "It could not be stopped.")
 }
@@ -123,7 +126,12 @@ pub(crate) fn log() -> Description {
 
 pub(crate) fn list_objects() -> Description {
     let objects = schema("ObjectList");
-    of_existing("List a context's named objects").json(200, &objects, "Their names and types.")
+    of_existing("List a context's named objects").json(
+        200,
+        &objects,
+        "Their names and types, up to about 32,000 characters. It is empty unless the \
+             context is `RUNNING`.",
+    )
 }
 
 pub(crate) fn drop_object() -> Description {
@@ -132,7 +140,7 @@ pub(crate) fn drop_object() -> Description {
         .success(200, "It is dropped.")
         .success(
             202,
-            "The request is stored, and the driver has not confirmed it yet.",
+            "The request is stored, and the driver has not confirmed it within 10 s.",
         )
         .error(404, "There is no such object.")
 }

@@ -16,26 +16,49 @@ pub(crate) fn list() -> Description {
     let limit = json!({"type": "integer", "format": "int32", "default": 50});
     let time = json!({"type": "string", "examples": ["2025-03-05T09:10:11Z", "2025-03-05", "24h"]});
     Description::new(TAG, "List jobs, newest first")
+        .details(
+            "Jobs that are not yet validated or were refused are left out, unless they had been \
+             queued. A page has the jobs that were submitted last, sorted by `startTime`. Follow \
+             the cursor, at any server, until a page has none; the last page may be empty, and a \
+             stale first page has no cursor. Each job is on one page, whatever ends meanwhile. \
+             The first request with a filter scans the history, which can take seconds; `since` \
+             shortens that.",
+        )
         .query(
             "limit",
             &limit,
             "The size of a page; over 10,000 counts as 10,000.",
         )
-        .query("status", &string(), "Statuses, separated by commas.")
+        .query(
+            "status",
+            &string(),
+            "Statuses, separated by commas. `failed`, `succeeded` and `cancelled` work too.",
+        )
         .query("context", &string(), "The name or id of a context.")
         .query("user", &string(), "Who submitted them.")
         .query(
             "name",
             &string(),
-            "A part of the main class, or of the name of a binary or the context.",
+            "A part of the main class, or of the name of a binary or the context, in any case.",
         )
-        .query("idPrefix", &string(), "The first characters of their ids.")
+        .query(
+            "idPrefix",
+            &string(),
+            "The first characters of their ids. It also finds the jobs that are left out \
+             otherwise, but no imported ones.",
+        )
         .query(
             "describe",
             &boolean(false),
             "Add `description`. A page then has at most 100 jobs.",
         )
-        .query("since", &time, "Started at or after this time, or age.")
+        .query(
+            "since",
+            &time,
+            "Started at or after this date (`2025-03-05`), time (`2025-03-05 09:10`, \
+             `2025-03-05T09:10:11+01:00`) or age (`90m`, `1h30m`, `2d`, `1w`). Without an offset \
+             it is UTC.",
+        )
         .query("until", &time, "Started before this time, or age.")
         .query(
             "cursor",
@@ -57,37 +80,84 @@ pub(crate) fn list() -> Description {
         )
 }
 
+const SUBMIT: &str = "\
+    Give `cp` and `mainClass`, in the query or the body, or else `appName` and \
+    `classPath`. Without `context` the job gets an ad-hoc context, and takes its \
+    settings too. In the body, `cp` may be a list, and `dependent-jar-uris` adds to \
+    `appName`. `timeout` is at most `request-timeout`, and does not count the start of \
+    an ad-hoc context. A job that is rejected after the wait has ended is `ERROR` under \
+    its id.";
+
 pub(crate) fn submit() -> Description {
     let seconds = json!({"type": "integer", "format": "int32"});
     let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
     let body = json!({"type": "object", "examples": [{"input": {"string": "a b a"}}]});
     let others = ["getJob", "getJobLog", "killJob"];
     Description::new(TAG, "Run a job")
-        .details(
-            "Give `cp` and `mainClass`, in the query or the body, or else `appName` and `classPath`. \
-             Without `context` the job gets an ad-hoc context, and takes its settings too.",
+        .details(SUBMIT)
+        .query(
+            "cp",
+            &string(),
+            "Names of binaries and URIs, separated by commas.",
         )
-        .query("cp", &string(), "Names of binaries and URIs, separated by commas.")
-        .query("mainClass", &string(), "The job's class; an executable's first argument.")
+        .query(
+            "mainClass",
+            &string(),
+            "The job's class; an executable's first argument.",
+        )
         .query("appName", &string(), "The older form of `cp`: one binary.")
         .query("classPath", &string(), "The older form of `mainClass`.")
         .query("context", &string(), "The name of a running context.")
         .query("sync", &boolean(false), "Wait for the result.")
-        .query("timeout", &seconds, "Seconds to wait for the result (10) or for acceptance (30).")
-        .query("callbackUrl", &url, "Receives a POST when the job has ended.")
+        .query(
+            "timeout",
+            &seconds,
+            "Seconds to wait for the result (10) or for acceptance (30).",
+        )
+        .query(
+            "callbackUrl",
+            &url,
+            "Receives a POST when the job has ended. Credentials in it are sent as Basic \
+             authentication. Another scheme than `http:` or `https:` gets 500, as in \
+             spark-jobserver.",
+        )
         .idempotency_key()
         .configuration(body, "The job's configuration.")
-        .json(200, &schema("JobOutcome"), "The job has ended.")
+        .json(
+            200,
+            &schema("JobOutcome"),
+            "The job has ended, perhaps by a failure: with `sync=true`, or before it was \
+             validated.",
+        )
         .links(200, &others, "id", "$response.body#/jobId")
-        .json(202, &schema("Job"), "The job is stored, and is validated or queued.")
+        .json(
+            202,
+            &schema("Job"),
+            "The job is stored, and is validated or queued.",
+        )
         .links(202, &others, "id", "$response.body#/jobId")
         .links(202, &["getJobConfig"], "id", "$response.body#/jobId")
-        .error(400, "The configuration is invalid, or the job cannot be loaded or rejects it.")
+        .error(
+            400,
+            "The configuration is invalid, or the job cannot be loaded or rejects it. The \
+             `status` or `result` says which: `VALIDATION FAILED`, `JOB LOADING FAILED`, \
+             `Invalid job type for this context`, `Cannot parse config` or `callbackUrl cannot \
+             be used`.",
+        )
         .error(404, "The binary, class or context does not exist.")
-        .error(410, "The job of this `Idempotency-Key` has run, and is no longer kept.")
+        .error(
+            410,
+            "The job of this `Idempotency-Key` has run, and is no longer kept.",
+        )
         .error(409, "The context is stopping.")
-        .error(500, "`timeout` has expired and the job continues, or its context did not start.")
-        .error(503, "With `NO SLOTS AVAILABLE`, the context's slots and queue are full.")
+        .error(
+            500,
+            "`timeout` has expired and the job continues, or its context did not start.",
+        )
+        .error(
+            503,
+            "With `NO SLOTS AVAILABLE`, the context's slots and queue are full.",
+        )
 }
 
 /// What a server sends to a `callbackUrl`.
@@ -100,7 +170,10 @@ pub(crate) fn callback() -> Description {
     };
     let body = json!({"required": true, "content": {JSON: {"schema": schema("JobOutcome")}}});
     Description::new(TAG, "A job with a callbackUrl has ended")
-        .details("It is sent at least once, with the headers of Standard Webhooks.")
+        .details(
+            "It is sent at least once, with the headers of Standard Webhooks. A submission that \
+             is refused for another reason than its validation has none.",
+        )
         .field("security", json!([]))
         .field("requestBody", body)
         .parameter(header("webhook-id", true, "The same in every attempt."))
@@ -121,13 +194,30 @@ pub(crate) fn get() -> Description {
 
 pub(crate) fn kill() -> Description {
     of_existing("Kill a job")
+        .details(
+            "The kill goes through steps until the job has ended, and the `stack` of its error \
+             names the last one after `rung:`. A queued job is `not started`. Else its Spark \
+             jobs and streams are `cancelled`. A JVM job's thread is `interrupted` 0.5 s later, \
+             or at once if it has a stream. A Python job or an executable is `terminated` by \
+             SIGTERM after 3 s, and `killed` 2 s later with what it has started. An application \
+             first gets its grace period.",
+        )
         .json(200, &schema("KillOutcome"), "It has ended.")
         .error(404, "It had finished or was killed before.")
-        .error(500, "The kill is still in progress.")
+        .error(
+            500,
+            "The kill is still in progress after 9 s. A JVM thread that ignores interrupts keeps \
+             its slot until it returns or its context is deleted.",
+        )
 }
 
 pub(crate) fn config() -> Description {
     of_existing("Get a job's configuration")
+        .details(
+            "Secrets are masked for all but the owner. An application's also has \
+             `requestedSettings`, including those for its own context, with secrets masked for \
+             everyone.",
+        )
         .json(200, &json!({"type": "object"}), "What was posted, as JSON.")
         .error(404, "It was submitted with `sync=true`.")
 }
@@ -139,7 +229,8 @@ pub(crate) fn log() -> Description {
         .query(
             "stream",
             &stream,
-            "Only this stream of an application, with offsets of its own.",
+            "Only this stream of an application, with offsets of its own. No notes are added. \
+             Without `from`, an incomplete `stdout` is a 404, or aborts the response.",
         )
         .header(
             200,
@@ -151,7 +242,8 @@ pub(crate) fn log() -> Description {
             200,
             "Doyen-Log-Mixed",
             &string(),
-            "`true` if `stdout` has output that was not separated.",
+            "`true` if `stdout` has output that was not separated: the job is no application, or \
+             its driver is of 0.4.0 or older.",
         )
         .header(
             200,
@@ -171,28 +263,48 @@ fn texts(description: &str) -> serde_json::Value {
     })
 }
 
-pub(crate) fn query() -> Description {
-    let seconds = json!({"type": "integer", "format": "int32"});
-    let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
+const PARAMETERS: &str = "\
+    The values of `:NAME`. A number has the type of the same literal in SQL: `int`, `bigint`, \
+    `decimal`, or with an exponent `double`. For another type, give an object with `type` and \
+    `value`: a `date` as `2026-01-31`, a `timestamp` as `2026-01-31T12:00:00+01:00`, a \
+    `timestamp_ntz` without the offset, `binary` in Base64, a `decimal` of up to 38 digits, or a \
+    `double`, which may be `NaN`, `Infinity` or `-Infinity`.";
+
+fn query_body() -> serde_json::Value {
     let scalar = json!({"type": ["string", "number", "boolean", "null"]});
     let types = "string boolean int bigint double decimal date timestamp timestamp_ntz binary";
     let typed = json!({
         "type": "object", "required": ["type", "value"], "additionalProperties": false,
         "properties": {"type": {"enum": types.split(' ').collect::<Vec<_>>()}, "value": scalar},
     });
-    let body = json!({
+    json!({
         "type": "object", "required": ["sql"], "additionalProperties": false,
         "properties": {
             "sql": {"type": "string", "description": "Statements, separated by semicolons."},
-            "parameters": {"type": "object", "additionalProperties": {"oneOf": [scalar, typed]}},
+            "parameters": {
+                "type": "object", "additionalProperties": {"oneOf": [scalar, typed]},
+                "description": PARAMETERS,
+            },
             "conf": texts("Settings of the query's session."),
             "variables": texts("The values of `${NAME}` and `${hivevar:NAME}`."),
             "env": texts("The values of `${env:NAME}`."),
         },
         "examples": [{"sql": "select * from range(:n)", "parameters": {"n": 3}}],
-    });
+    })
+}
+
+pub(crate) fn query() -> Description {
+    let seconds = json!({"type": "integer", "format": "int32"});
+    let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
     Description::new(TAG, "Run a query")
-        .details("The query is a job. When it has finished, `getJobRows` has its rows.")
+        .details(
+            "The query is a job. When it has finished, `getJobRows` has its rows. The field \
+             `storage` of its `result` is internal. Text may be UTF-8 or UTF-16; in plain SQL \
+             every line end becomes LF, also within a string. A request may have 1 MiB. A locked \
+             setting gets 400, and so does one that a session cannot change, unless the context \
+             has that value. Other users see all values of `env` masked, and the secrets in the \
+             other fields.",
+        )
         .path("name", &name(), "The name of a running Spark context.")
         .query("sync", &boolean(false), "Wait until the query has ended.")
         .query(
@@ -207,7 +319,7 @@ pub(crate) fn query() -> Description {
         )
         .idempotency_key()
         .body(
-            &[(JSON, body), (TEXT, string())],
+            &[(JSON, query_body()), (TEXT, string())],
             true,
             "JSON, or SQL without parameters.",
         )
@@ -250,11 +362,18 @@ pub(crate) fn rows() -> Description {
         "properties": {"columns": array(&column), "rowCount": count, "rows": array(&array(&json!({})))},
     });
     of_existing("Read the rows of a query")
-        .details("Offsets are the same at every server. After a failure the response is aborted.")
+        .details(
+            "The rows come in the query's order, and offsets are the same at every server. After \
+             a failure the response is aborted without its last chunk: continue with `offset`. \
+             Behind a proxy that speaks HTTP/1.0 to Doyen that looks like an end, so count the \
+             rows. Readers take turns at the server's memory: a new one gets 503 after 5 s, and \
+             one that stalls is cut off after `akka.http.server.idle-timeout`.",
+        )
         .query(
             "format",
             &format,
-            "`spreadsheet` is CSV in which no text is a formula.",
+            "`spreadsheet` is CSV with a byte order mark and CRLF, in which an apostrophe \
+             precedes each `=`, `+`, `-` or `@` that could begin a formula.",
         )
         .query("offset", &count, "The first row, counted from 0.")
         .query("limit", &count, "The most rows to return; all by default.")

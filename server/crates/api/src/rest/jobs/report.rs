@@ -31,7 +31,8 @@ pub struct JobReport<'a> {
     #[serde(default)]
     #[schema(format = DateTime, required = true)]
     pub start_time: String,
-    /// The main class. A job of another `kind` than `job` has a marker here.
+    /// The main class. It is `main:` and the title for an application, `doyen:sql` for a query, and
+    /// `doyen:statement` for a statement.
     #[serde(default)]
     #[schema(value_type = String, required = true)]
     pub class_path: Cow<'a, str>,
@@ -50,7 +51,8 @@ pub struct JobReport<'a> {
     #[serde(default)]
     #[schema(value_type = String, required = true)]
     pub user: Cow<'a, str>,
-    /// Who killed it, or deleted its context before it had ended.
+    /// The first user who asked for its kill, or who deleted or reset its context before it had
+    /// ended. Absent if it finished all the same, or was killed by a timeout or a revocation.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false)]
     pub killed_by: Option<Cow<'a, str>>,
@@ -71,7 +73,8 @@ pub struct JobReport<'a> {
     pub duration: String,
     #[schema(value_type = JobStatus)]
     pub status: Open<JobStatus>,
-    /// Only if it is supervised or its context has a restart policy, once the job has started.
+    /// Counted from 1. Only if it is supervised or its context has a restart policy, once the job
+    /// has started.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub attempt: Option<u32>,
@@ -79,11 +82,14 @@ pub struct JobReport<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub callback: Option<CallbackState>,
-    /// An `Exception` if it failed or was killed. A finished job has its return value here, except in lists.
+    /// An `Exception` if it failed or was killed. A finished job has its return value here, except
+    /// in lists. That of an application has `logPending` if it finished before its log was stored.
     #[serde(default, deserialize_with = "present")]
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<serde_json::Value>, nullable = false)]
     pub result: Option<Box<RawValue>>,
+    /// Only for a running job that is read by itself, about a second after it has given Spark work.
+    /// `total` grows with each action, and `failed` also counts the attempts that Spark retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub progress: Option<Progress>,
@@ -272,6 +278,8 @@ impl JobStatus {
     }
 }
 
+/// A job is `STARTED` until its validation has passed. A `QUEUED` one is validated when its turn
+/// comes, and becomes `ERROR` if that fails.
 #[derive(PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum JobStatus {
@@ -299,6 +307,7 @@ pub enum CallbackStatus {
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CallbackState {
+    /// Without credentials and query.
     pub url: String,
     #[schema(value_type = CallbackStatus)]
     pub status: Open<CallbackStatus>,

@@ -50,14 +50,18 @@ pub(crate) fn describe() -> Description {
     let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
     Description::new("jobs", "Run a job again")
         .details(
-            "The new job has the same versions of its binaries, class, configuration and context; \
-             for an ad-hoc context, a new one with the same settings.",
+            "The new job has the same versions of its binaries, class, configuration and \
+             context; for an ad-hoc context, a new one with the same settings. It has no \
+             callback, unless one is given. Files by URI are read again, with a `Warning`. The \
+             job of a Livy batch runs as a plain application. Only the job's owner may ask, \
+             because a configuration may hold secrets.",
         )
         .path("id", &name(), "The id of the earlier job.")
         .query(
             "context",
             &string(),
-            "A running context to use instead of the job's.",
+            "A running context to use instead of the job's. It is needed if that has ended, even \
+             if a new one has its name.",
         )
         .query("sync", &boolean(false), "Wait for the result.")
         .query(
