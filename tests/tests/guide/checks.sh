@@ -5,6 +5,17 @@
 install -d -m 700 data
 ln -s "$JOB_API" data/jvm
 echo "$SHORT_RUN" >>doyen.conf
+apply_all
+
+## before concepts.md
+# A run that takes a warm JVM makes the server warm up another, which costs more than a cold start.
+echo 'doyen.spares.warm.applications = 0' >>doyen.conf
+kill -HUP $SERVER
+until grep -q config-reloaded server.log; do sleep 0.1; done
+
+## guide/schedule.md: Survive the scheduler's restart
+[ "$(doyen jobs | grep -c load-2026-01-31)" = 2 ]
+[ "$(doyen logs --stdout "$job")" = 'loaded 2 orders of 2026-01-31' ]
 
 ## guide/schedule.md: Add it to cron
 code=0

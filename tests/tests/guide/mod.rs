@@ -1,4 +1,4 @@
-//! Runs the commands of the book's guide and of its part "Operate", and compares the shown outputs.
+//! Runs the commands of the book's parts Start, Use and Operate, and compares the shown outputs.
 //! `pages.py` reads the chapters, and says how their blocks are marked.
 
 mod site;
@@ -24,19 +24,23 @@ fn pages(arguments: &[&str]) -> String {
 }
 
 /// Runs a part of the guide on a host of its own, where the default ports are free. `doyen` and
-/// `tool` come first in its `PATH`.
-async fn follow(part: &str, tool: &Path, variables: &[(&str, &OsStr)]) {
+/// `python` come first in its `PATH`, and then curl.
+async fn follow(part: &str, python: Option<&Path>, variables: &[(&str, &OsStr)]) {
+    let curl = debian::tool("curl", "curl", &mut |_| ()).unwrap();
     let home = tempfile::tempdir().unwrap();
     let network = Network::create(1).unwrap();
-    let first = [find_doyen(), tool].map(|program| program.parent().unwrap().to_owned());
+    let first = [Some(find_doyen()), python, Some(curl.program())];
+    let first = first.into_iter().flatten();
+    let first = first.map(|program| program.parent().unwrap().to_owned());
     let inherited = env::var_os("PATH").unwrap();
-    let path = env::join_paths(first.into_iter().chain(env::split_paths(&inherited))).unwrap();
+    let path = env::join_paths(first.chain(env::split_paths(&inherited))).unwrap();
     let mut shell = network.host(0).command(Path::new("bash"));
     shell
         .arg("-c")
         .arg(pages(&["script", part]))
         .env_clear()
         .envs(env::var_os("JAVA_HOME").map(|java| ("JAVA_HOME", java)))
+        .envs(curl.environment())
         .envs(variables.iter().copied())
         .env("PATH", path)
         .env("HOME", home.path())
@@ -56,37 +60,31 @@ fn every_block_is_run_or_has_a_reason() {
     pages(&["audit"]);
 }
 
-#[needs(Heavy, Spark, Notebook, Hosts)]
+#[needs(Heavy, Spark, Connect, Notebook, Hosts, Curl)]
 #[tokio::test]
-async fn a_user_runs_a_script_a_query_and_a_notebook() {
-    let python = Need::Spark.python();
-    jvm::JobApi::without_archive(find_doyen(), &python).unwrap();
+async fn the_examples_for_users_work() {
+    let python = Need::Connect.python();
+    jvm::install_connect(find_doyen(), &python).unwrap();
     let job_api = jvm::folder();
     let notebook = Need::Notebook.python();
+    let client = root().join("server/clients/python");
     let variables = [
         ("JOB_API", job_api.as_os_str()),
         ("NOTEBOOK_PYTHON", notebook.as_os_str()),
+        ("PYTHON_CLIENT", client.as_os_str()),
         ("SHORT_RUN", OsStr::new(jvm::SHORT_RUN)),
     ];
-    follow("user", &python, &variables).await;
-}
-
-/// Runs a part that needs no other tool than curl.
-async fn follow_without_spark(part: &str) {
-    let curl = debian::tool("curl", "curl", &mut |_| ()).unwrap();
-    let libraries = curl.environment();
-    let libraries = libraries.map(|(name, folder)| (name, folder.as_os_str()));
-    follow(part, curl.program(), libraries.as_slice()).await;
+    follow("user", Some(&python), &variables).await;
 }
 
 #[needs(Heavy, Hosts, Curl)]
 #[tokio::test]
 async fn a_job_survives_its_server() {
-    follow_without_spark("failover").await;
+    follow("failover", None, &[]).await;
 }
 
 #[needs(Hosts, Curl)]
 #[tokio::test]
 async fn the_examples_for_operators_work() {
-    follow_without_spark("operate").await;
+    follow("operate", None, &[]).await;
 }

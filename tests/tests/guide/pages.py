@@ -1,18 +1,23 @@
 """Turns pages of the book into a Bash script that checks the outputs which they show.
 
     script PART       print the script of one of `PARTS`
-    audit             fail if a page of the guide or of "Operate" is in no part,
+    audit             fail if a page of Start, Use or Operate is in no part,
                       or a block is neither run nor excused
-    cells PAGE        run a page's cells in IPython
+    cell PAGE         run a page's cells in IPython
+    python PAGE       run a page's blocks of Python
     compare EXPECTED  compare standard input with a shown output
 
-A block `sh` runs. A block `text` is the standard output of the block before it, where `…` stands
-for any text, and alone on a line for any lines. Any other block needs a comment on the line above:
-`<!-- file: NAME -->`, `<!-- cell -->` or `<!-- not run: REASON -->`.
+A block `sh` runs. The blocks `python` of a page run as one program, at the place of the first. A
+block `text` is the standard output of the block before it, where `…` stands for any text, and alone
+on a line for any lines. A block `hocon` must pass `doyen config check` on top of the server's file,
+or with `<!-- continued -->` on top of the block before it. Any other block needs a comment on the
+line above: `<!-- file: NAME -->`, `<!-- cell -->` or `<!-- not run: REASON -->`.
 
-In the part `operate`, each page with commands gets a new server from `server.sh`. A block `hocon`
-must pass `doyen config check` on top of that server's file, or with `<!-- continued -->` on top of
-the block before it. With `<!-- applied -->` it is added to that file, and the server restarts.
+In the part `operate`, each page with commands gets a new server from `server.sh`. A block with
+`<!-- applied -->` is added to that server's file, and the server restarts.
+
+The part `user` has one server, which the guide starts. Its blocks with `<!-- applied -->`, also
+those of `sh`, take effect before that start, and one with `<!-- last -->` runs after all pages.
 """
 
 from __future__ import annotations
@@ -31,14 +36,21 @@ OPERATIONS = """
     high-availability restart running proxies postgresql zookeeper cluster-mode containers security
     authentication permissions tls quotas spares contexts sizing upgrade troubleshooting
 """
+USE = """
+    guide/start guide/script concepts jobs/applications jobs/dependencies guide/schedule
+    jobs/supervision jobs/shared-applications jobs/sql jobs/tables notebooks connect jobs/observing
+    clients jobs/classes livy operations/migration operations/spark-ui
+"""
 # The pages that share a shell. `mod.rs` has a test for each part.
 PARTS = {
-    "user": [f"guide/{name}.md" for name in ["start", "script", "schedule", "query", "notebook"]],
+    "user": [f"{name}.md" for name in USE.split()],
     "failover": ["guide/failover.md"],
     "site": ["operations/secured-site.md", "guide/monitor.md", "operations/backup.md"],
     "operate": [f"operations/{name}.md" for name in OPERATIONS.split()],
 }
 SETTINGS = ("hocon", "continued", "applied")
+# What runs the blocks of each kind.
+INTERPRETERS = {"cell": '"$NOTEBOOK_PYTHON"', "python": 'PYTHONPATH="$PYTHON_CLIENT" python3'}
 TOKEN = re.compile(
     r"^## (?P<title>[^\n]+)"
     r"|^(?:<!-- (?P<mark>[^\n]+) -->\n)?```(?P<language>\w*)\n(?P<text>.*?)^```$",
@@ -52,6 +64,7 @@ class Step:
     place: str
     text: str
     argument: str = ""
+    language: str = ""
     output: str | None = None
 
 
@@ -67,18 +80,25 @@ def sections(page: str) -> dict[str, list[Step]]:
         if token["title"]:
             steps = found.setdefault(f"{page}: {token['title']}", [])
         elif kind == "text":
-            has_command = steps and steps[-1].kind in ("sh", "cell") and steps[-1].output is None
+            runs = steps and steps[-1].kind in ("sh", *INTERPRETERS)
+            has_command = runs and steps[-1].output is None
             assert has_command, f"{place}: this output follows no command that runs"
             steps[-1].output = token["text"]
         else:
             is_known = (
-                kind in ("sh", "cell")
+                kind == "sh"
                 or (kind in ("file", "not run") and argument.strip())
-                or (kind in SETTINGS and page in PARTS["operate"])
+                or (kind in SETTINGS and page in PARTS["operate"] + PARTS["user"])
+                or (kind in ("last", *INTERPRETERS) and page in PARTS["user"])
             )
             assert is_known, f"{place}: no test runs this block; mark it <!-- not run: REASON -->"
-            steps.append(Step(kind, place, token["text"], argument))
+            steps.append(Step(kind, place, token["text"], argument, token["language"]))
     return found
+
+
+def steps_of(kind: str, *pages: str) -> list[Step]:
+    all_steps = (step for page in pages for steps in sections(page).values() for step in steps)
+    return [step for step in all_steps if step.kind == kind]
 
 
 def checks() -> dict[str, str]:
@@ -89,15 +109,19 @@ def checks() -> dict[str, str]:
 def script(part: str) -> str:
     program = shlex.quote(str(PROGRAM))
     lines = ['set -eux -o pipefail; cd "$LAB"']
-    if part == "operate":
+    if part in ("operate", "user"):
         lines.append(PROGRAM.with_name("server.sh").read_text(encoding="utf-8"))
+    if part == "user":
+        lines.append("CONFIG=doyen.conf; apply_all() {")
+        for step in steps_of("applied", *PARTS[part]):
+            addition = f"printf %s {shlex.quote(step.text)} >>$CONFIG"
+            lines.append(step.text if step.language == "sh" else addition)
+        lines.append("}")
     for page in PARTS[part]:
-        cells_ran = False
         if part == "operate":
-            lines += ["new_site", checks().get(f"before {page}", "")]
-        has_server = part == "operate" and any(
-            step.kind == "sh" for steps in sections(page).values() for step in steps
-        )
+            lines.append("new_site")
+        lines.append(checks().get(f"before {page}", ""))
+        has_server = part == "operate" and steps_of("sh", page)
         if has_server:
             lines.append("start_server")
         for title, steps in sections(page).items():
@@ -105,11 +129,10 @@ def script(part: str) -> str:
                 lines.append(f": {step.place}")
                 if step.kind == "file":
                     lines.append(f"printf %s {shlex.quote(step.text)} >{step.argument}")
-                elif step.kind in SETTINGS:
+                elif step.kind in SETTINGS and (step.kind, part) != ("applied", "user"):
                     lines.append(f"{step.kind} {shlex.quote(step.text)}")
-                elif step.kind == "cell" and not cells_ran:
-                    lines.append(f'"$NOTEBOOK_PYTHON" {program} cells {page}')
-                    cells_ran = True
+                elif step.kind in INTERPRETERS and step == steps_of(step.kind, page)[0]:
+                    lines.append(f"{INTERPRETERS[step.kind]} {program} {step.kind} {page}")
                 elif step.kind == "sh" and step.output is None:
                     lines.append(step.text)
                 elif step.kind == "sh" and step.output is not None:
@@ -119,6 +142,7 @@ def script(part: str) -> str:
             lines.append(checks().get(title, ""))
         if has_server:
             lines.append("stop_server")
+    lines += [step.text for step in steps_of("last", *PARTS[part])]
     return "\n".join(lines)
 
 
@@ -142,26 +166,37 @@ def cells(page: str) -> None:
     from IPython.core.interactiveshell import InteractiveShell
 
     shell = InteractiveShell.instance()
-    for steps in sections(page).values():
-        for step in (step for step in steps if step.kind == "cell"):
-            with redirect_stdout(io.StringIO()) as out, redirect_stderr(io.StringIO()) as errors:
-                result = shell.run_cell(step.text)
-            # sparkmagic reports a failure only on standard error.
-            failure = re.search(r"(?i)\berror\b", errors.getvalue())
-            has_failed = not result.success or failure
-            assert not has_failed, f"{step.place}\n{out.getvalue()}{errors.getvalue()}"
-            # A browser shows this widget as a progress bar, and then removes it.
-            compare(step.output or "…", re.sub(r"FloatProgress\(.*", "", out.getvalue()))
+    for step in steps_of("cell", page):
+        with redirect_stdout(io.StringIO()) as out, redirect_stderr(io.StringIO()) as errors:
+            result = shell.run_cell(step.text)
+        # sparkmagic reports a failure only on standard error.
+        failure = re.search(r"(?i)\berror\b", errors.getvalue())
+        has_failed = not result.success or failure
+        assert not has_failed, f"{step.place}\n{out.getvalue()}{errors.getvalue()}"
+        # A browser shows this widget as a progress bar, and then removes it.
+        compare(step.output or "…", re.sub(r"FloatProgress\(.*", "", out.getvalue()))
+
+
+def python(page: str) -> None:
+    names: dict[str, object] = {}
+    for step in steps_of("python", page):
+        with redirect_stdout(io.StringIO()) as out:
+            exec(compile(step.text, step.place, "exec"), names)
+        compare(step.output or "…", out.getvalue())
 
 
 def audit() -> None:
     pages = {page for part in PARTS.values() for page in part}
     chapters = {str(path.relative_to(BOOK)) for path in (BOOK / "guide").rglob("*.md")}
     summary = (BOOK / "SUMMARY.md").read_text(encoding="utf-8")
-    chapters.update(re.findall(r"\]\((.+)\)", summary.split("\n# Operate\n")[1].split("\n# ")[0]))
+    for title in ["Start", "Use", "Operate"]:
+        listed = summary.split(f"\n# {title}\n")[1].split("\n# ")[0]
+        chapters.update(re.findall(r"\]\((.+)\)", listed))
+    # Its commands install packages as root; the tests `packages::` do that.
+    chapters.remove("operations/install.md")
     assert chapters <= pages, f"no test runs {chapters - pages}"
     titles = {title for page in pages for title in sections(page)}
-    titles.update(f"before {page}" for page in PARTS["operate"])
+    titles.update(f"before {page}" for page in pages)
     assert set(checks()) <= titles, f"the guide lacks the sections {set(checks()) - titles}"
     assert matches("…\na … c", "first\n a  b c\n")
     assert not matches("a … c", "a b c\nmore\n")
@@ -174,8 +209,10 @@ if __name__ == "__main__":
         print(script(arguments[0]))
     elif verb == "compare":
         compare(arguments[0], sys.stdin.read())
-    elif verb == "cells":
+    elif verb == "cell":
         cells(arguments[0])
+    elif verb == "python":
+        python(arguments[0])
     else:
         assert verb == "audit", __doc__
         audit()

@@ -25,8 +25,8 @@ log_in() {
   echo 'doyen.token-file = tokens' >>site.conf
 }
 
-# The marks of a block of settings.
-hocon() { grep -v ^doyen.engine site.conf >block.conf; continued "$1"; }
+# The marks of a block of settings. The part `user` has its server's file in CONFIG.
+hocon() { grep -v ^doyen.engine "${CONFIG:-site.conf}" >block.conf; continued "$1"; }
 continued() {
   printf %s "$1" >>block.conf
   doyen config check --skip-host-checks --json --config block.conf | python3 -c '

@@ -3,7 +3,9 @@
 
 mod alerts;
 mod commands;
+mod errors;
 mod keys;
+mod limits;
 mod routes;
 mod simulator;
 

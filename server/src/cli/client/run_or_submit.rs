@@ -80,8 +80,8 @@ mod tests {
 
     #[test]
     fn only_a_job_class_that_its_script_never_calls_gets_a_hint() {
-        let tutorial = include_str!("../../../../docs/src/jobs/tutorial.md");
-        let job = tutorial
+        let page = include_str!("../../../../docs/src/jobs/classes.md");
+        let job = page
             .split("```")
             .find_map(|block| block.strip_prefix("python"));
         let job = job.unwrap();

@@ -265,7 +265,8 @@ async fn the_tables_of_the_books_examples_outlive_their_context() {
         );
         user.write("load.sql", query);
         for (name, amount, sum) in [("etl", "100", "100"), ("next", "5", "105")] {
-            let commands = blocks("sh")[0].replace("etl", name).replace("100", amount);
+            let commands = blocks("sh").pop().unwrap();
+            let commands = commands.replace("etl", name).replace("100", amount);
             let mut printed = String::new();
             for line in commands.lines().filter_map(|it| it.strip_prefix("doyen ")) {
                 let ended = user.run(line).await;
