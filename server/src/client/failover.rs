@@ -1,4 +1,13 @@
 //! Which failures are retried, at which server, and for how long.
+//!
+//! A request goes to the first URL, and later to the server that answered last. A context that is
+//! still starting is no failure, and one that fails to start is not tried again. After a refusal
+//! for overload the pause is at least `Retry-After`, and the client gives up if that is more than
+//! it has left. A stale response is used, with a warning, only if no server has a fresh one.
+//!
+//! Repeats are safe: a creation has an idempotency key, an upload only adds an equal version or,
+//! with a warning, a second data file, and a kill or deletion that finds its object gone after a
+//! lost response has succeeded.
 
 use super::error::Error;
 use super::http::Client;

@@ -3,6 +3,9 @@
 //! The executable gets the main class as its argument and its configuration as JSON on standard
 //! input; it writes its result as JSON to descriptor 3 and ends with exit code 0. When the context
 //! sets `doyen.validate`, it is called with `--validate <main class>` first.
+//!
+//! The first entry of the class path is run, and others are ignored. The end of its output becomes
+//! the `stack` of an error.
 
 use super::base::EngineBase;
 use super::copies::{CopyForm, UsedCopy};

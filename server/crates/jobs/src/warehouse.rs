@@ -1,6 +1,10 @@
 //! Chooses the folder of a context's Hive tables and embedded metastore, by its name and owner.
 //!
 //! A warehouse is never moved, because its metastore holds absolute paths.
+//!
+//! The folder is `NAME.DIGEST`, with a digest of the creator, or `NAME` for a context without an
+//! owner. A name with other characters than letters, digits, `-` and `_` is replaced by its
+//! SHA-256.
 
 use crate::settings::Settings;
 use doyen_auth::ANONYMOUS;

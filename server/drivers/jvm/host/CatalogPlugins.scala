@@ -13,6 +13,10 @@ import org.apache.spark.sql.internal.SQLConf
 /**
  * The catalog plug-ins of a copy of the context's session. Spark would make them again for each
  * copy, with their logins and connection pools, and never close them.
+ *
+ * So a query or an application uses the context's instance. It gets a new one if it changes a
+ * catalog's setting or one that Spark SQL does not declare, and for a plug-in other than Iceberg's
+ * that replaces `spark_catalog`. Each attached session and Spark Connect client has its own too.
  */
 @nowarn("cat=deprecation") // Spark's field has this class, which Scala 2.13 wants to make final.
 private final class CatalogPlugins(context: SparkSession, copy: SparkSession)

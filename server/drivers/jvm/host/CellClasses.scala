@@ -21,6 +21,9 @@ import org.apache.xbean.asm9.Opcodes.{ASM9, INVOKESTATIC, POP}
  * Spark's `spark.repl.class.outputDir` does not serve. It would put a loader before the executors'
  * `JarSet`, which could then replace no jar, and make every context ask the driver for each class
  * that it lacks.
+ *
+ * They stay until the context ends, with some 20 kB of files for each line that a class or lambda
+ * needs, because executors may still use them.
  */
 private[doyen] final class CellClasses(set: JarSet) extends ClassLoader(set.base) {
   private val defined = mutable.Buffer.empty[Class[_]]

@@ -6,6 +6,11 @@ import org.apache.spark.sql.doyen.{Internals, Registries}
 /**
  * Knows on whose class path the calling thread works. Jobs share their classes, so a class cannot
  * say whose resources it should read.
+ *
+ * A resource comes from the job's `cp` in its order, then from Spark, then from the context's `cp`,
+ * and never from another job's jars. Hadoop's site and default files come from the job's `cp` last.
+ * A JDBC driver comes from Spark, the context's `cp`, the job's `cp`, and then from other jobs. The
+ * threads of Java's `ForkJoinPool` have the system's class loader, and so no job's resources.
  */
 private[doyen] final class ClassPaths(set: JarSet, base: ClassLoader) {
   private val services = new Services(base, () => current)

@@ -4,7 +4,12 @@ import scala.collection.JavaConverters._
 
 import org.apache.spark.sql.SparkSession
 
-/** The sessions of Spark Connect's clients. There are none until its service has started. */
+/**
+ * The sessions of Spark Connect's clients. There are none until its service has started.
+ *
+ * A session's cached data ends with it. The client of Spark 3.5 does not end its session in
+ * `stop()`, so there the data stays until Spark ends the session after an idle hour.
+ */
 object ConnectSessions {
   private val TagPrefix = "doyen-connect-"
 

@@ -10,6 +10,9 @@ import org.apache.spark.sql.doyen.ThreadInternals
 /**
  * Takes the place of Scala's global pool, which all jobs share. A task runs with what a new thread
  * would inherit from its submitter, and leaves nothing on the pool's thread.
+ *
+ * That is the submitter's local properties, active session, context class loader, `Console` and
+ * MDC. A thread that serves other jobs from a hand-written queue counts as its creator's.
  */
 private[doyen] final class GlobalPool private (pool: ExecutionContext)
     extends ExecutionContextExecutor {

@@ -21,6 +21,10 @@ final class NotExactException(message: String) extends IllegalStateException(mes
  * One run of an application of any language in a shared context. It starts and stops Spark as under
  * `spark-submit`, and each start gives it a `GuestScope`. Python calls it through its gateway.
  *
+ * What Spark cannot keep apart is reported: as a warning, or in an exact run as a failure. Such a
+ * run is refused if the cause is known before its start. Otherwise the call throws
+ * `NotExactException`, and the run fails even if it catches that.
+ *
  * @param ownPrefix
  *   that of the classes which its author has written, or calls through
  */

@@ -11,7 +11,15 @@ import org.apache.spark.util.MutableURLClassLoader
 /** An entry of a job's class path: the binary's name, and a file whose name tells its content. */
 private[doyen] final case class Upload(name: String, path: String)
 
-/** Puts the jars of jobs on the class path of driver and executors, and replaces older uploads. */
+/**
+ * Puts the jars of jobs on the class path of driver and executors, and replaces older uploads.
+ *
+ * A jar replaces a loaded one that has the same name, that has other versions of classes of the
+ * job's own organisation, or that has the job's main class and other resources. The classes of jars
+ * that share a package with the old jar, or use it, are unloaded too. A jar with only resources
+ * reloads the classes that were used beside it. A thread or a shutdown hook that a job has left
+ * keeps the old code loaded.
+ */
 private[doyen] final class JobJars(
     context: SparkContext,
     jars: JarSet,

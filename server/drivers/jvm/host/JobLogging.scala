@@ -14,6 +14,8 @@ import org.apache.logging.log4j.message.{Message => LogMessage}
  * Log4j has one configuration for all jobs. This keeps the jobs' appender in it, and undoes what
  * jobs have changed once they have ended.
  *
+ * A job's own loggers are those of its organisation, and those whose names have no dot.
+ *
  * @param withOwnStreams
  *   runs its argument with the JVM's own `System.out` and `System.err`, for console appenders
  */

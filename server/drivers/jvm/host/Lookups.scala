@@ -14,6 +14,11 @@ import org.apache.spark.sql.execution.datasources._
 /**
  * What a session remembers of the catalog: each table's schema and files, and each permanent
  * function. Spark renews these only in the session that changes them.
+ *
+ * So each query, application, job and attached cell looks its tables up again, and sees all changes
+ * that ended before it began. For a table with many files, that takes time in every query. On Spark
+ * 4.3 or with Hive tables, a lookup that another job had in progress can keep an older state until
+ * the next job begins.
  */
 object Lookups {
 

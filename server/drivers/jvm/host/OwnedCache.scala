@@ -17,6 +17,15 @@ import org.apache.spark.storage.StorageLevel
  * Spark's cache of data frames, in which an entry has owners. Spark answers every equal plan of
  * every session from an entry, so one that outlived its job would give later jobs old data.
  *
+ * An entry also stays while a global view, a view of the context's session or a named object has an
+ * equal frame; a static field does not count. If its folder gets a new file, other work reads the
+ * files while the view keeps its rows, and work that caches them replaces the entry. A source
+ * without a list of files, such as JDBC, always counts as changed then. With an entry go those that
+ * ended jobs have built on it.
+ *
+ * A write within the context refreshes the shared views and named frames that read the table by its
+ * name, but not those that read a path. A notebook's views are refreshed only by its own writes.
+ *
  * @param session
  *   the context's
  * @param callers

@@ -17,6 +17,11 @@ import org.apache.spark.util.MutableURLClassLoader
  * In cluster mode: runs one application in the JVM that the cluster manager has placed, before any
  * `SparkContext` exists. The JVM stays until the driver has stored the end, since its container may
  * end with it. So the application's exits are redirected.
+ *
+ * Unlike under `spark-submit` in client mode, it ends when `main` returns, even if other threads
+ * still run. Only the exits in the main jar and `--jars` are redirected; any other makes the job
+ * fail without a code. `System.getenv` and a script see the variables of `--env`, but native code
+ * does not.
  */
 private[doyen] final class PlacedMain(channel: Channel, start: Message) {
   private val SparkStopsWithinMs = 7000L

@@ -24,7 +24,13 @@ import org.apache.spark.sql.internal.NonClosableMutableURLClassLoader
 import org.apache.spark.sql.jdbc.{JdbcConnectionProvider, JdbcDialect, JdbcDialects}
 import org.apache.spark.util.ListenerBus
 
-/** The places where the JVM, Spark, Hadoop and Typesafe Config keep a job's code or files. */
+/**
+ * The places where the JVM, Spark, Hadoop and Typesafe Config keep a job's code or files.
+ *
+ * A replaced jar loses its JDBC drivers and dialects, file systems, codecs, catalogs, security
+ * providers, MBeans, sources of metrics and Log4j appenders. Its listeners, optimizer rules and
+ * planner strategies are removed with a line in the job's log.
+ */
 object Registries {
   private type IsOld = Class[_] => Boolean
 

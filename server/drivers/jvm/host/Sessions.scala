@@ -10,7 +10,13 @@ import scala.util.control.NonFatal
 import org.apache.spark.sql.{Dataset, SparkSession}
 import org.apache.spark.sql.doyen.{SessionInternals, StreamInternals}
 
-/** The notebook sessions of a context, by the numbers that the driver gives them. */
+/**
+ * The notebook sessions of a context, by the numbers that the driver gives them.
+ *
+ * Threads and streams that a cell starts go on after it, and their output appears in whichever cell
+ * of that language runs then. A cancellation misses Spark jobs on a pool that an earlier cell has
+ * started. The end of a session ends its Spark jobs and streams, but no thread of a Scala cell.
+ */
 private[doyen] final class Sessions(shared: Shared) {
   private val sessions = new ConcurrentHashMap[Long, Session]
 

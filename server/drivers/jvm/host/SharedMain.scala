@@ -9,7 +9,14 @@ import scala.util.control.{ControlThrowable, NonFatal}
 
 import org.apache.spark.sql.doyen.RunScope
 
-/** An application's `main` as a job of a shared context. Make it on the job's thread. */
+/**
+ * An application's `main` as a job of a shared context. Make it on the job's thread.
+ *
+ * When `main` returns, the job waits for its threads that are no daemons, and then runs its
+ * shutdown hooks. `System.exit` unwinds the thread, so `finally` blocks and a `catch` of
+ * `Throwable` run; the first exit's code counts. After a kill and its hooks, `main` is unwound even
+ * if it catches `InterruptedException` or `Exception`.
+ */
 private[doyen] final class SharedMain(shared: Shared, job: Job, task: Message) {
   private val thread = Thread.currentThread
   private val exitCode = new AtomicReference[Option[Int]](None)

@@ -14,6 +14,8 @@ import org.apache.spark.sql.doyen.{Internals, RunInternals, RunScope}
  * Ships the files and archives of a context's applications, and keeps their `FileLayout`. Equal
  * content is shipped once, and stays while a run has it or it is the latest of its name.
  *
+ * It also stays while a global view that such a run has made exists.
+ *
  * @param work
  *   the context's working folder
  */

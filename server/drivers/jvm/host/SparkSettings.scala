@@ -10,7 +10,13 @@ import org.apache.spark.{SparkConf, SparkContext}
 import org.apache.spark.sql.doyen.{Internals, SharedSparkContext, Warehouse}
 import org.apache.spark.util.MutableURLClassLoader
 
-/** Completes the configuration that `spark-submit` has resolved, without overwriting any of it. */
+/**
+ * Completes the configuration that `spark-submit` has resolved, without overwriting any of it.
+ *
+ * For a UI that servers relay, `spark.ui.reverseProxy` and `spark.ui.proxyBase` are ignored, and
+ * heap histograms are off by default, since they pause the JVM. Programs that the JVM starts
+ * inherit the `SPARK_LOCAL_IP` that keeps the UI on loopback.
+ */
 private[doyen] object SparkSettings {
 
   /** Also sets system properties, for factories that make a `SparkConf` of their own. */

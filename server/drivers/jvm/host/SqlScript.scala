@@ -26,7 +26,13 @@ private[doyen] final case class SqlStatement(
   def uses(parameter: String): Boolean = markers(parameter.toUpperCase(Locale.ROOT))
 }
 
-/** Splits a query at its semicolons. Spark's own lexer says what is quoted or a comment. */
+/**
+ * Splits a query at its semicolons. Spark's own lexer says what is quoted or a comment.
+ *
+ * In `SET key=value`, `ADD`, `LIST` and `REFRESH path`, a comment begins only at the start of a
+ * line or as a word of its own, so `SET bucket=logs--eu` keeps its value. `BEGIN ... END` must be
+ * the last statement, and Spark collects its rows in the driver's heap.
+ */
 private[doyen] object SqlScript {
 
   /** Stands for bytes that the server or a client could not decode. */

@@ -10,7 +10,12 @@ import org.apache.spark.sql.catalyst.parser.ParserInterface
 import org.apache.spark.sql.internal.{SQLConf, VariableSubstitution}
 import org.apache.spark.util.Utils
 
-/** The variables that Spark replaces in the text of SQL, before it parses it. */
+/**
+ * The variables that Spark replaces in the text of SQL, before it parses it.
+ *
+ * A setting is a variable too, with or without the prefix `hiveconf:`, `spark:` or `sparkconf:`. No
+ * process gets the values of `env`.
+ */
 object SqlVariables {
 
   /** As in Spark's `ConfigReader`. */

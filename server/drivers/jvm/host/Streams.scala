@@ -11,6 +11,11 @@ import org.apache.spark.streaming.StreamingContext
 /**
  * Ends streams from outside. Spark's `stop()` lets every wait return as if the stream had read all
  * of its input, so each stream is marked as failed first.
+ *
+ * So `awaitTermination`, `awaitAnyTermination`, `processAllAvailable` and the waits of a
+ * `StreamingContext` throw. For code that polls, so do `isActive`, `status` and `streams.active`,
+ * in Python and in applications. A second stream on a checkpoint is refused if the first belongs to
+ * an application. Otherwise it takes over, as in Spark, and the first one's wait throws.
  */
 private[doyen] object Streams {
   val JobEnded = "the stream was cancelled, because its job was killed or has ended"

@@ -14,6 +14,11 @@ import org.apache.spark.sql.doyen.SharedSparkContext.JobProperty
 /**
  * Sums up the stages of each job, in a size that does not depend on their number.
  *
+ * A summary has the totals, the last Spark jobs and queries, and a choice of stages. It covers the
+ * job's last attempt that used Spark, without what the job leaves running, and of an application
+ * the first `SparkContext`. Events that Spark's listener bus drops are missing. It takes an
+ * estimated 0.4 to 4 KB of the metadata store.
+ *
  * @param jobOf
  *   the job that work with these properties belongs to, given when it was submitted
  */

@@ -25,6 +25,11 @@ import org.apache.spark.sql.types.StructType
 /**
  * Warns when a statement puts a table where it can be lost, or meets one that a restart has lost.
  * Spark Connect cannot show a warning, so there a loss of files is refused until a setting allows it.
+ *
+ * It checks the creation of a table, and an insert into one of Spark's or Hive's own formats. Of a
+ * catalog plug-in it checks only the setting `warehouse` and `LOCATION`. The files of a lost table
+ * move to `dropped-tables` for `DROP TABLE IF EXISTS`, and for a `saveAsTable` that overwrites.
+ * Nothing moves in a warehouse elsewhere, which other contexts may use.
  */
 private final class TableCheck(session: SparkSession, warn: String => Unit) {
   import TableCheck._

@@ -13,6 +13,12 @@ import org.apache.spark.sql.doyen.RunScope
  * to the context's working folder at its end. It starts with what lies there: with a hard link to
  * each file, and a symbolic link to each folder. Python calls it through its gateway.
  *
+ * So the script can read an earlier job's file and append to it. `os.listdir` and `glob` leave that
+ * file out, while Spark's globs and child processes see it. Others see a file that the script
+ * creates or overwrites only after its end. Of two runs that do so at once the later wins, and its
+ * log says where the other file is kept. The folders of a stream are shared from its start, and a
+ * view or table on such a sink needs its columns declared.
+ *
  * @param shared
  *   the context's working folder
  */

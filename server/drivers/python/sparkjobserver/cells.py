@@ -1,4 +1,7 @@
-"""Runs the code of notebook cells in one namespace, and gives each an output in Livy's form."""
+"""Runs the code of notebook cells in one namespace, and gives each an output in Livy's form.
+
+A cell that ends with a magic also returns what it has printed, unlike one in Scala.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 Spark's ``PythonRunner`` merges a script's standard error into its standard output. This gives the
 script the application's pipes instead, which lie beside this module's archive.
+
+If Python does not load it, as when a wrapper replaces ``PYTHONPATH``, the streams stay merged.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Each line of its input is a statement. It reports ``running``, writes the output to the statement's
 result file and reports ``done``. SIGINT interrupts a statement, and does nothing between two.
+
+What a cell printed before it failed, what child processes print and what goes to
+``sys.stdout.buffer`` is only in the log. Standard input is empty.
 """
 
 from __future__ import annotations

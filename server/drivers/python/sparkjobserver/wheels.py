@@ -1,4 +1,9 @@
-"""Unpacks wheels, eggs and zips as ``pip install`` would, for a job's process and for its tasks."""
+"""Unpacks wheels, eggs and zips as ``pip install`` would, for a job's process and for its tasks.
+
+Native code, data files, ``.pth`` files and ``importlib.metadata`` then work, but no script is
+installed. Executors unpack in ``sitecustomize``, which Python skips with ``-I``, ``-E`` or ``-S``;
+they then import from the archives. An executor keeps each version until it ends.
+"""
 
 from __future__ import annotations
 

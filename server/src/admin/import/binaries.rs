@@ -1,4 +1,6 @@
 //! Imports the newest version of a binary: the only one that a job can be started with.
+//!
+//! It keeps its upload time, so a later upload to Doyen stays the newest.
 
 use super::report::Outcome;
 use super::site::Site;

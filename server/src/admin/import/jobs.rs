@@ -1,6 +1,13 @@
 //! Imports a job that has ended, with its configuration and result.
 //!
 //! [`doyen_core::records::imported`] says where it is stored.
+//!
+//! A result is converted from Java serialization if it consists of strings, numbers, arrays,
+//! tuples, options and the usual lists and maps, up to 16 MiB. The old server converts any other,
+//! such as a case class or a set, and is also asked for a result that is not stored. A job whose
+//! configuration or result is missing or damaged comes without it, and a later run completes it. A
+//! job that `--include-unfinished` has made `ERROR` is corrected once a run finds that it has
+//! ended.
 
 use super::report::Outcome;
 use super::site::Site;

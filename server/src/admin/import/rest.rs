@@ -2,6 +2,9 @@
 //!
 //! It shows jobs with their configurations and results. It does not show class paths, the settings
 //! of contexts, or the content of binaries.
+//!
+//! It gives up to a million jobs. Binaries are looked for in its cache, which it deletes at its
+//! exit.
 
 use super::source::{
     Error, Metadata, OldBinary, OldContext, OldJob, Result, binary_type, damaged, stamp,

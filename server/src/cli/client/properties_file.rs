@@ -1,4 +1,7 @@
 //! `--properties-file`.
+//!
+//! It has Java's format, in UTF-8 or UTF-16. Beside Spark's settings it may have those below
+//! `doyen` and `python`.
 
 use crate::client::connection::read_bounded;
 use crate::client::error::Error;

@@ -1,4 +1,12 @@
 //! The output of `doyen run`: each stream of the application goes to the same one of this process.
+//!
+//! Each stream keeps its order. Lines that go to different streams at almost the same time may
+//! change places, and after 1,024 quick changes so may all lines of one second.
+//!
+//! Standard output is incomplete if the client falls behind what the stores keep, a store or the
+//! driver has lost a part, a class in a shared context has printed on a thread that may work for
+//! another job, `doyen.max-log-size` is 0, or the user lacks `jobs:log`. The command then says why,
+//! and exits with 1 in place of 0. A closed pipe is no failure.
 
 use super::jobs::Job;
 use super::logs::{self, Ending};

@@ -6,6 +6,14 @@
 //!
 //! It keeps nothing beyond a client's connection, so the client can reattach at any server. Messages
 //! pass in pieces, as HTTP/2's flow control admits them; none is held whole.
+//!
+//! A call for a context that starts or restarts is held for `request-timeout`, and then gets
+//! `UNAVAILABLE`, which clients retry for about ten minutes. A revoked or expired login closes its
+//! connection within 5 s. So does the idle timeout, if a connection answers no ping or has no
+//! admitted call. `X-Forwarded-For` is ignored on this port.
+//!
+//! The audit log has every refusal, the first call of a connection to a context, and each
+//! `ExecutePlan`, `AddArtifacts`, `Interrupt`, `CloneSession` and `ReleaseSession`.
 
 mod binding;
 mod call;

@@ -3,6 +3,14 @@
 //! The console only reads. Each page is admitted as the API operation whose data it shows, and its
 //! script sends actions to the REST API, so logins, permissions, owners, the `Origin` check and the
 //! audit log are those of the API.
+//!
+//! The overview and the cluster's page also work while the store is unavailable, except with single
+//! sign-on. A page updates itself on each event and every 3 s, and backs off to 30 s. A visible tab
+//! is one follower, or two if it shows a log; a hidden one holds no connection.
+//!
+//! Titles, searches and the names of stages use only what the viewer may read. Only its owner sees
+//! the SQL of a query with `sync=true`, and SQL or code with a recognized secret. A statement's
+//! code is for its owner and for users with `all-users`.
 
 mod binaries;
 mod cause;

@@ -1,6 +1,25 @@
 //! Livy's REST API, on the same port: its clients change only their URL.
 //!
 //! This file has what its resources share: the sender, pages, logs, and the form of errors.
+//!
+//! `doyen.livy.exact` chooses Livy's own behaviour where Doyen's differs:
+//!
+//! | | by default | exact |
+//! | --- | --- | --- |
+//! | a session that has timed out | `dead`, and its name is free at once | not listed, and 404 |
+//! | a statement for a session that starts or has ended | 400 | 500 `Session is in state` |
+//! | a struct in SQL, or a `Row` in `%json` | an object, if its names differ | `schema` and `values` |
+//! | a Scala tuple | an array | an object with `_1`, `_2`; in `%json` a pair is one entry |
+//! | values in a Python cell's last block | not shown | shown |
+//! | a local archive without an alias, for a cell | the packed file | the unpacked folder |
+//! | the `output` of a statement cancelled while it ran | `null` | an error |
+//!
+//! Zeppelin needs it to renew a session, and Hue for structs.
+//!
+//! Airflow fails a task on the first 503. So while the store is unavailable or the server joins, a
+//! request waits for up to nine tenths of `request-timeout`. Under overload only polls do, in their
+//! order of arrival: the reads of one batch, session, statement or log. Any other request then gets
+//! 503 within 4 s, and has changed nothing.
 
 pub(super) mod batches;
 mod fields;

@@ -4,6 +4,14 @@
 //! from which a browser sends no login. Instead the first segment of each path is a [`Pass`] for one
 //! attempt of one context, which the console's link issues after a login. A browser's pass
 //! also needs [`keys`].
+//!
+//! The sandbox keeps a page's scripts from Doyen's API and from other contexts. While its page is
+//! open, a script can still use this UI as the viewer, show what it wants, and lead the tab
+//! elsewhere with what it has read. The UI cannot remember which sections were opened, and a
+//! plugin's scripts, styles and images load only from below `/static`.
+//!
+//! Each request checks the viewer's right in the store, and gets 503 while that is unavailable.
+//! Grants end with their context, so a guest then has only the links of their own jobs.
 
 mod keys;
 pub(crate) mod link;

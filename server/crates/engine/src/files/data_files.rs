@@ -3,6 +3,9 @@
 //! The driver listens on an abstract Unix socket, which needs no path and ends with the process. Every
 //! process of the host can connect to that, so a request begins with a secret from the job's environment.
 //! Request and response are one line of JSON each.
+//!
+//! The driver downloads a file once, checks its SHA-256, and shares the read-only copy between its
+//! jobs. It removes the copy when the context ends, or about a minute after the file is deleted.
 
 use crate::driver_setup::BinaryFetcher;
 use crate::environment::DATA_FILES;

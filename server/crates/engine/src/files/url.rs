@@ -1,5 +1,11 @@
 //! Binaries that a job names by an `http:`, `https:` or `hdfs:` URI. The driver fetches them again for
 //! each job, since what lies there may change.
+//!
+//! No proxy is used. The system's certificate authorities are trusted, and those in
+//! `doyen.http-client.ca-file`. HDFS is read with the files in `HADOOP_CONF_DIR`, as the server's
+//! user and not as the submitter: with the Kerberos settings of the binary store if that is in
+//! HDFS, and else with the ticket cache. For Spark, a path that ends in `.jar` is a jar, and any
+//! other a Python package. The URIs of a context's own class path are fetched by Spark.
 
 use bytes::Bytes;
 use doyen_stores::binaries::hdfs::{HdfsConfigError, HdfsOptions, read_file};

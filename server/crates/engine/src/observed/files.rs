@@ -1,4 +1,9 @@
 //! Follows the log files of a driver while other processes write them.
+//!
+//! The disk holds the first 4 MiB and the last 2 to 4 MiB of a job's output, so a part is lost if
+//! it comes faster than about 2 MiB a second, or if a store is unavailable for long. A file that
+//! waits for the store is deleted after 32 later jobs. Each gap gets a note in the log, and so does
+//! a new attempt, which appends to the same log.
 
 use crate::job::note_beside;
 use crate::keeper::log::{lost_end, open_at};

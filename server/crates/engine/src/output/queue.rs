@@ -1,4 +1,8 @@
 //! An application's output that waits for the stores. While it is full, the application waits.
+//!
+//! Long output is slowed to a quarter of `doyen.max-log-size` a second, so that a follower which
+//! keeps up misses nothing. While a thread of a shared JVM waits, so do other jobs' threads that
+//! print.
 
 use doyen_stores::logs::log::note;
 use doyen_stores::logs::log_writer::Batch;

@@ -2,6 +2,9 @@
 //!
 //! A shell holds the folder's lock, limits the compiler's time and puts the jar in place. It has a
 //! session of its own and no mark of an attempt, so the end of a driver does not end it.
+//!
+//! Contexts that start together share one compilation. If it fails, the compiler's output stays in
+//! a log beside the jar.
 
 use crate::environment::ATTEMPT;
 use doyen_support::errors::named;

@@ -1,5 +1,9 @@
 //! At a server's start, finds the owners of the Hive warehouses on its host that are kept by name
 //! alone. Otherwise the next user of such a name would get its tables.
+//!
+//! The owner is the creator of the last context of that name, or `anonymous` if the name is in
+//! `spark.contexts`. If the history has none, the next user to start such a context gets the
+//! folder.
 
 use super::ended::last_by_name;
 use crate::{Error, Service};

@@ -1,4 +1,9 @@
 //! The files that a request names. Those on a server's disk must lie in the folders that the operator lists.
+//!
+//! A path is checked after links and `..` are resolved. A file of the request, or of `spark.jars`,
+//! `spark.files`, `spark.archives` or `spark.submit.pyFiles`, is copied to the binary store at
+//! once. Those of other settings, such as keytabs and pod templates, are read in place, and may
+//! also be the bare name of one of the request's files. The server's own settings are not checked.
 
 use crate::jobs::application::Source;
 use crate::{Error, class_path};

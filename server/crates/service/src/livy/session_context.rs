@@ -1,4 +1,9 @@
 //! Where a new session runs: in a context of its own, or attached to one that exists.
+//!
+//! A context of its own has no restart policy, since a restart would lose the variables. There the
+//! Python of `spark.pyspark.python` runs tasks and cells, unless `spark.pyspark.driver.python` or
+//! `python.executable` names another one for cells. In client mode, credentials in `conf` also
+//! serve to fetch its files; in cluster mode the submission does not get them.
 
 use super::Client;
 use super::launch::Launch;
