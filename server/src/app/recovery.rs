@@ -2,8 +2,8 @@
 //! F12, F13).
 
 use super::stores::Stores;
+use super::watermark::WatermarkFile;
 use crate::admin::backup::Requests;
-use doyen_core::cluster::Watermark;
 use doyen_core::jobs::recovery::{Evidence, Guard, Repaired, Report, Request, Response};
 use doyen_service::tasks::Supervisor;
 use doyen_support::health::{self, Cause};
@@ -23,14 +23,13 @@ pub(super) enum Admission {
 struct GuardHost {
     requests: Requests,
     history: super::stores::History,
-    /// The one with which the server has started.
-    watermark: Watermark,
+    watermark: WatermarkFile,
     admission: watch::Sender<Admission>,
 }
 
 pub(super) fn start(
     stores: &Stores,
-    watermark: Watermark,
+    watermark: WatermarkFile,
     tasks: &Supervisor,
 ) -> watch::Receiver<Admission> {
     let (admission, admitted) = watch::channel(Admission::Unchecked);

@@ -154,7 +154,7 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
     let access = super::access::start(&config, &data_dir)?;
     let stores = Stores::open(&config.settings(), &data_dir)?;
     let (mark, tasks) = (WatermarkFile::open(&data_dir), Supervisor::default());
-    let admission = super::recovery::start(&stores, mark.latest(), &tasks);
+    let admission = super::recovery::start(&stores, mark.clone(), &tasks);
     tasks.spawn("the watermark", mark.clone().keep_saving(admission.clone()));
     let (metadata, folders, binaries) = (stores.metadata, stores.folders, stores.binaries);
     let half_restored = super::backup::unfinished_restore(Arc::clone(&metadata));

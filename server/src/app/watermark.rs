@@ -1,16 +1,17 @@
 //! Keeps the server's [`Watermark`] in the data folder, so that it notices a store that went back
 //! while it was stopped (rule F9).
 //!
-//! An outdated or missing file only notices less. So the file is not synced, and the servers of one
-//! data folder may overwrite each other's.
+//! An outdated or unreadable file only notices less. So the file is not synced, and the servers of one
+//! data folder may overwrite each other's. Only a missing one shows a new host (F13).
 //!
 //! A loss goes unnoticed if it includes no write of the cluster's five records, of which one is
-//! written every 2 s. It also does if all servers were stopped, and the first to start has no file,
-//! or got an old one with the store. A later server still notices, but only for as long as the lost
+//! written every 2 s. It also does if all servers were stopped, and the first to start got an old
+//! file with the store. A later server still notices, but only for as long as the lost
 //! time: if the store went back an hour, it must start within an hour of the first.
 
 use super::recovery::Admission;
 use doyen_core::cluster::Watermark;
+use doyen_core::identity::ClusterId;
 use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -22,25 +23,36 @@ const FILE: &str = "watermark.json";
 pub(super) struct WatermarkFile {
     data_dir: PathBuf,
     latest: watch::Sender<Watermark>,
+    /// The file as it was at the start; `None` if it could not be read, as after a power cut.
+    first: Option<Watermark>,
 }
 
 impl WatermarkFile {
     pub(super) fn open(data_dir: &Path) -> Self {
         let path = data_dir.join(FILE);
         let saved = fs::read(&path).and_then(|text| Ok(serde_json::from_slice(&text)?));
-        if let Err(error) = &saved
-            && error.kind() != ErrorKind::NotFound
-        {
-            tracing::warn!(
-                "cannot read {}, so this server cannot tell whether the store went back while it \
-                 was stopped: {error}",
-                path.display()
-            );
-        }
+        let first = match saved {
+            Ok(saved) => Some(saved),
+            Err(error) if error.kind() == ErrorKind::NotFound => Some(Watermark::default()),
+            Err(error) => {
+                tracing::warn!(
+                    "cannot read {}, so this server cannot tell whether the store went back while it \
+                     was stopped: {error}",
+                    path.display()
+                );
+                None
+            }
+        };
         Self {
             data_dir: data_dir.to_owned(),
-            latest: watch::Sender::new(saved.unwrap_or_default()),
+            latest: watch::Sender::new(first.clone().unwrap_or_default()),
+            first,
         }
+    }
+
+    /// Whether this host had served that cluster before this start.
+    pub(super) fn remembers(&self, cluster: &ClusterId) -> bool {
+        self.first.as_ref().is_none_or(|it| it.remembers(cluster))
     }
 
     pub(super) fn latest(&self) -> Watermark {
@@ -83,5 +95,19 @@ impl WatermarkFile {
         temporary.write_all(&text)?;
         temporary.persist(self.data_dir.join(FILE))?;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_a_power_cut_has_emptied_shows_no_new_host() {
+        let folder = tempfile::tempdir().unwrap();
+        let remembers = || WatermarkFile::open(folder.path()).remembers(&ClusterId::new("a"));
+        assert!(!remembers());
+        fs::write(folder.path().join(FILE), "").unwrap();
+        assert!(remembers());
     }
 }

@@ -211,3 +211,30 @@ async fn a_driver_without_direct_access_learns_of_lost_commits_from_the_next_ser
         .unwrap();
     stop_clean(cluster, &[]).await;
 }
+
+#[needs(Postgres)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_loss_of_one_run_is_counted_and_none_in_another_store() {
+    let database = server().await;
+    let go_back = "UPDATE doyen_history SET commits = commits - 1 WHERE run = doyen_run();";
+    for (losses, more) in [
+        (1, ""),
+        (2, ""),
+        (2, "UPDATE doyen_store SET id = 'another'"),
+    ] {
+        let store = open(&database.url(database.port), STORE_CALL);
+        for name in ["a", "b"] {
+            commit(&store, &format!("{name}{losses}{}", more.len())).await;
+        }
+        database
+            .sql(&format!("{go_back} {go_back} {more}"))
+            .unwrap();
+        let has_ended = async || {
+            store.read(super::Query::default()).await;
+            store.rolled_back().now_or_never().ok_or("it goes on")
+        };
+        wait::until("it notices", SOON, has_ended).await.unwrap();
+        let counted = database.query("SELECT count(*) FROM doyen_history WHERE lost > 0");
+        assert_eq!(counted.unwrap().trim(), losses.to_string());
+    }
+}

@@ -18,12 +18,12 @@ use super::{Recovery, Report, StoreHistory};
 use crate::identity::{ClusterId, ContextId};
 use crate::planted::planted;
 use crate::records::cluster::ClusterRecord;
-use crate::records::context::{ContextRecord, DriverPhase, LifeRecord};
+use crate::records::context::{ContextRecord, ContextState};
 use crate::records::job::JobRecord;
 use crate::records::layout::{Layout, cluster_key};
 use crate::records::restart::{RestartPolicy, RestartWhen};
 use crate::store::key::Key;
-use crate::store::transaction::{Operation, Query, Snapshot, Transaction, TransactionId};
+use crate::store::transaction::{Operation, Query, Snapshot, Transaction, TransactionId, Version};
 use crate::time::Stamp;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,8 +37,10 @@ const DOUBLINGS_MAX: u32 = 5;
 const TAKE_OVERS_MAX: u32 = 12;
 /// The time in which a server that has lived through a failover notes the new timeline.
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
-/// After an outage of all hosts, one that remembers the site gets this long for its turn to bootstrap (F4).
-const PEERS_TIMEOUT: Duration = Duration::from_secs(60);
+/// After an outage of all hosts, another member may remember the site. They get this long to start,
+/// and each this long for its turn to bootstrap (F4).
+const PEERS_START_TIMEOUT: Duration = Duration::from_secs(60);
+const PEER_TURN: Duration = Duration::from_secs(20);
 /// How long operators are warned that commits may have been lost.
 const DOUBT_LASTS: Duration = Duration::from_secs(3_600);
 /// The jobs that are read of each context, and the drivers whose heartbeats are awaited.
@@ -61,6 +63,14 @@ enum Finding {
     Sound(Suspicion),
     /// Something has changed, or was repaired.
     LookAgain,
+}
+
+/// What ends the wait for a process that remembers the site.
+enum Sign {
+    Heartbeat,
+    /// Another server may have begun the repair.
+    ClusterChanged,
+    None,
 }
 
 /// Why commits may have been lost, although nothing shows that they were.
@@ -148,70 +158,76 @@ async fn look(site: &Site<()>) -> Outcome<Finding> {
                 false => ordinary,
             });
         }
-        let has_peers = cluster.roster.listed.len() > 1;
-        if has_heartbeat(site, &layout, leases, has_peers).await? {
-            return Ok(ordinary);
+        let peers = cluster.roster.listed.len().saturating_sub(1);
+        match await_heartbeat(site, &layout, leases, peers).await? {
+            Sign::Heartbeat => return Ok(ordinary),
+            Sign::ClusterChanged => return Ok(Finding::LookAgain),
+            Sign::None => {}
         }
         COPY
     };
     begin_repair(site, &found, &evidence.history, cause).await
 }
 
+fn version(found: &Snapshot, key: &Key) -> Option<Version> {
+    found.records.get(key).map(|it| it.version)
+}
+
 fn modified(found: &Snapshot, key: &Key) -> Stamp {
     found.records.get(key).map_or(Stamp(0), |it| it.modified)
 }
 
-/// The status and the lease of each driver whose unfinished jobs would run again. A driver that has
-/// reported its end has also told what became of its jobs.
+/// The status and the lease of the driver of each context that would start, or would run its
+/// unfinished jobs again.
 async fn restartable_work(site: &Site<()>, layout: &Layout) -> Outcome<BTreeMap<Key, Duration>> {
     let mut leases = BTreeMap::new();
     let mut walk = FolderWalk::new(layout.contexts());
     while let Some(page) = site.page(&mut walk).await? {
-        let policies = page.iter().filter_map(|(_, stored)| {
-            let context: ContextRecord = stored.value.read().ok()?;
-            Some((context.restart_policy()?.lease(), context.id))
-        });
-        for (lease, id) in Vec::from_iter(policies) {
-            if leases.len() < DRIVERS_WATCHED_MAX && has_open_work(site, layout, &id).await? {
-                leases.insert(layout.life(&id), lease);
+        for (_, stored) in &page {
+            let context = stored.value.read::<ContextRecord>().ok();
+            let Some(context) = context.filter(|_| leases.len() < DRIVERS_WATCHED_MAX) else {
+                continue;
+            };
+            let lease = context.restart_policy().map(|policy| policy.lease());
+            let is_starting = context.state == ContextState::Started && !context.is_spare();
+            if is_starting || (lease.is_some() && has_open_job(site, layout, &context.id).await?) {
+                let lease = lease.unwrap_or(RestartPolicy::LEASE_MIN);
+                leases.insert(layout.life(&context.id), lease);
             }
         }
     }
     Ok(leases)
 }
 
-async fn has_open_work(site: &Site<()>, layout: &Layout, id: &ContextId) -> Outcome<bool> {
-    let (life, jobs) = (layout.life(id), layout.jobs(id));
-    let query = Query::keys([life.clone()]).with_page(jobs.clone(), JOBS_READ_MAX);
+async fn has_open_job(site: &Site<()>, layout: &Layout, id: &ContextId) -> Outcome<bool> {
+    let jobs = layout.jobs(id);
+    let query = Query::default().with_page(jobs.clone(), JOBS_READ_MAX);
     let found = site.read(query).await?;
-    let status = found.records.get(&life);
-    let has_ended = status
-        .and_then(|stored| stored.value.read::<LifeRecord>().ok())
-        .is_some_and(|status| matches!(status.phase, DriverPhase::Ended { .. }));
     let has_job = found.in_folder(&jobs).any(|(_, stored)| {
         let job = stored.value.read::<JobRecord>();
         !job.is_ok_and(|job| job.state.is_final())
     });
-    Ok(!has_ended && (has_job || !found.more.is_empty()))
+    Ok(has_job || !found.more.is_empty())
 }
 
-/// Whether a holder or one of these drivers writes before their leases expire. Such a process
+/// Waits until a holder or one of these drivers writes, or their leases have expired. Such a process
 /// remembers the site, and would have noticed a loss (F9).
-async fn has_heartbeat(
+async fn await_heartbeat(
     site: &Site<()>,
     layout: &Layout,
     mut leases: BTreeMap<Key, Duration>,
-    has_peers: bool,
-) -> Outcome<bool> {
+    peers: usize,
+) -> Outcome<Sign> {
     leases.insert(layout.pulse(), RestartPolicy::LEASE_MIN);
-    let query = Query::keys(leases.keys().cloned());
+    let query = Query::keys(leases.keys().cloned().chain([cluster_key()]));
     let first = site.read(query.clone()).await?;
     let left = leases.iter().map(|(key, lease)| {
         let expiry = modified(&first, key).after(*lease);
         // The store's clock may be behind the one that has dated the record.
         Duration::from_millis(expiry.0.saturating_sub(first.stamp.0)).min(*lease)
     });
-    let for_peers = has_peers.then_some(PEERS_TIMEOUT);
+    let turns = PEER_TURN.saturating_mul(u32::try_from(peers).unwrap_or(u32::MAX));
+    let for_peers = (peers > 0).then(|| PEERS_START_TIMEOUT.saturating_add(turns));
     let left = left.chain(for_peers).max().unwrap_or_default();
     let mut waited = Duration::ZERO;
     while waited < left {
@@ -226,12 +242,16 @@ async fn has_heartbeat(
         site.wait(POLL_INTERVAL).await;
         waited = waited.saturating_add(POLL_INTERVAL);
         let found = site.read(query.clone()).await?;
-        let is_newer = |key: &Key| modified(&found, key) != modified(&first, key);
-        if leases.keys().any(is_newer) {
-            return Ok(true);
+        let is_written =
+            |key: &Key| version(&found, key).is_some_and(|it| Some(it) != version(&first, key));
+        if leases.keys().any(is_written) {
+            return Ok(Sign::Heartbeat);
+        }
+        if version(&found, &cluster_key()) != version(&first, &cluster_key()) {
+            return Ok(Sign::ClusterChanged);
         }
     }
-    Ok(false)
+    Ok(Sign::None)
 }
 
 async fn begin_repair(
@@ -277,8 +297,7 @@ async fn await_repair(site: &Site<()>, found: &Snapshot, mut marker: Marker) -> 
     loop {
         site.wait(POLL_INTERVAL).await;
         let (current, _) = read_cluster(site).await?;
-        let version = |found: &Snapshot| found.records.get(&cluster_key()).map(|it| it.version);
-        if version(&current) != version(found) {
+        if version(&current, &cluster_key()) != version(found, &cluster_key()) {
             return Ok(Finding::LookAgain);
         }
         planted!(RepairAbandoned => continue);

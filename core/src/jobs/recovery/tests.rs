@@ -332,7 +332,7 @@ fn f12_an_upgrade_does_not_repair_a_loss_that_the_site_went_on_from() {
 
 #[test]
 fn f13_a_forgotten_site_is_repaired_after_its_leases() {
-    for (age, members, waits) in [(0, 1, 177), (100, 2, 77), (3_600, 1, 0), (3_600, 2, 60)] {
+    for (age, members, waits) in [(0, 1, 177), (50, 2, 127), (3_600, 1, 0), (3_600, 3, 100)] {
         let mut world = World::running();
         world.set_members(members);
         world.evidence.is_remembered = false;
@@ -346,13 +346,27 @@ fn f13_a_forgotten_site_is_repaired_after_its_leases() {
 }
 
 #[test]
+fn f13_another_servers_repair_is_no_heartbeat() {
+    let mut forgotten = World::running();
+    forgotten.evidence.is_remembered = false;
+    for steps in (0..100).step_by(3) {
+        let (mut world, mut waiting, mut repairing) = (forgotten.clone(), server(), server());
+        world.run(&mut waiting, 10);
+        world.now = world.now.after(LEASE);
+        for _ in 0..steps {
+            world.step(&mut repairing, Commit::Answered);
+        }
+        world.until_admitted(&mut waiting);
+        world.assert_repaired();
+    }
+}
+
+#[test]
 fn f13_any_sign_of_the_true_history_admits() {
     let life = || old().life(&ContextId::new(CONTEXT));
-    let ended = json!({"driver": null, "phase": {"phase": "ended", "orderly": false}, "count": 1, "room": 0});
-    let before: [&dyn Fn(&mut World); 4] = [
+    let before: [&dyn Fn(&mut World); 3] = [
         &|world| world.evidence.is_remembered = true,
         &|world| world.set_members(0),
-        &|world| world.put(life(), &ended),
         &|world| world.put(history::history_key(), &json!(0)),
     ];
     for (index, sign) in before.into_iter().enumerate() {

@@ -31,6 +31,7 @@ pub(super) const STATUS: &str = "
         date_trunc('second', max(lost_at))::text AS lost_at,
         (extract(epoch FROM max(lost_at)) * 1000)::bigint AS lost_ms
     FROM doyen_history WHERE lost > 0";
+const REPLACED: &str = "PostgreSQL now has another of Doyen's stores than this process has used";
 const SYSTEM: &str = "SELECT system_identifier::text FROM pg_control_system()";
 
 /// What one process has seen of the store's history, over all its connections.
@@ -39,6 +40,8 @@ pub(super) struct History(Mutex<Observed>);
 
 #[derive(Clone, Debug, Default)]
 struct Observed {
+    /// The id of the store.
+    store: Option<String>,
     /// The highest count of commits, by run.
     commits: BTreeMap<i64, i64>,
     /// The timeline of the last server that was used.
@@ -101,7 +104,8 @@ impl History {
     pub(super) async fn verify(&self, connection: &Connection) -> anyhow::Result<i64> {
         let client = &connection.client;
         let failed = |error: Error| anyhow!(explain(&error));
-        let (run, found) = counts(client).await.map_err(failed)?;
+        let store = text(client, "SELECT id FROM doyen_store");
+        let ((run, found), store) = tokio::try_join!(counts(client), store).map_err(failed)?;
         let before = self.observed().clone();
         let gap = |(run, seen): (&i64, &i64)| (*run, seen - found.get(run).unwrap_or(&0));
         let gaps = before.commits.iter().map(gap);
@@ -115,8 +119,15 @@ impl History {
                 before.timeline
             );
         }
-        for (run, lost) in &gaps {
-            record_loss(client, *run, *lost).await.map_err(failed)?;
+        if before.store.as_ref().is_some_and(|known| *known != store) {
+            // Its own site has lost nothing, and must not be repaired.
+            let mut observed = self.observed();
+            observed.report = Some(REPLACED.to_owned());
+            observed.is_rolled_back = true;
+            bail!(REPLACED);
+        }
+        if let Some(known) = before.losses {
+            record_losses(client, &gaps, known).await.map_err(failed)?;
         }
         // Some hosted services lack the function.
         let (status, system) = tokio::join!(Status::of(client), text(client, SYSTEM));
@@ -127,6 +138,7 @@ impl History {
             observed.is_rolled_back = true;
             bail!("commits were lost");
         }
+        observed.store = Some(store);
         observed.commits = found;
         observed.timeline = connection.timeline;
         observed.system = system.unwrap_or_default();
@@ -203,16 +215,30 @@ async fn counts(client: &Client) -> Result<(i64, BTreeMap<i64, i64>), Error> {
 }
 
 /// Only the first process to find a run's gap dates it and notifies the others, so that a late one
-/// does not stop the servers that have restarted since.
-async fn record_loss(client: &Client, run: i64, lost: i64) -> Result<(), Error> {
-    let statements = format!(
-        "INSERT INTO doyen_history (run, commits) VALUES ({run}, 0) ON CONFLICT DO NOTHING;
-        WITH first AS (
-            UPDATE doyen_history SET lost_at = now() WHERE run = {run} AND lost = 0 RETURNING run
-        ) SELECT pg_notify('doyen_loss', '') FROM first;
-        UPDATE doyen_history SET lost = greatest(lost, {lost}) WHERE run = {run}"
+/// does not stop the servers that have restarted since. A run can lose commits twice, as when dumps are
+/// loaded into a running server. If the losses are still the `known` ones, that gets a row of its own.
+async fn record_losses(client: &Client, gaps: &[(i64, i64)], known: i64) -> Result<(), Error> {
+    let Some((_, lost)) = gaps.first() else {
+        return Ok(());
+    };
+    let of_runs = gaps.iter().map(|(run, lost)| {
+        format!(
+            "INSERT INTO doyen_history (run, commits) VALUES ({run}, 0) ON CONFLICT DO NOTHING;
+            WITH first AS (
+                UPDATE doyen_history SET lost_at = now() WHERE run = {run} AND lost = 0 RETURNING run
+            ) SELECT pg_notify('doyen_loss', '') FROM first;
+            UPDATE doyen_history SET lost = greatest(lost, {lost}) WHERE run = {run};"
+        )
+    });
+    let again = format!(
+        "WITH again AS (
+            INSERT INTO doyen_history SELECT -1 - {known}, 0, {lost}, now() FROM doyen_history
+            WHERE lost > 0 HAVING count(*) = {known} AND max(lost_at) IS DISTINCT FROM now()
+            ON CONFLICT DO NOTHING RETURNING run
+        ) SELECT pg_notify('doyen_loss', '') FROM again"
     );
     // Our own notification would close the connection before the report is read.
     client.batch_execute("UNLISTEN doyen_loss").await?;
+    let statements: String = of_runs.chain([again]).collect();
     client.batch_execute(&statements).await
 }

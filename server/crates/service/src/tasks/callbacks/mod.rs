@@ -156,7 +156,8 @@ impl Followed {
 
 async fn follow_all(sender: Arc<Sender>) {
     let mut views = sender.handle.watch_view();
-    let view = views.wait_for(|view| view.cluster.is_some()).await;
+    // Until this server is a member, the records may be those of an earlier copy (F13).
+    let view = views.wait_for(|view| view.takes_calls).await;
     let Some(layout) = view
         .ok()
         .and_then(|view| view.cluster.as_ref().map(Layout::new))
