@@ -48,6 +48,8 @@ pub mod submission;
 mod supervisor;
 #[doc(hidden)]
 pub mod task;
+#[doc(hidden)]
+pub mod tokens;
 
 #[doc(hidden)]
 pub use application::executors;

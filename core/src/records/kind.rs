@@ -66,6 +66,9 @@ kinds! {
     Quota "quota",
     Observe "observe",
     Drains "drains",
+    Token "token",
+    TokenChanges "token-changes",
+    TokenFiles "token-files",
 }
 
 impl Layout {

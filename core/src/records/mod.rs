@@ -51,6 +51,8 @@ pub mod silent_drivers;
 pub mod singleton;
 #[doc(hidden)]
 pub mod spare;
+#[doc(hidden)]
+pub mod tokens;
 pub mod uploads;
 
 #[doc(hidden)]

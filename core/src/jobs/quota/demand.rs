@@ -129,6 +129,9 @@ impl Demand {
             | RecordKind::LivyName
             | RecordKind::Quota
             | RecordKind::Drains
+            | RecordKind::Token
+            | RecordKind::TokenChanges
+            | RecordKind::TokenFiles
             | RecordKind::Observe => return None,
         })
     }

@@ -60,6 +60,9 @@ fn a_query_outside_the_scope_is_denied_without_a_read() {
         layout.singleton(),
         layout.binary("b"),
         layout.context_grants(&own),
+        layout.tokens().child(&"0".repeat(64)),
+        layout.token_changes(),
+        layout.token_files(),
         layout.report(other.as_str(), "connect"),
         layout.report(own.as_str(), "unknown"),
         Key::new(format!(

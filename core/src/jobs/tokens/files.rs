@@ -1,0 +1,68 @@
+//! Finds the servers whose token files differ (rule T5).
+
+use crate::identity::{Address, Identity};
+use crate::jobs::sequence::{Host, Sequence};
+use crate::records::Rest;
+use crate::records::layout::Layout;
+use crate::store::own::encode;
+use crate::store::transaction::{Query, Transaction, TransactionId};
+use serde::{Deserialize, Serialize};
+use std::convert::Infallible;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct FilesRecord {
+    /// A restarted server may have another file, or be of a release that reports none.
+    digests: Vec<(Identity, String)>,
+    #[serde(flatten)]
+    rest: Rest,
+}
+
+/// Stores this server's digest, and ends with the other servers that have reported another.
+pub type FileComparison = Sequence<Infallible, Infallible, Result<Vec<Address>, String>>;
+
+impl FileComparison {
+    /// `others` are the other servers among the members. `id` must be unique.
+    #[must_use]
+    pub fn new(
+        layout: Layout,
+        own: (Identity, String),
+        others: Vec<Identity>,
+        id: TransactionId,
+    ) -> Self {
+        Self::of(|host| compare(host, layout, own, others, id))
+    }
+}
+
+async fn compare(
+    host: Host<FileComparison>,
+    layout: Layout,
+    own: (Identity, String),
+    others: Vec<Identity>,
+    id: TransactionId,
+) -> Result<Vec<Address>, String> {
+    if others.is_empty() {
+        return Ok(Vec::new());
+    }
+    let key = layout.token_files();
+    let found = host.read(Query::keys([key.clone()])).await?;
+    let stored = found.records.get(&key);
+    // Each server writes its digest again into a record that was damaged.
+    let record = stored.and_then(|stored| stored.value.read::<FilesRecord>().ok());
+    let mut record = record.unwrap_or_default();
+    let is_reported = record.digests.contains(&own);
+    record.digests.retain(|(server, _)| others.contains(server));
+    let differing = record.digests.iter().filter(|(_, digest)| *digest != own.1);
+    let differing = differing.map(|(server, _)| server.address.clone());
+    let differing: Vec<_> = differing.collect();
+    if !is_reported {
+        record.digests.push(own);
+        let (transaction, value) = (Transaction::new(id), encode(&record));
+        // The next comparison finds out whether it was committed.
+        host.commit(match stored {
+            Some(stored) => transaction.put(key, value, stored.version),
+            None => transaction.create(key, value),
+        })
+        .await;
+    }
+    Ok(differing)
+}
