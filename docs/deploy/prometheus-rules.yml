@@ -155,6 +155,14 @@ groups:
           summary: "The bucket of {{ $labels.job }} does not check conditional writes."
           description: "The cleanup could delete an object that is being uploaded again. Upgrade the S3 service and restart the servers, or use another."
 
+      - alert: DoyenTokenFilesDiffer
+        expr: max by (job) (doyen_problem{cause="token-files-differ"}) == 1
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: "The token files of {{ $labels.job }} differ; /readyz says which."
+          description: "A revoked token may still work at one server. Copy the current file to every host."
+
       - alert: DoyenSlowLookup
         expr: doyen_problem{cause="slow-lookup"} == 1
         for: 30s

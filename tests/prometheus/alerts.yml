@@ -67,6 +67,7 @@ tests:
       - { series: 'doyen_problem{job="doyen",instance="a",cause="binary-store-unavailable"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="no-usable-server"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="bucket-unsafe"}', values: 1x30 }
+      - { series: 'doyen_problem{job="doyen",instance="a",cause="token-files-differ"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="slow-lookup"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="host-broken"}', values: 1x30 }
       - { series: 'doyen_problem{job="doyen",instance="a",cause="driver-silent"}', values: 1x30 }
@@ -103,6 +104,7 @@ tests:
           - { labels: '{alertname="DoyenConnectFailing"}', value: 1 }
           - { labels: '{alertname="DoyenNoUsableServer"}', value: 1 }
           - { labels: '{alertname="DoyenBucketUnsafe"}', value: 1 }
+          - { labels: '{alertname="DoyenTokenFilesDiffer"}', value: 1 }
           - { labels: '{alertname="DoyenSlowLookup"}', value: 1 }
           - { labels: '{alertname="DoyenHostBroken"}', value: 1 }
           - { labels: '{alertname="DoyenDriverSilent"}', value: 1 }

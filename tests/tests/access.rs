@@ -21,5 +21,6 @@ pub(crate) mod routes;
 mod sessions;
 mod sharing;
 mod sign_on;
+mod stored_tokens;
 pub(crate) mod support;
 mod tokens;

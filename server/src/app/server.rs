@@ -124,6 +124,7 @@ impl Site<'_> {
             allowed_settings: (config.contexts.driver_access == DriverAccess::Servers)
                 .then(|| config.contexts.cluster_mode.allowed_settings.clone()),
             logins,
+            revocations_file: Some(config.storage.data_dir.join("revoked-tokens.json")),
             upload_policy: config.security.access.uploads,
             followers: super::tasks::followers(self),
             memory: config.api.memory,

@@ -14,7 +14,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Run Spark", &["run", "sql", "submit", "contexts"]),
     ("Jobs", &["jobs", "logs", "wait", "kill", "rerun"]),
     ("Files", &["upload", "binaries", "versions", "data", "application-files"]),
-    ("Access", &["share", "unshare", "grants", "hand-over", "quotas", "token"]),
+    ("Access", &["share", "unshare", "grants", "hand-over", "quotas", "token", "offboard"]),
     ("Servers", &["init", "server", "config", "doctor", "members", "drain", "leave", "jvm", "store"]),
     ("Backup and migration", &["backup", "restore", "repair", "import"]),
     ("Help", &["help", "completions", "man-pages", "version"]),

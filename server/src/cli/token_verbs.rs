@@ -1,34 +1,40 @@
-//! `doyen token`: creates, lists and revokes the tokens of a token file.
+//! `doyen token`: creates, lists and revokes tokens, through a server or in a token file.
 
-use anyhow::{Context as _, bail};
+use super::client::{RETRY_FOR, tokens as remote};
+use crate::client::connection::ConnectionArgs;
+use crate::client::error::Error;
+use crate::client::http::Client;
+use crate::client::with_client;
 use clap::{ArgGroup, Args, Subcommand};
-use doyen_auth::tokens;
-use doyen_auth::tokens::Entry;
-use doyen_auth::{Permissions, check_name, check_role};
-use doyen_config::ConfigArgs;
-use doyen_config::Settings;
-use doyen_support::exit;
+use doyen_api::rest::responses::Token;
+use doyen_auth::tokens::{self, Entry};
+use doyen_auth::{Permissions, Source, check_role};
+use doyen_config::{ConfigArgs, Settings};
+use doyen_core::records::tokens::ID_LENGTH;
 use doyen_support::text;
-use serde_json::{Value, json};
+use serde_json::json;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use time::OffsetDateTime;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
+  doyen token create etl -p jobs,contexts:read --expires-in 90d
+  doyen token list
+  doyen token revoke 3f9a1c0b77de
+  doyen token import /etc/doyen/tokens
   doyen token create admin --permissions '*' --file /etc/doyen/tokens
-  doyen token create etl -p jobs,contexts:read --expires-in 90d -c site.conf
-  doyen token list -c site.conf
-  doyen token revoke 3f9a1c0b77de -c site.conf
 
-These commands edit the file that doyen.token-file names; they call no server.
-A server sees a change within a second. Servers on other hosts need a copy.
+These commands call any server that has doyen.access.stored-tokens, and need the
+permission tokens. With --file or --config they edit a token file instead, and
+call no server. Servers on other hosts then need a copy.
 
 Permissions, of which a group such as jobs grants all members and * grants all:
   binaries:read|upload|delete            jobs:read|start|delete|log
   contexts:read|start|delete|reset|log   data:read|upload|delete|reset
   objects:read|delete   cluster:read|leave   events:read   metrics:read   drain
-  spark-connect   all-users (extends the others to the objects of every user)";
+  spark-connect   tokens   all-users (extends the others to every user's objects)";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenVerb {
@@ -37,15 +43,18 @@ pub(crate) enum TokenVerb {
     Create(CreateArgs),
     /// List the tokens with their users, permissions and expiry
     #[command(after_help = EXAMPLES)]
-    List(FileArgs),
-    /// Remove one token, or all tokens of a user
-    #[command(after_help = EXAMPLES)]
+    List(PlaceArgs),
+    /// Revoke one token, or all tokens of a user
+    #[command(after_help = EXAMPLES, mut_arg("user", |login| login.long("login-user")))]
     Revoke(RevokeArgs),
+    /// Move the tokens of a token file into the store
+    #[command(after_help = EXAMPLES)]
+    Import(ImportArgs),
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct FileArgs {
-    /// The token file [default: doyen.token-file of the configuration]
+pub(crate) struct PlaceArgs {
+    /// Use this token file, and call no server; --config uses that of doyen.token-file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "set"])]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -53,13 +62,15 @@ pub(crate) struct FileArgs {
     /// Print JSON instead of text
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    connection: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
     /// The user that the token logs in
-    #[arg(value_parser = user)]
-    user: String,
+    #[arg(value_name = "USER", value_parser = remote::user)]
+    owner: String,
     /// What the token may do, separated by commas
     #[arg(long, short, required = true, value_name = "LIST")]
     #[arg(value_delimiter = ',', value_parser = permission)]
@@ -74,144 +85,248 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_name = "TEXT")]
     comment: Option<String>,
     #[command(flatten)]
-    common: FileArgs,
+    common: PlaceArgs,
 }
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("which").required(true).args(["id", "user"])))]
+#[command(group(ArgGroup::new("which").required(true).args(["id", "owner"])))]
 pub(crate) struct RevokeArgs {
-    /// The id of the token, from `doyen token list` or the audit log
+    /// The id of the token, from `doyen token list` or the audit log; or the token itself
+    #[arg(value_parser = id)]
     id: Option<String>,
     /// Revoke every token of this user
-    #[arg(long, value_name = "USER")]
-    user: Option<String>,
+    #[arg(long = "user", value_name = "USER")]
+    owner: Option<String>,
     #[command(flatten)]
-    common: FileArgs,
+    common: PlaceArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ImportArgs {
+    /// The token file; the moved tokens are removed from it
+    file: PathBuf,
+    /// Leave the tokens of this user in the file; may be repeated
+    #[arg(long, value_name = "USER")]
+    except: Vec<String>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
 }
 
 pub(super) fn run(verb: &TokenVerb) -> ExitCode {
-    let common = match verb {
-        TokenVerb::Create(args) => &args.common,
-        TokenVerb::List(common) => common,
-        TokenVerb::Revoke(args) => &args.common,
-    };
-    let file = match common.path() {
-        Ok(file) => file,
-        Err(error) => return text::fail(exit::USAGE, &format!("{error:#}")),
-    };
     let done = match verb {
-        TokenVerb::Create(args) => create(args, &file),
-        TokenVerb::List(_) => tokens::list(&file).map(|entries| show(&entries, common.json)),
-        TokenVerb::Revoke(args) => revoke(args, &file),
+        TokenVerb::Create(args) => create(args),
+        TokenVerb::List(place) => list(place),
+        TokenVerb::Revoke(args) => revoke(args),
+        TokenVerb::Import(args) => with_client(&args.connection, RETRY_FOR, async |client| {
+            import(client, args).await
+        }),
     };
     match done {
-        Ok(()) => ExitCode::from(exit::STOPPED),
-        Err(error) => text::fail(exit::FAILED, &format!("{error:#}")),
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => text::fail(error.exit_code(), &error),
     }
 }
 
-impl FileArgs {
-    fn path(&self) -> anyhow::Result<PathBuf> {
-        if let Some(file) = &self.file {
-            return Ok(file.clone());
+impl PlaceArgs {
+    /// Does the work in the token file that the flags name, or else at a server.
+    fn run(
+        &self,
+        in_file: impl FnOnce(&Path) -> anyhow::Result<Vec<Entry>>,
+        at_server: impl AsyncFnOnce(&Client) -> Result<Vec<Token>, Error>,
+    ) -> Result<Vec<Token>, Error> {
+        let mut tokens = Vec::new();
+        match self.path()? {
+            Some(file) => {
+                for entry in in_file(&file).map_err(failed)? {
+                    tokens.push(Token::new(entry.record().map_err(failed)?, Source::File));
+                }
+            }
+            None => with_client(&self.connection, RETRY_FOR, async |client| {
+                tokens = at_server(client).await?;
+                Ok(())
+            })?,
+        }
+        Ok(tokens)
+    }
+
+    fn path(&self) -> Result<Option<PathBuf>, Error> {
+        if self.file.is_none() && self.config == ConfigArgs::default() {
+            return Ok(None);
+        }
+        if !self.connection.named_servers()?.is_empty() {
+            let text = "--url names a server, and --file or --config a file: give only one of them";
+            return Err(Error::Usage(text.to_owned()));
+        }
+        if self.file.is_some() {
+            return Ok(self.file.clone());
         }
         let loaded = Settings::load_with(self.config.config.as_deref(), &self.config.set);
-        let (settings, _) = loaded.map_err(anyhow::Error::msg)?;
-        let missing =
-            "no token file: give --file, or --config with a file that sets doyen.token-file";
-        settings.token_file.context(missing)
+        let (settings, _) = loaded.map_err(|errors| Error::Usage(errors.to_string()))?;
+        let missing = "no token file: the configuration does not set doyen.token-file; for tokens \
+                       in the store, leave out --config";
+        let file = settings.token_file.map(Some);
+        file.ok_or_else(|| Error::Usage(missing.to_owned()))
     }
 }
 
-fn create(args: &CreateArgs, file: &Path) -> anyhow::Result<()> {
-    let (token, mut entry) = Entry::generate(&args.user, &args.permissions)?;
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn failed(error: anyhow::Error) -> Error {
+    Error::Failed(format!("{error:#}"))
+}
+
+fn create(args: &CreateArgs) -> Result<(), Error> {
+    let (secret, mut entry) = Entry::generate(&args.owner, &args.permissions).map_err(failed)?;
     entry.roles.clone_from(&args.roles);
     entry.expires.clone_from(&args.expires);
     entry.comment.clone_from(&args.comment);
-    tokens::add(file, &entry)?;
-    if args.common.json {
-        let mut object = to_json(&entry);
-        object["token"] = token.into();
-        text::line(&object.to_string());
-    } else {
-        let (id, user) = (entry.id(), &entry.user);
-        text::error(&format!(
-            "Created token {id} for {user}. Save it now: it cannot be shown again."
-        ));
-        text::line(&token);
-    }
-    Ok(())
-}
-
-fn revoke(args: &RevokeArgs, file: &Path) -> anyhow::Result<()> {
-    let matches = |entry: &Entry| {
-        args.id.as_deref() == Some(entry.id()) || args.user.as_ref() == Some(&entry.user)
-    };
-    let removed = tokens::remove(file, matches)?;
-    if removed.is_empty() {
-        // The argument is not repeated: it may be the token itself.
-        bail!(
-            "{} has no such token; `doyen token list` shows the ids",
-            file.display()
-        );
-    }
-    if args.common.json {
-        show(&removed, true);
-    } else {
-        for entry in removed {
-            text::line(&format!("Revoked token {} of {}.", entry.id(), entry.user));
+    let mut record = entry.record().map_err(failed)?;
+    record.is_from_file = false;
+    let created = args.common.run(
+        |file| tokens::add(file, &entry).map(|()| vec![entry.clone()]),
+        async |client| Ok(vec![remote::add(client, &record).await?]),
+    )?;
+    for token in created {
+        if args.common.json {
+            let mut object = json!(token);
+            object["token"] = secret.as_str().into();
+            text::line(&object.to_string());
+        } else {
+            let (id, user) = (token.id, token.user);
+            text::error(&format!(
+                "Created token {id} for {user}. Save it now: it cannot be shown again."
+            ));
+            text::line(&secret);
         }
     }
     Ok(())
 }
 
-fn show(entries: &[Entry], as_json: bool) {
-    if as_json {
-        return text::line(&entries.iter().map(to_json).collect::<Value>().to_string());
+fn list(place: &PlaceArgs) -> Result<(), Error> {
+    let found = place.run(tokens::list, async |client| {
+        remote::list(client, None).await
+    })?;
+    match place.json {
+        true => text::line(&json!(found).to_string()),
+        false => show(&found),
     }
-    let headings = ["id", "user", "permissions", "created", "expires", "comment"];
-    let mut table = text::keyed_table(&headings, text::width());
-    for entry in entries {
-        let expires = match &entry.expires {
-            Some(_) if entry.is_expired() => "expired",
+    Ok(())
+}
+
+fn revoke(args: &RevokeArgs) -> Result<(), Error> {
+    let matches = |entry: &Entry| {
+        args.id
+            .as_ref()
+            .is_some_and(|id| id.eq_ignore_ascii_case(entry.id()))
+            || args.owner.as_ref() == Some(&entry.user)
+    };
+    let revoked = args.common.run(
+        |file| tokens::remove(file, matches),
+        async |client| match (&args.id, &args.owner) {
+            (Some(id), _) => remote::revoke(client, id).await,
+            (None, user) => remote::revoke_all(client, user.as_deref().unwrap_or_default()).await,
+        },
+    )?;
+    if revoked.is_empty() {
+        let place = args.common.path()?.map(|file| file.display().to_string());
+        return Err(Error::Failed(format!(
+            "{} has no such token; `doyen token list` shows the ids",
+            place.as_deref().unwrap_or("the site")
+        )));
+    }
+    if args.common.json {
+        text::line(&json!(revoked).to_string());
+    } else {
+        for token in revoked {
+            text::line(&format!("Revoked token {} of {}.", token.id, token.user));
+        }
+    }
+    Ok(())
+}
+
+/// The file changes last, so that an interrupted command can be repeated.
+async fn import(client: &Client, args: &ImportArgs) -> Result<(), Error> {
+    let mut entries = tokens::list(&args.file).map_err(failed)?;
+    let is_absent = |user: &&String| entries.iter().all(|entry| entry.user != **user);
+    if let Some(user) = args.except.iter().find(is_absent) {
+        let file = args.file.display();
+        return Err(Error::Usage(format!(
+            "--except: {file} has no token of {user}"
+        )));
+    }
+    entries.retain(|entry| !args.except.contains(&entry.user));
+    for entry in &entries {
+        let (id, user) = (entry.id(), &entry.user);
+        let stored = remote::add(client, &entry.record().map_err(failed)?).await;
+        let stored = stored.map_err(|error| match error {
+            Error::Failed(why) => Error::Failed(format!("token {id} of {user}: {why}")),
+            other => other,
+        })?;
+        text::line(&match stored.revoked {
+            Some(_) => format!("Token {id} of {user} was revoked, and stays so."),
+            None => format!("Stored token {id} of {user}."),
+        });
+    }
+    let moved: BTreeSet<_> = entries.iter().map(Entry::id).collect();
+    let removed = tokens::remove(&args.file, |entry| moved.contains(entry.id()));
+    removed
+        .map_err(|error| failed(error.context("the tokens are stored, but still in the file")))?;
+    text::line(&format!(
+        "Removed {} tokens from {}. Copy it to every host.",
+        moved.len(),
+        args.file.display()
+    ));
+    Ok(())
+}
+
+/// The column `in` appears when it tells something.
+fn show(tokens: &[Token]) {
+    let has_stored = tokens.iter().any(|token| token.source != "file");
+    let headings = [
+        "id",
+        "user",
+        "permissions",
+        "created",
+        "expires",
+        "comment",
+        "in",
+    ];
+    let columns = headings.len() - usize::from(!has_stored);
+    let mut table = text::keyed_table(&headings[..columns], text::width());
+    for token in tokens {
+        let expires = match &token.expires {
+            Some(_) if token.expired => "expired",
             Some(time) => time,
             None => "never",
         };
-        let created = entry
-            .created
-            .as_deref()
-            .and_then(|time| time.split('T').next());
-        let user = match entry.roles.is_empty() {
-            true => entry.user.clone(),
-            false => format!("{} ({})", entry.user, entry.roles.join(", ")),
+        let created = token.created.as_deref();
+        let created = created.and_then(|time| time.split('T').next());
+        let user = match token.roles.is_empty() {
+            true => token.user.clone(),
+            false => format!("{} ({})", token.user, token.roles.join(", ")),
         };
-        table.add_row([
-            entry.id(),
+        let permissions = token.permissions.join(", ");
+        let row: [&str; 7] = [
+            &token.id,
             &user,
-            &entry.permissions.join(", "),
+            &permissions,
             created.unwrap_or_default(),
             expires,
-            entry.comment.as_deref().unwrap_or_default(),
-        ]);
+            token.comment.as_deref().unwrap_or_default(),
+            &token.source,
+        ];
+        table.add_row(row[..columns].to_vec());
     }
     text::line(&text::rendered(&table));
 }
 
-fn to_json(entry: &Entry) -> Value {
-    json!({
-        "id": entry.id(),
-        "user": entry.user,
-        "permissions": entry.permissions,
-        "roles": entry.roles,
-        "created": entry.created,
-        "expires": entry.expires,
-        "expired": entry.is_expired(),
-        "comment": entry.comment,
+/// A token itself goes no further than this, so that it reaches no log. Clap would quote it in an
+/// error, so there is none.
+fn id(text: &str) -> Result<String, std::convert::Infallible> {
+    let text = text.trim();
+    Ok(match text.starts_with(tokens::PREFIX) {
+        true => tokens::hash(text)[..ID_LENGTH].to_owned(),
+        false => text.to_owned(),
     })
-}
-
-fn user(text: &str) -> Result<String, &'static str> {
-    check_name(text).map(|()| text.to_owned())
 }
 
 fn role(text: &str) -> Result<String, &'static str> {

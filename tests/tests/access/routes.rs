@@ -103,6 +103,12 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("PUT /cluster/drains/{server}", "drain", NoOwner, 200),
     ("GET /cluster/drains/{server}", "drain", NoOwner, 200),
     ("DELETE /cluster/drains/{server}", "drain", NoOwner, 200),
+    // Each user has their own tokens; `stored_tokens` tests that.
+    ("PUT /tokens/{id}?user=alice&comment=private", "tokens", NoOwner, 200),
+    ("GET /tokens", "tokens", Filtered, 200),
+    ("DELETE /tokens/{id}", "tokens", NoOwner, 200),
+    ("GET /users/{user}/objects", "tokens", NoOwner, 200),
+    ("DELETE /users/{user}/tokens", "tokens", NoOwner, 200),
     ("POST /cluster/leave", "cluster:leave", NoOwner, 202),
 ];
 
@@ -150,6 +156,8 @@ impl Objects {
             .replace("{name}", if is_file { &self.file } else { "private" })
             .replace("/batches/{id}", "/batches/0")
             .replace("/sessions/{id}", "/sessions/0")
+            .replace("/tokens/{id}", &format!("/tokens/{:064}", 0))
+            .replace("{user}", "alice")
             .replace("{statement}", "0")
             .replace("{server}", "127.0.0.1")
             .replace("{id}", &self.job)
@@ -194,7 +202,8 @@ pub(crate) async fn documented(api: &Api) -> BTreeSet<String> {
 #[tokio::test]
 async fn every_route_checks_the_login_the_permission_and_the_owner() {
     let tokens = TokenFile::new();
-    let server = Server::start(&(tokens.settings() + "doyen.access.protect-metrics = on")).await;
+    let settings = "doyen.access { protect-metrics = on, stored-tokens = on }";
+    let server = Server::start(&(tokens.settings() + settings)).await;
     let tested: BTreeSet<_> = ROUTES.iter().map(|row| without_query(row.0)).collect();
     assert_eq!(
         documented(&server.stranger()).await,

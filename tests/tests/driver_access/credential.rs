@@ -154,6 +154,7 @@ impl Intruder {
             Query::keys([layout.log(other.id.as_str())]),
             Query::keys([layout.log(other.context.as_str())]),
             Query::keys([layout.binary("echo")]),
+            Query::default().with_page(layout.tokens(), 10),
             Query::default().with_folder(layout.contexts()),
             Query::default().with_page(layout.jobs(&other.context), 10),
         ] {

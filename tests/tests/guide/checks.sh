@@ -41,8 +41,15 @@ doyen contexts create plain --engine process
   '"doyen-jobs cat: /etc/doyen/site/postgres-password: Permission denied"' ]
 
 ## operations/secured-site.md: Add users
-until doyen contexts --token-file ann.token --json >seen; do sleep 1; done
-[ "$(cat seen)" = '[]' ]
+for host in $HOSTS; do
+  [ "$(doyen contexts --url https://$host:8090 --token-file ann.token --json)" = '[]' ]
+done
+doyen contexts create etl --engine process --token-file ann.token
+
+## operations/secured-site.md: A user leaves
+for host in $HOSTS; do
+  until [ "$(status -u ann:$(cat ann.token) https://$host:8090/jobs)" = 401 ]; do sleep 1; done
+done
 
 ## operations/secured-site.md: Add a host
 up 4
@@ -73,6 +80,9 @@ log_in admin --permissions '*'
 
 ## operations/authentication.md: Tokens
 until [ "$(curl -s -o /dev/null -w '%{http_code}' -u etl:$TOKEN localhost:8090/jobs)" = 401 ]; do sleep 0.1; done
+
+## operations/authentication.md: Tokens in the store
+[ "$(curl -s -o /dev/null -w '%{http_code}' -u etl:$TOKEN localhost:8090/jobs)" = 401 ]
 
 ## operations/authentication.md: Shiro and LDAP
 sed -e '/userDnTemplate/{r filters.ini' -e 'd}' shiro.ini >uid.ini

@@ -67,6 +67,11 @@ const ROUTES: &[(&str, Body, &[u16])] = &[
     ("GET /cluster", None, &[200]),
     ("GET /spares", None, &[200]),
     ("GET /quotas", None, &[200]),
+    ("GET /tokens", None, &[200]),
+    ("GET /users/{user}/objects", None, &[200]),
+    ("PUT /tokens/{id}", None, &[400]),
+    ("DELETE /tokens/{id}", None, &[400]),
+    ("DELETE /users/{user}/tokens", None, &[400]),
     ("PUT /cluster/drains/{server}", None, &[404]),
     ("GET /cluster/drains/{server}", None, &[404]),
     ("DELETE /cluster/drains/{server}", None, &[404]),
@@ -184,6 +189,7 @@ async fn objects(site: &Site) -> Vec<(&'static str, String)> {
         ("{statement}", "0".to_owned()),
         ("{object}", "none".to_owned()),
         ("{server}", "none".to_owned()),
+        ("{user}", "alice".to_owned()),
     ]
 }
 

@@ -70,6 +70,14 @@ pub enum Detail {
         grantee: String,
         right: &'static str,
     },
+    /// `user NAME`, and what the token gives. The path has its hash.
+    NewToken {
+        grantee: String,
+        permissions: Vec<String>,
+        roles: Vec<String>,
+    },
+    /// The ids of the revoked tokens.
+    Revocation { tokens: Vec<String> },
 }
 
 impl Detail {

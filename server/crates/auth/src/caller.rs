@@ -133,6 +133,12 @@ impl Caller {
         identity.is_none_or(|identity| identity.permissions.has(permission))
     }
 
+    /// Whether this caller has all that `*`, a group or the name of a permission grants.
+    pub fn has_all(&self, name: &str) -> bool {
+        let identity = self.identity.as_ref();
+        identity.is_none_or(|identity| identity.permissions.includes(Permissions::named(name)))
+    }
+
     pub fn require(&self, permission: Permission) -> Result<(), Forbidden> {
         self.has(permission)
             .then_some(())

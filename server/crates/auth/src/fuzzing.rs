@@ -6,7 +6,6 @@ use super::tokens::Tokens;
 use super::watched::Content;
 use super::{Permissions, check_name};
 use doyen_support::encoding::{text as decode, trimmed_lines};
-use doyen_support::hex::hex;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -67,8 +66,8 @@ pub fn token_file(bytes: &[u8]) {
         Err(error) => return assert_names_a_line(&error.to_string(), &text),
     };
     let mut tokens: BTreeMap<_, _> = tokens
-        .by_hash()
-        .map(|(hash, identity)| (hex(hash), identity))
+        .all()
+        .map(|token| (token.sha256.clone(), super::Identity::of_token(token)))
         .collect();
     for line in content_lines(&text, &['#']) {
         let entry: Value = serde_json::from_str(line).unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use super::Permissions;
 use super::kerberos::Ticket;
+use doyen_core::records::tokens::TokenRecord;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,6 +127,17 @@ pub enum Rejection {
 pub type Verdict = Result<Arc<Identity>, Rejection>;
 
 impl Identity {
+    pub(super) fn of_token(token: &TokenRecord) -> Self {
+        let permissions = token.permissions.iter();
+        Self {
+            name: UserName::exact(&token.user),
+            permissions: permissions.map(|name| Permissions::named(name)).collect(),
+            roles: token.roles.iter().cloned().collect(),
+            method: format!("token {}", token.id()),
+            ticket: None,
+        }
+    }
+
     pub(super) fn verified(
         name: UserName,
         permissions: Permissions,

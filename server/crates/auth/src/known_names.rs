@@ -4,9 +4,11 @@ use anyhow::anyhow;
 
 use super::identity::{check_name, check_role, lower_case};
 use super::settings::{Grants, LoginSettings};
+use doyen_core::records::tokens::TokenRecord;
+use doyen_support::time::now;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The names in the configuration, the token file and `shiro.ini`.
+/// The names in the configuration, the tokens and `shiro.ini`.
 #[derive(Default)]
 pub struct KnownNames {
     pub(super) users: BTreeSet<String>,
@@ -32,6 +34,15 @@ impl KnownNames {
             names.add_member(user, roles);
         }
         names
+    }
+
+    /// An expired token makes nobody a member.
+    pub(super) fn add_token(&mut self, token: &TokenRecord) {
+        self.users.insert(token.user.clone());
+        self.roles.extend(token.roles.iter().cloned());
+        if !token.is_expired(now()) {
+            self.add_member(&token.user, &token.roles);
+        }
     }
 
     pub(super) fn add_member<'a>(

@@ -2,7 +2,7 @@
 //!
 //! | credentials | checked by |
 //! | --- | --- |
-//! | token | [`tokens`] |
+//! | token | `own_tokens`, with [`tokens`] and `stored_tokens` |
 //! | user and password | `shiro` or `keycloak` |
 //! | JWT | `oidc` or `keycloak` |
 //! | Kerberos ticket | `kerberos` |
@@ -27,6 +27,7 @@ mod keycloak;
 mod known_names;
 mod oidc;
 mod outbound;
+mod own_tokens;
 mod permission;
 pub mod provider_health;
 pub mod seal;
@@ -36,6 +37,7 @@ mod shiro;
 pub mod sign_on;
 pub mod signature;
 mod signing_keys;
+mod stored_tokens;
 mod throttle;
 mod token_endpoint;
 pub mod tokens;
@@ -44,9 +46,10 @@ mod watched;
 pub use identity::{ANONYMOUS, Identity, Rejection, UserName, Verdict, check_name, check_role};
 pub(crate) use known_names::KnownNames;
 pub use outbound::is_confidential;
+pub use own_tokens::Source;
 pub use permission::{Permission, Permissions};
+pub use stored_tokens::StoredTokens;
 
-use anyhow::anyhow;
 use cache::Cache;
 use doyen_support::reloadable::Reloadable;
 use kerberos::{Kerberos, Ticket};
@@ -66,6 +69,7 @@ use watched::Watched;
 
 /// Passwords that are at a provider at once; more wait their turn.
 const PROVIDER_CALLS_MAX: usize = 32;
+pub const FIRST_TOKEN_FILE: &str = "doyen.access.first-token-file";
 
 /// What a request presents. It has no `Debug`, so that it cannot be logged.
 pub enum Credentials<'a> {
@@ -97,6 +101,7 @@ pub struct Logins {
     /// As at the start. The current grants are in `roles`.
     settings: LoginSettings,
     tokens: Option<Watched<Tokens>>,
+    pub stored_tokens: Option<Arc<StoredTokens>>,
     shiro: Option<(Watched<Shiro>, Arc<ClientConfig>)>,
     keycloak: Option<Keycloak>,
     oidc: Option<Arc<Oidc>>,
@@ -121,9 +126,12 @@ impl Logins {
         let tls = || outbound::tls(settings.ca_file.as_deref()).map_err(at("doyen.access.ca-file"));
         let http =
             || outbound::client(tls()?, settings.timeout).map_err(at("doyen.access.ca-file"));
+        let stored = settings.stored_tokens.as_ref().map(own_tokens::open_stored);
+        let stored = stored.transpose().map_err(at(FIRST_TOKEN_FILE))?;
         let mut logins = Self {
             settings: settings.clone(),
             tokens: None,
+            stored_tokens: stored.map(Arc::new),
             shiro: None,
             keycloak: None,
             oidc: None,
@@ -138,14 +146,7 @@ impl Logins {
             warnings: Vec::new(),
         };
         if let Some(file) = &settings.token_file {
-            let hint = if file.exists() {
-                ""
-            } else {
-                "; `doyen token create` makes it"
-            };
-            let opened =
-                Watched::open(file, Tokens::parse).map_err(|error| anyhow!("{error}{hint}"));
-            logins.tokens = Some(opened.map_err(at("doyen.token-file"))?);
+            logins.tokens = Some(own_tokens::open_file(file).map_err(at("doyen.token-file"))?);
         }
         if let Some(file) = &settings.shiro_file {
             let roles = logins.roles.clone();
@@ -203,26 +204,20 @@ impl Logins {
         files
     }
 
-    /// When the next valid token of the token file expires.
-    pub async fn next_token_expiry(&self) -> Option<time::OffsetDateTime> {
-        let tokens = self.in_time(self.tokens.as_ref()?.recent()).await;
-        tokens.ok()?.next_expiry()
-    }
-
     pub const fn takes_bearer_tokens(&self) -> bool {
-        self.tokens.is_some() || self.oidc.is_some() || self.keycloak.is_some()
+        self.takes_own_tokens() || self.oidc.is_some() || self.keycloak.is_some()
     }
 
     pub const fn takes_tickets(&self) -> bool {
         self.kerberos.is_some()
     }
 
-    /// The users and roles that the configuration and the files name now.
+    /// The users and roles that the configuration and the files and tokens name now.
     pub async fn known_names(&self) -> Result<KnownNames, Rejection> {
         let mut names = KnownNames::of_settings(&self.settings, &self.roles.get().grants);
-        if let Some(file) = &self.tokens {
-            self.in_time(file.latest()).await?.add_names(&mut names);
-        }
+        self.catch_up().await?;
+        let file = self.file_tokens().await?;
+        self.visit_tokens(&file, |token, _| names.add_token(token));
         if let Some((file, _)) = &self.shiro {
             self.in_time(file.latest()).await?.add_names(&mut names);
         }
@@ -233,10 +228,19 @@ impl Logins {
     /// with its last valid content, so that its users stay charged to their roles.
     pub async fn recent_names(&self) -> Result<KnownNames, Rejection> {
         let mut names = KnownNames::of_settings(&self.settings, &self.roles.get().grants);
-        if let Some(file) = &self.tokens {
-            let content = self.in_time(async { Ok(file.last_valid().await) });
-            content.await?.add_names(&mut names);
+        if self
+            .stored_tokens
+            .as_ref()
+            .is_some_and(|it| it.last().is_none())
+        {
+            self.catch_up().await?;
         }
+        let file = match &self.tokens {
+            Some(file) => Some(self.in_time(async { Ok(file.last_valid().await) }).await?),
+            None => None,
+        };
+        let file = file.iter().flat_map(|file| file.all());
+        self.visit_tokens(file, |token, _| names.add_token(token));
         if let Some((file, _)) = &self.shiro {
             let content = self.in_time(async { Ok(file.last_valid().await) });
             content.await?.add_names(&mut names);
@@ -248,8 +252,10 @@ impl Logins {
     pub fn names_at_start(&self) -> KnownNames {
         let mut names = KnownNames::of_settings(&self.settings, &self.roles.get().grants);
         if let Some(tokens) = self.tokens.as_ref().and_then(Watched::peek) {
-            tokens.add_names(&mut names);
+            tokens.all().for_each(|token| names.add_token(token));
         }
+        // The store has not been read yet.
+        names.has_other_users |= self.stored_tokens.is_some();
         if let Some(shiro) = self.shiro.as_ref().and_then(|(file, _)| file.peek()) {
             shiro.add_names(&mut names);
         }
@@ -328,15 +334,13 @@ impl Logins {
     }
 
     fn is_own_token(&self, text: &str) -> bool {
-        self.tokens.is_some() && tokens::is_token(text)
+        self.takes_own_tokens() && tokens::is_token(text)
     }
 
     async fn bearer(&self, token: &str, address: IpAddr) -> Verdict {
-        let verdict = match &self.tokens {
-            Some(file) if token.starts_with(tokens::PREFIX) => {
-                self.in_time(Self::own_token(file, token)).await
-            }
-            _ => Box::pin(self.in_time(self.jwt(token))).await,
+        let verdict = match self.takes_own_tokens() && token.starts_with(tokens::PREFIX) {
+            true => Box::pin(self.in_time(self.own_token(token))).await,
+            false => Box::pin(self.in_time(self.jwt(token))).await,
         };
         self.throttle_if_invalid(verdict, address)
     }
@@ -350,15 +354,6 @@ impl Logins {
             charged.map_err(Rejection::Throttled)?;
         }
         verdict
-    }
-
-    async fn own_token(file: &Watched<Tokens>, token: &str) -> Verdict {
-        if let Some(verdict) = file.recent().await?.verify(token) {
-            return verdict;
-        }
-        // A token works as soon as it is created.
-        let verdict = file.latest().await?.verify(token);
-        verdict.unwrap_or(Err(Rejection::Invalid("unknown token")))
     }
 
     async fn jwt(&self, token: &str) -> Verdict {

@@ -33,6 +33,8 @@ pub enum Permission {
     SparkConnect,
     /// It restarts the contexts of all users, so it is in no group either.
     Drain,
+    /// List, create and revoke tokens. It is in no group, so that no wildcard of Shiro implies it.
+    Tokens,
     /// Extends the other permissions to the objects of every user.
     AllUsers,
 }
@@ -63,6 +65,7 @@ const NAMES: [&str; Permission::AllUsers as usize + 1] = [
     "cluster:leave",
     "spark-connect",
     "drain",
+    "tokens",
     "all-users",
 ];
 
@@ -139,6 +142,10 @@ impl Permissions {
 
     pub(crate) const fn has(self, permission: Permission) -> bool {
         self.0 & (1 << permission as u32) != 0
+    }
+
+    pub(crate) const fn includes(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
     }
 
     pub(crate) const fn is_empty(self) -> bool {

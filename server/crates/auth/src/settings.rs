@@ -10,6 +10,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default)]
 pub struct LoginSettings {
     pub token_file: Option<PathBuf>,
+    pub stored_tokens: Option<StoredTokenSettings>,
     pub shiro_file: Option<PathBuf>,
     pub keycloak: Option<KeycloakSettings>,
     pub oidc: Option<OidcSettings>,
@@ -25,6 +26,14 @@ pub struct LoginSettings {
     pub grants: Grants,
 }
 
+#[derive(Clone, Debug)]
+pub struct StoredTokenSettings {
+    /// A token file for a store that never had tokens.
+    pub first_file: Option<PathBuf>,
+    /// While the store is unavailable, its tokens work for this long.
+    pub max_age: Duration,
+}
+
 /// How a provider's public keys are kept.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeyTimes {
@@ -37,6 +46,7 @@ impl LoginSettings {
     /// Whether callers must log in.
     pub const fn is_on(&self) -> bool {
         self.token_file.is_some()
+            || self.stored_tokens.is_some()
             || self.shiro_file.is_some()
             || self.keycloak.is_some()
             || self.oidc.is_some()

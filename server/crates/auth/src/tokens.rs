@@ -3,17 +3,17 @@
 //! A token has 256 random bits, so a fast hash without a salt is enough.
 
 use super::watched::FileError;
-use super::{
-    Identity, KnownNames, Permissions, Rejection, UserName, Verdict, check_name, check_role,
-    watched,
-};
-use anyhow::{Context as _, anyhow};
+use super::{Identity, Permissions, Rejection, Verdict, check_name, check_role, watched};
+use anyhow::{Context as _, anyhow, ensure};
+use doyen_core::records::tokens::{ID_LENGTH, TokenRecord};
+use doyen_core::time::Stamp;
 use doyen_support::encoding::{self, UNDECODABLE};
 use doyen_support::hex::{hex, random_secret};
+use doyen_support::time::now;
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, fchown};
@@ -23,13 +23,48 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 /// Every token begins with this, so that secret scanners can find it.
-pub(super) const PREFIX: &str = "doyen_";
-const ID_LENGTH: usize = 12;
+pub const PREFIX: &str = "doyen_";
+/// The most permissions, and the most roles, of a token in the store.
+pub const NAMES_MAX: usize = 32;
+pub const COMMENT_CHARS_MAX: usize = 1_000;
 
 /// Whether a text has the form of a token.
 pub fn is_token(text: &str) -> bool {
     text.strip_prefix(PREFIX)
         .is_some_and(|rest| rest.len() == 64)
+}
+
+/// What files and the store keep of a token.
+pub fn hash(token: &str) -> String {
+    hex(&Sha256::digest(token))
+}
+
+/// Whether the store may take this token. The error says what to correct.
+pub fn check(token: &TokenRecord) -> anyhow::Result<()> {
+    check_content(token)?;
+    ensure!(
+        token.permissions.len().max(token.roles.len()) <= NAMES_MAX,
+        "a token has at most {NAMES_MAX} permissions and {NAMES_MAX} roles"
+    );
+    let comment = token.comment.as_deref().unwrap_or_default();
+    ensure!(
+        comment.chars().count() <= COMMENT_CHARS_MAX && !comment.contains(char::is_control),
+        "a comment is one line of at most {COMMENT_CHARS_MAX} characters"
+    );
+    Ok(())
+}
+
+fn check_content(token: &TokenRecord) -> anyhow::Result<()> {
+    let sha256 = &token.sha256;
+    ensure!(
+        sha256.len() == 64 && sha256.bytes().all(|digit| digit.is_ascii_hexdigit()),
+        "sha256 must be 64 hexadecimal digits"
+    );
+    check_name(&token.user).map_err(anyhow::Error::msg)?;
+    let roles = token.roles.iter().try_for_each(|role| check_role(role));
+    roles.map_err(anyhow::Error::msg)?;
+    let mut permissions = token.permissions.iter();
+    permissions.try_for_each(|name| Permissions::parse(name).map(drop))
 }
 
 /// One line of the file.
@@ -62,7 +97,7 @@ impl Entry {
             created: timestamp(OffsetDateTime::now_utc()),
             expires: None,
             comment: None,
-            sha256: hex(&Sha256::digest(&token)),
+            sha256: hash(&token),
         };
         Ok((token, entry))
     }
@@ -72,8 +107,21 @@ impl Entry {
         self.sha256.get(..ID_LENGTH).unwrap_or_default()
     }
 
-    pub fn is_expired(&self) -> bool {
-        self.token().is_ok_and(|token| token.is_expired())
+    /// The same in the form of the store.
+    pub fn record(&self) -> anyhow::Result<TokenRecord> {
+        let expires = self.expires.as_deref().map(|text| {
+            parse_time(text).context("expires must be a time such as 2030-01-31T12:00:00Z")
+        });
+        let mut token = TokenRecord::default();
+        token.sha256 = self.sha256.to_ascii_lowercase();
+        token.user.clone_from(&self.user);
+        token.permissions.clone_from(&self.permissions);
+        token.roles.clone_from(&self.roles);
+        token.created = self.created.as_deref().and_then(parse_time);
+        token.expires = expires.transpose()?;
+        token.comment.clone_from(&self.comment);
+        token.is_from_file = true;
+        check_content(&token).map(|()| token)
     }
 
     /// `None` for a comment or an empty line.
@@ -93,38 +141,6 @@ impl Entry {
              writes it",
         )
     }
-
-    fn token(&self) -> anyhow::Result<Token> {
-        check_name(&self.user).map_err(anyhow::Error::msg)?;
-        self.roles
-            .iter()
-            .try_for_each(|role| check_role(role))
-            .map_err(anyhow::Error::msg)?;
-        let permissions = self.permissions.iter().map(|name| Permissions::parse(name));
-        let expires = self.expires.as_ref().map(|text| {
-            let parsed = OffsetDateTime::parse(text, &Rfc3339);
-            parsed.map_err(|_| anyhow!("expires must be a time such as 2030-01-31T12:00:00Z"))
-        });
-        Ok(Token {
-            identity: Arc::new(Identity {
-                name: UserName::exact(&self.user),
-                permissions: permissions.collect::<Result<_, _>>()?,
-                roles: self.roles.iter().cloned().collect(),
-                method: format!("token {}", self.id()),
-                ticket: None,
-            }),
-            expires: expires.transpose()?,
-        })
-    }
-
-    fn digest(&self) -> anyhow::Result<[u8; 32]> {
-        let byte = |at: usize| u8::from_str_radix(self.sha256.get(at..at + 2)?, 16).ok();
-        let bytes: Option<Vec<u8>> = (0..self.sha256.len()).step_by(2).map(byte).collect();
-        let digest = bytes.and_then(|bytes| bytes.try_into().ok());
-        // The conversion also takes a sign.
-        let digest = digest.filter(|_| !self.sha256.contains('+'));
-        digest.context("sha256 must be 64 hexadecimal digits")
-    }
 }
 
 /// A time as the file has it, to the second.
@@ -132,31 +148,32 @@ pub fn timestamp(time: OffsetDateTime) -> Option<String> {
     time.replace_nanosecond(0).ok()?.format(&Rfc3339).ok()
 }
 
-struct Token {
-    identity: Arc<Identity>,
-    expires: Option<OffsetDateTime>,
+/// The same for a time of a record.
+pub fn time_text(stamp: Stamp) -> Option<String> {
+    let seconds = i64::try_from(stamp.0 / 1_000).ok()?;
+    timestamp(OffsetDateTime::from_unix_timestamp(seconds).ok()?)
 }
 
-impl Token {
-    fn is_expired(&self) -> bool {
-        self.expires
-            .is_some_and(|at| at <= OffsetDateTime::now_utc())
-    }
+/// Reads such a time. One before 1970 counts as that year's beginning.
+pub fn parse_time(text: &str) -> Option<Stamp> {
+    let seconds = OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp();
+    Some(Stamp(u64::try_from(seconds).unwrap_or(0) * 1_000))
 }
 
 /// The tokens of a file, by hash.
-pub(super) struct Tokens(HashMap<[u8; 32], Token>);
+pub(super) struct Tokens(BTreeMap<String, TokenRecord>);
 
 impl watched::Content for Tokens {}
 
 impl Tokens {
     pub(super) fn parse(text: &str) -> anyhow::Result<Self> {
-        let mut tokens = HashMap::new();
+        let mut tokens = BTreeMap::new();
         let mut add = |line| {
             let Some(entry) = Entry::of_line(line)? else {
                 return Ok(());
             };
-            match tokens.insert(entry.digest()?, entry.token()?) {
+            let token = entry.record()?;
+            match tokens.insert(token.sha256.clone(), token) {
                 Some(_) => Err(anyhow!("an earlier line has the same sha256")),
                 None => Ok(()),
             }
@@ -167,36 +184,25 @@ impl Tokens {
         Ok(Self(tokens))
     }
 
-    #[cfg(feature = "fuzzing")]
-    pub(super) fn by_hash(&self) -> impl Iterator<Item = (&[u8; 32], &Identity)> {
-        self.0.iter().map(|(hash, token)| (hash, &*token.identity))
-    }
-
-    /// Adds the users and roles of the tokens. An expired token makes nobody a member.
-    pub(super) fn add_names(&self, names: &mut KnownNames) {
-        for token in self.0.values() {
-            let identity = &token.identity;
-            names.users.insert(identity.name.as_str().to_owned());
-            names.roles.extend(identity.roles.iter().cloned());
-            if !token.is_expired() {
-                names.add_member(identity.name.as_str(), &identity.roles);
-            }
-        }
-    }
-
-    /// When the next valid token expires.
-    pub(super) fn next_expiry(&self) -> Option<OffsetDateTime> {
-        let valid = self.0.values().filter(|token| !token.is_expired());
-        valid.filter_map(|token| token.expires).min()
+    /// In the order of their hashes.
+    pub(super) fn all(&self) -> impl Iterator<Item = &TokenRecord> {
+        self.0.values()
     }
 
     /// `None` for a token that the file does not have.
-    pub(super) fn verify(&self, token: &str) -> Option<Verdict> {
-        let found = self.0.get(&<[u8; 32]>::from(Sha256::digest(token)))?;
-        Some(match found.is_expired() {
-            true => Err(Rejection::Expired),
-            false => Ok(Arc::clone(&found.identity)),
-        })
+    pub(super) fn verify(&self, sha256: &str) -> Option<Verdict> {
+        self.0.get(sha256).map(verdict)
+    }
+}
+
+/// What a known token gives.
+pub(super) fn verdict(token: &TokenRecord) -> Verdict {
+    if token.revoked.is_some() {
+        Err(Rejection::Invalid("the token was revoked"))
+    } else if token.is_expired(now()) {
+        Err(Rejection::Expired)
+    } else {
+        Ok(Arc::new(Identity::of_token(token)))
     }
 }
 

@@ -10,6 +10,7 @@
 #![allow(missing_docs, reason = "items are public only for the crates above")]
 
 pub mod application_files;
+pub mod belongings;
 pub mod binaries;
 pub mod browser_logins;
 mod catalog;
@@ -51,6 +52,7 @@ pub mod store_admission;
 mod stored_logins;
 pub mod suggestions;
 pub mod tasks;
+pub mod tokens;
 mod turns;
 mod upgraded_servers;
 mod upload;
@@ -109,6 +111,8 @@ pub struct Extras {
     pub allowed_settings: Option<Vec<String>>,
     /// They know the users and roles that a grant may name.
     pub logins: Option<Arc<Logins>>,
+    /// Where this server remembers the revocations of stored tokens.
+    pub revocations_file: Option<std::path::PathBuf>,
     /// Whether it issues passes for Spark's UI.
     pub relays_spark_ui: bool,
     pub upload_policy: UploadPolicy,
@@ -196,6 +200,7 @@ impl Service {
         upgraded_servers::start(&service);
         stored_logins::start(&service);
         late_logouts::start(&service);
+        tokens::start(&service);
         if service.extras.probes_problems {
             problems::start(&service);
         }

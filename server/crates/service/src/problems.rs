@@ -2,7 +2,7 @@
 
 use super::contexts::pool_failures::PoolFailures;
 use super::contexts::silence;
-use super::{Error, Service, drains};
+use super::{Error, Service, drains, tokens};
 use doyen_core::time::Stamp;
 use doyen_core::view::ClusterView;
 use doyen_support::health::{self, Cause, Problem};
@@ -64,16 +64,18 @@ pub(super) fn start(service: &Arc<Service>) {
             let Some(service) = weak.upgrade() else {
                 return;
             };
-            let (silent, drained, no_server, pools) = tokio::join!(
+            let (silent, drained, no_server, pools, files) = tokio::join!(
                 silence::evidence(&service),
                 drains::evidence(&service),
                 drains::evidence_of_no_server(&service),
                 pool_failures.evidence(&service),
+                tokens::evidence_of_different_files(&service),
             );
             publish(Cause::DriverSilent, silent);
             publish(Cause::HostDrained, drained);
             publish(Cause::NoUsableServer, no_server);
             publish(Cause::PoolFailing, pools);
+            publish(Cause::TokenFilesDiffer, files);
         }
     };
     service.extras.tasks.spawn("the probe for problems", task);

@@ -87,14 +87,26 @@ impl Service {
             if view.takes_calls {
                 return self.has_joined.store(true, Ordering::Relaxed);
             }
-            let is_stuck = age >= self.settings.short_timeout && self.metadata.trouble().is_some();
             // A server that has read a roster hides the id only of a damaged cluster (F10).
             let is_damaged = view.cluster.is_none() && view.generation.0 > 0;
-            if is_stuck || is_damaged || (!writes && view.cluster.is_some()) {
+            if self.is_stuck(age) || is_damaged || (!writes && view.cluster.is_some()) {
                 return;
             }
             tokio::time::sleep(JOIN_POLL_INTERVAL).await;
         }
+    }
+
+    /// Whether [`Self::wait_until_joined`] may still hold a read.
+    pub(super) fn is_starting(&self) -> bool {
+        let age = self.started.elapsed();
+        age < self.settings.gateway_hold
+            && self.gateway.view().cluster.is_none()
+            && !self.is_stuck(age)
+    }
+
+    /// A store reports an error until its first connection, so that counts only after a while.
+    fn is_stuck(&self, age: Duration) -> bool {
+        age >= self.settings.short_timeout && self.metadata.trouble().is_some()
     }
 
     /// Where this cluster's records lie.

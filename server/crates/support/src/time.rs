@@ -1,12 +1,17 @@
 //! Times as responses print them.
 
-use doyen_core::time::Stamp;
+use doyen_core::time::{Stamp, Time};
 use time::OffsetDateTime;
 
 /// The time of this host's clock.
 pub fn now() -> Stamp {
     let elapsed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     Stamp(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// A clock that never steps back, and counts a suspend of the host.
+pub fn since_boot() -> Time {
+    Time::from_nanos(doyen_runtime::clock::boot_time_nanos())
 }
 
 /// ISO-8601, UTC, always three digits of fraction, `Z`.

@@ -181,6 +181,9 @@ pub(crate) enum ClientVerb {
     /// Show quotas and how much of them is in use
     #[command(after_help = super::quotas::EXAMPLES)]
     Quotas(Remote<super::quotas::QuotasArgs>),
+    /// Revoke the tokens of a user who leaves, and list what they own
+    #[command(after_help = super::tokens::EXAMPLES)]
+    Offboard(Remote<super::tokens::OffboardArgs>),
     /// Move contexts off a server, for the maintenance of its host
     #[command(after_help = super::drain::EXAMPLES)]
     Drain(Remote<super::drain::DrainArgs>),

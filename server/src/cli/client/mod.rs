@@ -24,6 +24,7 @@ mod settings;
 mod sql;
 mod sql_wait;
 mod submit;
+pub(super) mod tokens;
 
 pub(super) use args::ClientVerb;
 
@@ -34,7 +35,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// Long enough for the take-over after a network partition, with the default times.
-const RETRY_FOR: Duration = Duration::from_secs(60);
+pub(super) const RETRY_FOR: Duration = Duration::from_secs(60);
 
 /// `grammar` describes the whole command line.
 pub(super) fn run(verb: &ClientVerb, grammar: fn() -> clap::Command) -> ExitCode {
@@ -80,6 +81,7 @@ pub(super) fn run(verb: &ClientVerb, grammar: fn() -> clap::Command) -> ExitCode
         ClientVerb::Data(remote) => command(remote, data::run),
         ClientVerb::Drain(remote) => command(remote, drain::run),
         ClientVerb::Quotas(remote) => command(remote, quotas::list),
+        ClientVerb::Offboard(remote) => command(remote, tokens::offboard),
     }
 }
 

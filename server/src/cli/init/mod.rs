@@ -208,7 +208,8 @@ fn write_token(draft: &mut Draft) -> anyhow::Result<()> {
     let (token, mut entry) = Entry::generate("admin", &["*".to_owned()])?;
     entry.expires = tokens::timestamp(OffsetDateTime::now_utc() + TOKEN_LIFETIME);
     draft.write("admin.token", &format!("{token}\n"))?;
-    tokens::add(&draft.write("common/tokens", "")?, &entry)
+    draft.write("common/tokens", "")?;
+    tokens::add(&draft.write("common/first-token", "")?, &entry)
 }
 
 /// Issues it with the authority in `root`, and checks it as the host's peers will.

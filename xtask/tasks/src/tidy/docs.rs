@@ -22,6 +22,7 @@ const DOYEN_VERBS: &[&str] = &[
     "sql",
     "wait",
     "quotas",
+    "offboard",
     "jobs",
     "logs",
     "kill",

@@ -11,7 +11,7 @@ pub(crate) fn security_schemes() -> Value {
     json!({
         "bearer": {
             "type": "http", "scheme": "bearer",
-            "description": "A token of the server's token file, or an OIDC access token.",
+            "description": "A token from `doyen token create`, or an OIDC access token.",
         },
         "basic": {
             "type": "http", "scheme": "basic",

@@ -58,12 +58,13 @@ impl Demand {
             GetJobLog | GetContextLog | GetData => Self::Download,
             KillJob | DeleteContext | ResetContexts | DeleteBatch | DeleteSession | StopSession
             | InterruptSession | CancelStatement | UnshareBinary | UnshareContext
-            | UnshareData | DrainServer | UndoDrain => Self::Stop,
+            | UnshareData | DrainServer | UndoDrain | RevokeToken | RevokeUserTokens => Self::Stop,
             GetBatch | GetBatchState | GetSession | GetSessionState | GetStatement => Self::Poll,
             GetBatchLog | GetSessionLog => Self::LogPoll,
             ListBinaries | ListContexts | ListSpares | ListData | ListQuotas
             | ListBatches | ListSessions | ListStatements
-            | GetContextConfig | ListApplicationFiles | GetDrain => Self::List,
+            | GetContextConfig | ListApplicationFiles | GetDrain | ListTokens
+            | ListUserObjects => Self::List,
             DeleteApplicationFile
             | GetBinary | UploadBinary | DeleteBinary | ListBinaryVersions | GetContext
             | CreateContext | ListNamedObjects | DropNamedObject | SubmitJob | GetJob | RerunJob
@@ -71,7 +72,7 @@ impl Demand {
             | ResetData | UploadData | DeleteData | ListBinaryGrants | ShareBinary
             | ListContextGrants | ShareContext | ListDataGrants | ShareData | CreateBatch
             | CreateSession | PostStatement | CompleteCode | HandOverBinary | HandOverContext
-            | HandOverData => Self::Plain,
+            | HandOverData | AddToken => Self::Plain,
         }
     }
 

@@ -16,6 +16,7 @@ mod quotas;
 pub mod responses;
 mod spares;
 pub(super) mod suggestions;
+mod tokens;
 
 use super::App;
 use super::http::operation::Operation;
@@ -93,6 +94,11 @@ pub(super) async fn perform(
             grants::hand_over(app, request).await
         }
         Operation::ListQuotas => read!(quotas::list),
+        Operation::ListTokens => tokens::list(app, request).await,
+        Operation::AddToken => tokens::add(app, request).await,
+        Operation::RevokeToken => tokens::revoke(app, request).await,
+        Operation::RevokeUserTokens => tokens::revoke_of_user(app, request).await,
+        Operation::ListUserObjects => tokens::objects(app, request).await,
         Operation::Events => events::follow(app, request).await,
         Operation::Health | Operation::Live => Ok(reply::success(StatusCode::OK, None)),
         Operation::Ready => Ok(cluster::ready(app)),

@@ -12,6 +12,7 @@ pub use super::jobs::KillOutcome;
 pub use super::jobs::report::{CallbackState, CallbackStatus, JobKind, JobReport, JobStatus};
 pub use super::jobs::submit::JobOutcome;
 pub use super::quotas::{Quota, QuotaUse};
+pub use super::tokens::{Token, UserObject};
 pub use crate::http::open::Open;
 pub use crate::http::reply::{ErrorReason, ErrorResponse, Exception, Success};
 

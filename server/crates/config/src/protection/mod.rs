@@ -37,6 +37,7 @@ const GUARDS: &[Guard] = &[
     guard("doyen.access.oidc.issuer", 2),
     guard("doyen.access.protect-metrics", 1),
     guard("doyen.access.spnego-keytab", 1),
+    guard("doyen.access.stored-tokens", 1),
     guard("doyen.access.uploads", 1),
     guard("doyen.callbacks.allowed-hosts", 2),
     guard("doyen.callbacks.secret-file", 2),

@@ -96,6 +96,10 @@ causes! {
         "The bucket does not check conditional writes",
         "Upgrade the S3 service and restart the servers, or use another binary store. The cleanup \
          can delete an object that is being uploaded again.";
+    TokenFilesDiffer: "token-files-differ", Warning,
+        "The servers' token files differ",
+        "Copy the current file to every host, and set `doyen.access.stored-tokens` alike. A revoked \
+         token may still work at a server with an old file.";
     SlowLookup: "slow-lookup", Warning,
         "Name look-ups are slow or fail",
         "Check the name, and each name server in this host's /etc/resolv.conf.";

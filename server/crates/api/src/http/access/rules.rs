@@ -5,6 +5,10 @@ use crate::http::operation::Operation;
 use doyen_auth::Permission;
 
 /// The permission of an operation; `None` if it needs no login.
+#[expect(
+    clippy::too_many_lines,
+    reason = "a table with one arm for each operation"
+)]
 pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
     Some(match operation {
         Operation::ListBinaries | Operation::GetBinary => Permission::BinariesRead,
@@ -47,6 +51,11 @@ pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
             Permission::DataUpload
         }
         Operation::ListQuotas => Permission::JobsRead,
+        Operation::ListTokens
+        | Operation::AddToken
+        | Operation::RevokeToken
+        | Operation::RevokeUserTokens
+        | Operation::ListUserObjects => Permission::Tokens,
         Operation::Events => Permission::EventsRead,
         Operation::Metrics | Operation::Metricz => Permission::MetricsRead,
         Operation::GetCluster => Permission::ClusterRead,

@@ -13,7 +13,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{HeaderMap, Request};
 use doyen_auth::Logins;
-use doyen_auth::settings::{KeyTimes, LoginSettings, OidcSettings};
+use doyen_auth::settings::{KeyTimes, LoginSettings, OidcSettings, StoredTokenSettings};
 use doyen_auth::tokens::{self, Entry};
 use doyen_config::features::livy::LivySettings;
 use doyen_runtime::store::memory::MemoryBinaries;
@@ -44,6 +44,8 @@ pub(super) struct Script {
     connection: (TcpStream, TcpListener),
     /// Once there is one, the servers have logins.
     token: Option<String>,
+    /// Whether the servers keep tokens in the store.
+    stores_tokens: bool,
     /// While there is one, requests are a browser's.
     provider: Option<OidcSettings>,
     /// Each as `name=value`, by name.
@@ -66,6 +68,7 @@ impl Script {
                 listener,
             ),
             token: None,
+            stores_tokens: false,
             provider: None,
             cookies: BTreeMap::new(),
             variables: BTreeMap::new(),
@@ -134,6 +137,7 @@ impl Script {
                 tokens::add(&self.folder.path().join("tokens"), &entry).unwrap();
                 self.token = Some(token);
             }
+            ["stored-tokens", switch] => self.stores_tokens = switch == "on",
             ["wait", time] => self.pass(seconds(time)).await,
             ["idle", time] => {
                 lock(&self.site).measure(Cause::Periodic);
@@ -256,6 +260,10 @@ impl Script {
         let logins = self.token.as_ref().map(|_| {
             let settings = LoginSettings {
                 token_file: Some(self.folder.path().join("tokens")),
+                stored_tokens: self.stores_tokens.then_some(StoredTokenSettings {
+                    first_file: None,
+                    max_age: HOUR,
+                }),
                 oidc: self.provider.clone(),
                 signing_keys: KeyTimes {
                     refresh_interval: HOUR,

@@ -14,6 +14,27 @@ pub(in crate::features) const KEYS: &[KeyDoc] = &[
         "File with the hashes of tokens, written by `doyen token`. Turns authentication on.",
     ),
     key(
+        "doyen.access.stored-tokens",
+        Switch,
+        "off",
+        "Accept the tokens in the metadata store, which `doyen token` changes through any server. \
+         Turns authentication on.",
+    ),
+    key(
+        "doyen.access.first-token-file",
+        Path,
+        "",
+        "A token file whose tokens a server puts into a store that never had any. After that, its \
+         content has no effect.",
+    ),
+    key(
+        "doyen.access.stored-tokens-max-age",
+        Duration,
+        "5m",
+        "How long stored tokens keep working at a server that cannot read the store. A token that \
+         is revoked meanwhile works there too.",
+    ),
+    key(
         "access-control.provider",
         Class,
         "spark.jobserver.auth.AllowAllAccessControl",

@@ -12,9 +12,11 @@ use crate::checks::{self, Context};
 use crate::report::{Problem, Source};
 use anyhow::Context as _;
 use doyen_auth::settings::{
-    ClaimSource, Grants, KeyTimes, KeycloakSettings, LoginSettings, OidcSettings, RoleNames, Secret,
+    ClaimSource, Grants, KeyTimes, KeycloakSettings, LoginSettings, OidcSettings, RoleNames,
+    Secret, StoredTokenSettings,
 };
-use doyen_auth::{Logins, Permissions, is_confidential};
+use doyen_auth::{FIRST_TOKEN_FILE, Logins, Permissions, is_confidential};
+use doyen_core::jobs::tokens::FRESH_FOR;
 use doyen_core::records::ownership::UploadPolicy;
 use ipnet::IpNet;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -124,6 +126,7 @@ fn logins(context: &mut Context<'_>) -> LoginSettings {
     }
     LoginSettings {
         token_file: token_file(context),
+        stored_tokens: stored_tokens(context),
         shiro_file: (provider == SHIRO).then(|| shiro_file(context)),
         keycloak: (provider == KEYCLOAK).then(|| keycloak(context)),
         oidc: oidc(context),
@@ -136,6 +139,29 @@ fn logins(context: &mut Context<'_>) -> LoginSettings {
         signing_keys: key_times(context),
         grants: grants(context),
     }
+}
+
+fn stored_tokens(context: &mut Context<'_>) -> Option<StoredTokenSettings> {
+    let (switch, age) = (
+        "doyen.access.stored-tokens",
+        "doyen.access.stored-tokens-max-age",
+    );
+    if !context.values.switch(switch) {
+        for key in [FIRST_TOKEN_FILE, age] {
+            if is_set(context, key) {
+                context.refuse(key, format!("has no effect unless {switch} is on"));
+            }
+        }
+        return None;
+    }
+    let max_age = context.values.time(age);
+    if max_age < FRESH_FOR {
+        context.refuse(age, format!("expected at least {FRESH_FOR:?}"));
+    }
+    Some(StoredTokenSettings {
+        first_file: checks::path(context, FIRST_TOKEN_FILE),
+        max_age,
+    })
 }
 
 fn key_times(context: &mut Context<'_>) -> KeyTimes {

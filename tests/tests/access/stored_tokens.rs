@@ -1,0 +1,441 @@
+//! Tokens in the store, and `doyen offboard`.
+
+use super::support::{Server, TokenFile, status, wait_for_status};
+use doyen_tests::api::Api;
+use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::fixtures::{SOON, executable};
+use doyen_tests::http::{Call, Client};
+use doyen_tests::program::find_doyen;
+use doyen_tests::running::Fault;
+use doyen_tests::services::postgres::Postgres;
+use doyen_tests::wait;
+use serde_json::{Value, json};
+use std::fs;
+use std::process::{Command, Output};
+use std::time::{Duration, Instant};
+
+const STORED: &str = "doyen.access.stored-tokens = on\n";
+const MEMORY: &str = "revoked-tokens.json";
+
+/// Servers whose store gets `admin` as its first token.
+struct Site {
+    cluster: Cluster,
+    admin: String,
+    _first: TokenFile,
+}
+
+impl Site {
+    fn options(servers: usize, settings: &str) -> Options {
+        let mut options = Options::new(find_doyen(), servers);
+        options.extra = format!("doyen.engine = process\n{settings}\n");
+        options
+    }
+
+    async fn start(mut options: Options) -> Self {
+        let first = TokenFile::new();
+        let admin = first.add("admin", &["*"]);
+        options.extra += &format!(
+            "{STORED}doyen.access.first-token-file = {:?}\n",
+            first.path()
+        );
+        options.authorization = Some(format!("Bearer {admin}"));
+        Self {
+            cluster: Cluster::start(options).await.unwrap(),
+            admin,
+            _first: first,
+        }
+    }
+
+    fn api(&self, server: usize, token: &str) -> Api {
+        api(&self.cluster, server, token)
+    }
+
+    /// The output of a command of the administrator's.
+    #[track_caller]
+    fn ok(&self, server: usize, command: &str) -> String {
+        ok(&run(&self.cluster, server, &self.admin, command))
+    }
+}
+
+fn api(cluster: &Cluster, server: usize, token: &str) -> Api {
+    let client = Client::new(cluster.server(server).http_address());
+    Api::new(client.authorized(&format!("Bearer {token}")))
+}
+
+fn run(cluster: &Cluster, server: usize, token: &str, command: &str) -> Output {
+    let url = format!("http://{}", cluster.server(server).http_address());
+    let mut doyen = Command::new(find_doyen());
+    doyen.args(command.split(' ')).current_dir(cluster.path());
+    doyen.env("DOYEN_URL", url).env("DOYEN_TOKEN", token);
+    doyen.output().unwrap()
+}
+
+#[track_caller]
+fn ok(output: &Output) -> String {
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+}
+
+#[track_caller]
+fn assert_fails(output: &Output, expected: &str) {
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && said.contains(expected),
+        "{said}"
+    );
+}
+
+/// The values of these fields in each element.
+fn rows(list: &Value, fields: &[&str]) -> Vec<String> {
+    let row = |item: &Value| {
+        let cells = fields.iter().map(|field| item[field].as_str().unwrap());
+        cells.collect::<Vec<_>>().join(" ")
+    };
+    list.as_array().unwrap().iter().map(row).collect()
+}
+
+fn parsed(text: &str) -> Value {
+    serde_json::from_str(text).unwrap()
+}
+
+/// The status of the first response of a server that is starting.
+async fn first_status(api: &Api) -> u16 {
+    let response = wait::until("a response", SOON, async || api.get("/jobs").await);
+    response.await.unwrap().status
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_token_that_is_revoked_while_a_server_is_off_never_works_there() {
+    let mut site = Site::start(Site::options(2, "")).await;
+    let ann = site.ok(0, "token create ann -p jobs,contexts");
+    assert_eq!(status(&site.api(1, &ann)).await, 200, "it works at once");
+
+    site.cluster.stop(1).await.unwrap();
+    assert!(
+        site.ok(0, &format!("token revoke {ann}"))
+            .ends_with("of ann.")
+    );
+    assert_eq!(status(&site.api(0, &ann)).await, 401);
+    let root = site.ok(0, "token create root -p *");
+    site.ok(0, "token revoke --user admin");
+    // The servers share a data directory, and this one is to learn from the store.
+    let memory = site.cluster.data_dir().join(MEMORY);
+    let saved = wait::until("both are saved", SOON, async || {
+        let text = fs::read_to_string(&memory).unwrap_or_default();
+        text.contains("admin").then_some(()).ok_or(text)
+    });
+    saved.await.unwrap();
+    fs::remove_file(memory).unwrap();
+    site.cluster.start_server(1).unwrap();
+    assert_eq!(first_status(&site.api(1, &ann)).await, 401);
+    assert_eq!(status(&site.api(1, &site.admin)).await, 401);
+    for path in ["/jobs", "/sessions", "/console/jobs"] {
+        for (token, expected) in [(&ann, 401), (&root, 200)] {
+            let reply = site.api(1, token).get(path).await.unwrap();
+            assert_eq!(reply.status, expected, "{path}");
+        }
+    }
+
+    let server = Server {
+        cluster: site.cluster,
+    };
+    server.assert_nowhere(&[&ann[6..], &root[6..]]);
+    let audit = server.audit();
+    let line = |method: &str| audit.iter().find(|line| line["method"] == method).unwrap();
+    assert_eq!(line("PUT")["grantee"], "user ann");
+    assert_eq!(line("PUT")["permissions"], json!(["jobs", "contexts"]));
+    assert_eq!(line("DELETE")["tokens"].as_array().unwrap().len(), 1);
+}
+
+#[needs(Heavy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_administrators_at_two_servers_lose_no_change() {
+    let site = Site::start(Site::options(2, "")).await;
+    let work = |server: usize| {
+        let kept = (0..10).map(|round| {
+            let leaver = format!("leaver-{server}-{round}");
+            let revoked = site.ok(server, &format!("token create {leaver} -p jobs"));
+            let kept = site.ok(server, "token create stays -p jobs");
+            site.ok(server, &format!("token revoke --user {leaver}"));
+            (kept, revoked)
+        });
+        kept.collect::<Vec<_>>()
+    };
+    let tokens = std::thread::scope(|scope| {
+        let threads = [0, 1].map(|server| scope.spawn(move || work(server)));
+        threads.map(|thread| thread.join().unwrap()).concat()
+    });
+    for server in [0, 1] {
+        let listed = parsed(&site.ok(server, "token list --json"));
+        assert_eq!(listed.as_array().unwrap().len(), 21, "{listed}");
+        for (kept, revoked) in &tokens {
+            assert_eq!(status(&site.api(server, kept)).await, 200);
+            assert_eq!(status(&site.api(server, revoked)).await, 401);
+        }
+    }
+}
+
+#[needs(Heavy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revocation_ends_a_stream_and_reaches_a_server_that_was_paused() {
+    let mut site = Site::start(Site::options(2, "doyen.times.downing-delay = 30s")).await;
+    let holder = site.cluster.holder().await.unwrap();
+    let (other, ann) = (
+        1 - holder,
+        site.ok(holder, "token create ann -p jobs,events"),
+    );
+    let request = reqwest::Client::new().get(site.api(other, &ann).client().url("/events"));
+    let mut stream = request
+        .bearer_auth(&ann)
+        .timeout(SOON)
+        .send()
+        .await
+        .unwrap();
+    assert_eq!(stream.status(), 200);
+
+    site.cluster.fault(other, Fault::Stop).unwrap();
+    site.ok(holder, "token revoke --user ann");
+    // The promise: a revocation holds everywhere after this time.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    site.cluster.fault(other, Fault::Continue).unwrap();
+    assert_eq!(status(&site.api(other, &ann)).await, 401);
+    let error = loop {
+        match stream.chunk().await {
+            Ok(chunk) => assert!(chunk.is_some(), "the stream must not look complete"),
+            Err(error) => break error,
+        }
+    };
+    assert!(!error.is_timeout());
+}
+
+#[needs(Heavy, Postgres)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stored_tokens_outlast_an_outage_of_the_store_only_for_their_time() {
+    let mut postgres = Postgres::start().await.unwrap();
+    let file = TokenFile::new();
+    let settings = file.settings() + "doyen.access.stored-tokens-max-age = 10s";
+    let mut options = Site::options(1, &settings);
+    options.use_postgres(&postgres.url(postgres.port));
+    let mut site = Site::start(options).await;
+    let in_file = format!(
+        "token create monitor -p cluster --file {}",
+        file.path().display()
+    );
+    let monitor = site.api(0, &site.ok(0, &in_file));
+    let revoked = site.api(0, &site.ok(0, "token create ann -p cluster"));
+    site.ok(0, "token revoke --user ann");
+    let admin = site.api(0, &site.admin);
+    let status = async |api: &Api| api.get("/cluster").await.unwrap().status;
+
+    postgres.kill();
+    let began = Instant::now();
+    let mut last_admitted = Duration::ZERO;
+    loop {
+        let asked = began.elapsed();
+        match status(&admin).await {
+            200 => last_admitted = asked,
+            other => break assert_eq!(other, 503),
+        }
+        assert!(asked < Duration::from_secs(10), "it must fail closed");
+        assert_ne!(status(&revoked).await, 200);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert!(last_admitted > Duration::from_secs(5), "{last_admitted:?}");
+    assert_eq!(status(&monitor).await, 200);
+
+    site.cluster.kill(0).await.unwrap();
+    site.cluster.start_server(0).unwrap();
+    assert_eq!(first_status(&monitor).await, 503, "it has checked nothing");
+    postgres.restart().await.unwrap();
+    wait_for_status(&admin, 200).await;
+    assert_eq!((status(&monitor).await, status(&revoked).await), (200, 401));
+}
+
+#[needs(Heavy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_and_a_repair_keep_tokens_and_a_server_repeats_a_lost_revocation() {
+    let site = Site::start(Site::options(1, "")).await;
+    let [stays, before, after] = ["stays", "before", "after"]
+        .map(|user| site.ok(0, &format!("token create {user} -p jobs")));
+    site.ok(0, "token revoke --user before");
+    let backup = site.cluster.path().join("site.backup");
+    let config = |cluster: &Cluster| format!("--config {}", cluster.server(0).config.display());
+    site.ok(
+        0,
+        &format!("backup {} {}", config(&site.cluster), backup.display()),
+    );
+    site.ok(0, "token revoke --user after");
+
+    let mut options = Site::options(1, STORED);
+    options.authorization = Some(format!("Bearer {}", site.admin));
+    let mut copy = Cluster::prepare(options).unwrap();
+    let statuses = async |copy: &mut Cluster| {
+        copy.start_server(0).unwrap();
+        copy.wait_up(&[0]).await.unwrap();
+        let mut statuses = Vec::new();
+        for token in [&stays, &before, &after] {
+            statuses.push(status(&api(copy, 0, token)).await);
+        }
+        copy.stop(0).await.unwrap();
+        statuses
+    };
+    site.ok(
+        0,
+        &format!("restore {} {}", config(&copy), backup.display()),
+    );
+    assert_eq!(statuses(&mut copy).await, [200, 401, 200]);
+
+    // As if the original's store had gone back to the backup.
+    let memory = copy.data_dir().join(MEMORY);
+    fs::copy(site.cluster.data_dir().join(MEMORY), &memory).unwrap();
+    assert_eq!(statuses(&mut copy).await, [200, 401, 401]);
+    assert!(copy.logs(1_000).contains("the store has lost revocations"));
+
+    fs::remove_file(memory).unwrap();
+    site.ok(0, &format!("repair {} --force", config(&copy)));
+    assert_eq!(statuses(&mut copy).await, [200, 401, 401]);
+}
+
+#[needs(Heavy)]
+#[tokio::test]
+async fn a_token_file_is_moved_in_and_an_old_copy_brings_nothing_back() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("tokens");
+    let file = path.to_str().unwrap();
+    let [admin, ann, bob, _] = ["admin", "ann", "bob", "monitor"].map(|user| {
+        let arguments = [
+            "token", "create", user, "-p", "*", "--roles", "a b", "--file", file,
+        ];
+        ok(&super::support::doyen(&arguments))
+    });
+    let old_copy = fs::read(file).unwrap();
+    let server = Server::start(&format!("{STORED}doyen.token-file = {file:?}")).await;
+    let doyen = |command: &str| run(&server.cluster, 0, &admin, command);
+
+    ok(&doyen("token revoke --user ann"));
+    assert_eq!(status(&server.bearer(&ann)).await, 401);
+    let misspelt = doyen(&format!("token import {file} --except Monitor"));
+    assert_fails(&misspelt, "has no token of Monitor");
+    let said = ok(&doyen(&format!("token import {file} --except monitor")));
+    assert!(said.contains("of ann was revoked, and stays so"), "{said}");
+    assert_eq!(fs::read_to_string(file).unwrap().lines().count(), 1);
+    let listed = parsed(&ok(&doyen("token list --json")));
+    assert_eq!(
+        rows(&listed, &["user", "source"]),
+        ["admin store", "bob store", "monitor file"]
+    );
+    assert_eq!(listed[1]["roles"], json!(["a b"]));
+    assert_eq!(status(&server.basic("", &bob)).await, 200);
+
+    let id = listed[1]["id"].as_str().unwrap();
+    ok(&doyen(&format!("token revoke {id}")));
+    fs::write(file, old_copy).unwrap();
+    ok(&doyen(&format!("token import {file} --except bob")));
+    for token in [ann, bob] {
+        assert_eq!(status(&server.bearer(&token)).await, 401);
+    }
+}
+
+#[tokio::test]
+async fn nobody_gives_a_token_more_than_they_have() {
+    let site = Site::start(Site::options(1, "")).await;
+    let ann = site.ok(0, "token create ann -p tokens,jobs:read --roles analysts");
+    let doyen = |command: &str| run(&site.cluster, 0, &ann, command);
+    let admins = parsed(&site.ok(0, "token list --json"))[0]["id"].clone();
+    let revoke_admins = format!("token revoke {}", admins.as_str().unwrap());
+    for (command, expected) in [
+        ("token create ann -p jobs", "you cannot give a token `jobs`"),
+        ("token create bob -p jobs:read", "all-users"),
+        ("token create ann -p jobs:read --roles owners", "all-users"),
+        ("token revoke --user admin", "all-users"),
+        (revoke_admins.as_str(), "no such token"),
+        ("offboard admin --dry-run", "all-users"),
+    ] {
+        assert_fails(&doyen(command), expected);
+    }
+    let objects = site.api(0, &ann).get("/users/admin/objects").await;
+    assert_eq!(objects.unwrap().status, 403);
+    ok(&doyen("token create ann -p jobs:read --roles analysts"));
+    let listed = parsed(&ok(&doyen("token list --json")));
+    assert_eq!(rows(&listed, &["user"]), ["ann", "ann"]);
+}
+
+#[tokio::test]
+async fn offboard_revokes_her_tokens_and_lists_what_is_hers() {
+    let site = Site::start(Site::options(1, "")).await;
+    let token = site.ok(0, "token create ann -p binaries,contexts,jobs,data");
+    let (ann, admin) = (site.api(0, &token), site.api(0, &site.admin));
+    let long = executable("long_job").unwrap();
+    ann.upload_executable("long", long).await.unwrap();
+    for (api, name) in [(&ann, "etl"), (&ann, "given"), (&admin, "team")] {
+        api.create_process_context(name).await.unwrap();
+    }
+    let config = json!({"seconds": 3_600});
+    let job = ann.start_job("etl", "long", "long", &config).await.unwrap();
+    let file = ann
+        .call(Call::post("/data/notes", "x"))
+        .await
+        .unwrap()
+        .json();
+    site.ok(0, "share context team use --with-user ann");
+    site.ok(0, "hand-over context given --to-user admin");
+
+    let shown = site.ok(0, "offboard ann --dry-run");
+    assert!(shown.contains("valid") && shown.contains(&job), "{shown}");
+    assert_eq!(status(&ann).await, 200);
+    let report = parsed(&site.ok(0, "offboard ann --json"));
+    assert!(report["tokens"][0]["revoked"].is_string(), "{report}");
+    assert_eq!(status(&ann).await, 401);
+    let mut objects = rows(&report["objects"], &["kind", "name", "right"]);
+    objects.sort();
+    let expected = [
+        "binary long own",
+        "context etl own",
+        "context given created",
+        "context team use",
+        &format!("data {} own", file["result"]["filename"].as_str().unwrap()),
+        &format!("job {job} own"),
+    ];
+    assert_eq!(objects, expected);
+    assert!(site.ok(0, "offboard Ann").contains("owns nothing"));
+}
+
+#[needs(Heavy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn servers_report_a_token_file_that_missed_a_revocation() {
+    let files = [TokenFile::new(), TokenFile::new()];
+    let admin = files.each_ref().map(|file| file.add("admin", &["*"]));
+    files[1].add("ann", &["jobs"]);
+    let mut options = Site::options(2, "");
+    options.authorization = Some(format!("Bearer {}", admin[0]));
+    let mut cluster = Cluster::prepare(options).unwrap();
+    for (server, file) in files.iter().enumerate() {
+        let config = cluster.server(server).config.clone();
+        let text = fs::read_to_string(&config).unwrap() + "\n" + &file.settings();
+        fs::write(config, text).unwrap();
+        cluster.start_server(server).unwrap();
+    }
+    cluster.wait_up(&[0, 1]).await.unwrap();
+    let until_reported = async |is_expected: bool| {
+        for server in [0, 1] {
+            let reported = wait::until("the report", SOON, async || {
+                let text = cluster.api(server).get("/readyz").await.unwrap().text();
+                let is_reported = text.contains("token-files-differ");
+                (is_reported == is_expected).then_some(()).ok_or(text)
+            });
+            reported.await.unwrap();
+        }
+    };
+    until_reported(true).await;
+    let doctor = format!("doctor --config {}", cluster.server(0).config.display());
+    let said = run(&cluster, 0, &admin[0], &doctor).stdout;
+    assert!(String::from_utf8_lossy(&said).contains("token files differ"));
+    // Without stored tokens, no server can revoke hers.
+    assert_fails(
+        &run(&cluster, 1, &admin[0], "offboard ann"),
+        "were not revoked",
+    );
+
+    fs::copy(files[0].path(), files[1].path()).unwrap();
+    until_reported(false).await;
+}
