@@ -1,7 +1,7 @@
 //! `/tokens`, and `/users/{user}/objects`.
 
 use crate::App;
-use crate::description::{Description, array, boolean, schema};
+use crate::description::{Description, array, boolean, common, schema};
 use crate::http::reply::{self, Failure, Outcome};
 use crate::http::request::ApiRequest;
 use axum::http::StatusCode;
@@ -173,7 +173,8 @@ fn name() -> Value {
 
 fn of_user(summary: &str) -> Description {
     Description::new(TAG, summary)
-        .path("user", &name(), "The user's exact name.")
+        .path("user", &common::name(), "The user's exact name.")
+        .error(404, "No name is that long.")
         .error(403, OTHER_USER)
 }
 
