@@ -119,7 +119,7 @@ pub fn masked(path: &str, value: &Value) -> Value {
             let item = |(index, item): (usize, &Value)| {
                 // As in `password = x`.
                 let mut before = items[..index].iter().rev().take(2).map(Value::as_str);
-                let before = before.find(|it| !matches!(it, Some("=" | ":"))).flatten();
+                let before = before.find(|it| !it.is_some_and(is_separator)).flatten();
                 let is_hidden = before.is_some_and(announces_secret)
                     || item.as_str().is_some_and(is_secret_argument);
                 match is_hidden {
@@ -225,6 +225,11 @@ pub fn holds_secret(text: &str) -> bool {
         .strip_prefix("jdbc:oracle:")
         .and_then(|rest| rest.split_once('@'));
     has_login || oracle.is_some_and(|(login, _)| login.contains('/')) || is_secret(assigned)
+}
+
+fn is_separator(argument: &str) -> bool {
+    let signs = argument.trim();
+    !signs.is_empty() && signs.chars().all(|sign| "=:>".contains(sign))
 }
 
 #[cfg(test)]
@@ -342,6 +347,7 @@ mod tests {
             (r#"--config {"password": "x"} y"#, "--config * * y"),
             ("-H Authorization:Bearer x y", "-H * * y"),
             ("password = x y", "* * * y"),
+            ("password => x y", "* * * y"),
             (r#"{"password" : "x"} y"#, "* * * y"),
             ("--use-token --password x y", "--use-token * * y"),
             ("--password=x y", "* y"),
