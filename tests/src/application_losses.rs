@@ -42,16 +42,17 @@ os.chmod(SparkFiles.get('packed/tool.py'), 0o751)
 ";
 const APPENDS: &str = "with open('out.csv', 'a') as file: file.write('row')";
 /// Its `gzip` ends by itself, and so do the helpers of Spark and of `multiprocessing`.
-const DETACHES: &str = "import multiprocessing.resource_tracker, os, subprocess
+const DETACHES: &str = "import multiprocessing.resource_tracker, subprocess, sys
 from pyspark import SparkContext
 SparkContext().range(2).map(str).count()
 multiprocessing.resource_tracker.ensure_running()
-late = subprocess.Popen('cat; sleep 0.3; echo flushed', shell=True, stdin=subprocess.PIPE)
-subprocess.Popen(['sleep', '600'], start_new_session=True)
+late = subprocess.Popen('cat; sleep 0.3; echo flushed; echo > late.txt', shell=True, stdin=subprocess.PIPE)
+subprocess.Popen(['sleep', '600'], start_new_session=True, env={} if sys.argv[1:] else None)
 ";
-const KILLS_ITS_JVM: &str = "import os
+/// With an argument it kills its JVM, and else itself.
+const KILLS: &str = "import os, sys
 with open('half.csv', 'w') as file: file.write('row')
-os.kill(os.getppid(), 9)
+os.kill(os.getppid() if sys.argv[1:] else os.getpid(), 9)
 ";
 const WRITES_INTO_CONTEXTS_ARCHIVE: &str = "from pyspark import SparkContext, SparkFiles
 SparkContext()
@@ -134,15 +135,23 @@ pub async fn check_left_files(api: &Api, context: Option<&str>) -> Result<()> {
 /// It is not.
 pub async fn check_background_processes(api: &Api, context: Option<&str>) -> Result<()> {
     let file = upload(api, "detaches.py", DETACHES).await?;
-    let ended = run(api, &json!({"file": file, "context": context})).await?;
-    ended.has(0, &["flushed\n", "and were killed: sleep. Wait"]);
+    let args = Vec::from_iter(context.is_none().then_some("own"));
+    let mut application = json!({"file": file, "args": args, "context": context});
+    let ended = run(api, &application).await?;
+    ended.has(
+        0,
+        &[
+            "flushed\n",
+            "and were killed: sleep. Wait",
+            "left late.txt in /",
+        ],
+    );
     let warnings = ended.report["application"]["warnings"].to_string();
     assert!(warnings.contains("were killed: sleep"), "{}", ended.report);
-    if context.is_none() {
-        let file = upload(api, "kills.py", KILLS_ITS_JVM).await?;
-        let ended = run(api, &json!({"file": file})).await?;
-        ended.has(137, &["left half.csv in /"]);
-    }
+    application["file"] = json!(upload(api, "kills.py", KILLS).await?);
+    run(api, &application)
+        .await?
+        .has(137, &["left half.csv in /"]);
     Ok(())
 }
 

@@ -2,10 +2,12 @@
 
 import gzip
 import itertools
+import multiprocessing
 import os
 import sys
 import tempfile
 import threading
+import time
 import unittest
 import zipfile
 from collections import UserDict, deque
@@ -209,6 +211,17 @@ class OpenFilesAreFlushed(unittest.TestCase):
     def assert_flushed_and_reported(self) -> None:
         self.assertEqual(os.path.getsize(self.path), 3)
         self.attachment.entry.reportLeftFiles.assert_called_once_with()
+
+    def test_a_pipe_is_flushed_and_a_process_is_joined(self) -> None:
+        read, write = os.pipe()
+        os.set_blocking(read, False)
+        child = multiprocessing.get_context("fork").Process(target=time.sleep, args=(0.2,))
+        child.start()
+        with open(read, "rb") as reader, open(write, "w") as writer:
+            writer.write("row")
+            with mock.patch("multiprocessing.util._exiting", False):
+                self.run_job()
+            self.assertEqual((reader.read(), child.exitcode), (b"row", 0))
 
     def test_a_closed_gzip_file_is_skipped(self) -> None:
         with gzip.open(self.path + ".gz", "wt") as closed:

@@ -2,6 +2,7 @@
 
 use super::attempt::{kill_in_own_session, kill_marked};
 use super::keeper::background::Background;
+use super::keeper::left_files::LeftFiles;
 use super::keeper::protocol::{ChildSpec, Command, Exit, LINE_BYTES_MAX, Report, Rung};
 use super::lock::DriverLock;
 use super::process_table;
@@ -170,33 +171,34 @@ impl Keeper {
 
     /// What the leader of this group has started, which is not the keeper's own child.
     pub(super) const fn background(&self, group: i32, mark: String) -> Background {
-        let keeper = self.pid;
         Background {
-            keeper,
+            keeper: self.pid,
             group,
-            mark,
+            mark: Some(mark),
         }
     }
 
-    /// Ends it, after that process. If the process has finished, so may the others: returns a warning
-    /// of those that have not.
+    /// Ends it, after that process. Returns the warnings of what it has left.
     pub(super) async fn end_background(
         &self,
         background: Background,
-        has_finished: bool,
-    ) -> Option<String> {
-        let mut warning = None;
-        if has_finished {
-            warning = background.wait().await;
-            if let Some(group) = Pid::from_raw(background.group) {
-                // Mostly it is empty.
-                let _ = kill_process_group(group, Signal::KILL);
-            }
+        work: PathBuf,
+    ) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if background.exists() {
+            let files = LeftFiles::watch(work);
+            warnings.extend(background.wait().await);
+            warnings.extend(files.warning());
         }
-        let child = background.mark;
-        let rung = Rung::Kill;
-        self.send(Command::Signal { child, rung }).await;
-        warning
+        if let Some(group) = Pid::from_raw(background.group) {
+            // Mostly it is empty.
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+        if let Some(child) = background.mark {
+            let rung = Rung::Kill;
+            self.send(Command::Signal { child, rung }).await;
+        }
+        warnings
     }
 
     /// Returns when the keeper and everything that it started are gone.

@@ -117,15 +117,10 @@ def _serve(commands: _Commands, events: Events) -> None:
 
 def _reap(processes: dict[int, int], events: Events) -> None:
     while processes:
-        # While it is not reaped, no other process can get the number of its group.
-        ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        # The driver gives the rest of its group a moment, and then kills it.
+        ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG)
         if ended is None:
             return
-        # After a normal exit the driver gives the rest of the group a moment, and then kills it.
-        if ended.si_code != os.CLD_EXITED:
-            with suppress(OSError):
-                os.killpg(ended.si_pid, signal.SIGKILL)
-        os.waitpid(ended.si_pid, 0)
         if ended.si_pid in processes:
             how = "code" if ended.si_code == os.CLD_EXITED else "signal"
             events.send("exited", process=processes.pop(ended.si_pid), **{how: ended.si_status})

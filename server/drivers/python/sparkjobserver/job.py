@@ -16,7 +16,7 @@ import sys
 import threading
 import traceback
 from collections import abc
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, suppress, suppress
 from functools import partial
 
 from sparkjobserver import errors, packages, script_site, shipping, wheels
@@ -118,9 +118,20 @@ def _run_class(task, request, attachment, events):
 
 def _leave_files(entry) -> None:
     try:
+        _end_process_pools()
         _flush_open_files()
     finally:
         entry.reportLeftFiles()
+
+
+def _end_process_pools() -> None:
+    """The part of Python's exit that waits for child processes. Threads are not waited for."""
+    for module, hook in (
+        ("concurrent.futures.process", "_python_exit"),
+        ("joblib.externals.loky.process_executor", "_python_exit"),
+        ("multiprocessing.util", "_exit_function"),
+    ):
+        getattr(sys.modules.get(module), hook, lambda: None)()
 
 
 def _flush_open_files() -> None:
@@ -129,13 +140,14 @@ def _flush_open_files() -> None:
     # It flushes the others too if one fails, and then raises.
     with ExitStack() as flushes:
         for file in gc.get_objects():
-            if type(file) in kinds and _writes_regular_file(file):
+            if type(file) in kinds and _writes_file_or_pipe(file):
                 flushes.callback(_flush, file)
 
 
-def _writes_regular_file(file: io.IOBase) -> bool:
+def _writes_file_or_pipe(file: io.IOBase) -> bool:
     try:
-        return not file.closed and file.writable() and stat.S_ISREG(os.fstat(file.fileno()).st_mode)
+        mode = os.fstat(file.fileno()).st_mode
+        return file.writable() and (stat.S_ISREG(mode) or stat.S_ISFIFO(mode))
     except Exception:  # What it wraps has no descriptor, and may say so with any error.
         return False
 
@@ -143,7 +155,9 @@ def _writes_regular_file(file: io.IOBase) -> bool:
 def _flush(file: io.IOBase) -> None:
     # One of the job's threads may have closed it meanwhile.
     if not file.closed:
-        file.flush()
+        # Python's own exit also ignores a child that has stopped reading.
+        with suppress(BrokenPipeError):
+            file.flush()
 
 
 def _run_application(task, attachment, events):

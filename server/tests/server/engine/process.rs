@@ -52,6 +52,12 @@ async fn a_job_is_told_what_it_leaves_behind() {
         assert!(log.contains(text), "{text} in {log}");
     }
     assert_eq!(log_of("c", "cat out/part").await, "1\n");
+    let dies = script("sleep 600 & kill -9 $$");
+    trial.submit("d", dies, "main", "{}").await;
+    assert_eq!(trial.next().await, running("d"));
+    failure(trial.next().await);
+    let log = std::fs::read_to_string(trial.folder.jobs().join("d.log")).unwrap();
+    assert!(log.contains("were killed: sleep"), "{log}");
     trial.stop().await;
     trial.expect_nothing_left().await;
 }

@@ -19,7 +19,8 @@ pub(crate) struct Background {
     pub(crate) keeper: u32,
     /// The process had led this group.
     pub(crate) group: i32,
-    pub(crate) mark: String,
+    /// `None` if all of the keeper's processes are its own.
+    pub(crate) mark: Option<String>,
 }
 
 impl Background {
@@ -65,8 +66,9 @@ impl Background {
         });
         let orphan = |pid: u32| {
             let stat = Process::new(i32::try_from(pid).ok()?).ok()?.stat().ok()?;
-            let is_ours = stat.pgrp == self.group
-                || variable_of(pid, CHILD).is_some_and(|mark| mark == self.mark);
+            let is_ours = self.mark.is_none()
+                || stat.pgrp == self.group
+                || variable_of(pid, CHILD) == self.mark;
             (is_ours && !matches!(stat.state, 'Z' | 'X')).then_some((pid, stat.comm))
         };
         children.into_iter().filter_map(orphan).collect()

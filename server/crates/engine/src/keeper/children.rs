@@ -71,6 +71,14 @@ impl Role {
         }
     }
 
+    /// What is written from now on, unless [`Self::left_files`] names that too.
+    fn late_files(&self, status: WaitStatus) -> Option<LeftFiles> {
+        match self {
+            Self::Application(files) if !status.signaled() => Some(files.again()),
+            Self::Application(_) | Self::Executable(_) | Self::Other => None,
+        }
+    }
+
     fn left_files(&self, status: WaitStatus) -> Option<String> {
         match self {
             Self::Executable(files) => files.warning(),
@@ -251,12 +259,12 @@ impl Children {
             return;
         };
         let has_adopted = self.has_adopted();
-        let has_finished = status.exited() && !child.is_signalled;
         let is_job = !matches!(child.role, Role::Other);
-        let background = (has_adopted && has_finished && is_job).then(|| Background {
+        let background = (has_adopted && !child.is_signalled && is_job).then(|| Background {
             keeper: std::process::id(),
             group: pid,
-            mark: child.name.clone(),
+            // An application has its keeper to itself.
+            mark: matches!(child.role, Role::Executable(_)).then(|| child.name.clone()),
         });
         match background {
             Some(_) => {}
@@ -268,7 +276,9 @@ impl Children {
         tokio::spawn(async move {
             let mut warnings = Vec::new();
             if let Some(background) = background {
+                let late = child.role.late_files(status);
                 warnings.extend(background.wait().await);
+                warnings.extend(late.and_then(|files| files.warning()));
                 kill_leftovers(pid, &child.name);
             }
             warnings.extend(child.role.left_files(status));

@@ -1,7 +1,7 @@
 //! The files that a job leaves in its working folder, which is deleted later.
 //!
-//! A JVM reports its own, in `doyen.host.LeftFiles`. This is for an executable, and for a JVM that
-//! was killed.
+//! A JVM reports its own, in `doyen.host.LeftFiles`. This is for an executable, for a process that
+//! was killed, and for what a job's background processes write after its end.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -18,19 +18,24 @@ const TICK: Duration = Duration::from_millis(10);
 const IGNORED: [&str; 3] = ["__pycache__", "derby.log", "metastore_db"];
 
 /// A working folder, from the start of a job on.
-pub(super) struct LeftFiles {
+pub(crate) struct LeftFiles {
     folder: PathBuf,
     since: SystemTime,
 }
 
 impl LeftFiles {
-    pub(super) fn watch(folder: PathBuf) -> Self {
+    pub(crate) fn watch(folder: PathBuf) -> Self {
         let since = SystemTime::now() - TICK;
         Self { folder, since }
     }
 
+    /// The same folder, from now on.
+    pub(super) fn again(&self) -> Self {
+        Self::watch(self.folder.clone())
+    }
+
     /// Names the entries that have a file which was written since.
-    pub(super) fn warning(&self) -> Option<String> {
+    pub(crate) fn warning(&self) -> Option<String> {
         let mut room = SEARCHED_MAX;
         let entries = fs::read_dir(&self.folder).ok()?.flatten();
         let entries: Vec<_> = entries.take(SEARCHED_MAX).collect();

@@ -10,7 +10,7 @@ pub(super) mod background;
 mod children;
 mod ending;
 mod lease;
-mod left_files;
+pub(super) mod left_files;
 pub(super) mod log;
 pub mod protocol;
 mod spawner;

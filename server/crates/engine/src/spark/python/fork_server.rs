@@ -15,6 +15,7 @@ use doyen_core::records::host_fault::HostFault;
 use doyen_core::records::job::JobError;
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
@@ -47,7 +48,7 @@ pub(super) struct Forked {
 #[derive(Default, PartialEq)]
 pub(super) struct Ended {
     pub(super) exit: Exit,
-    pub(super) warning: Option<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 struct Request {
@@ -124,7 +125,7 @@ impl ForkServer {
                 Some(ChildEvent::Line(line)) => match serde_json::from_str(&line) {
                     Ok(Event::Ready) => {
                         let (requests, queue) = mpsc::channel(1);
-                        tokio::spawn(serve(child, queue));
+                        tokio::spawn(serve(child, queue, launch.folder.work()));
                         return Ok(Self { requests, warning });
                     }
                     Ok(Event::Failed { message }) => {
@@ -176,7 +177,7 @@ impl ForkServer {
 }
 
 /// One request at a time: the keeper drops input that a child does not read.
-async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>) {
+async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>, work: PathBuf) {
     let mut asked: Option<Request> = None;
     let mut exits: BTreeMap<u64, (i32, oneshot::Sender<Ended>)> = BTreeMap::new();
     loop {
@@ -217,9 +218,10 @@ async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>) {
                     };
                     let keeper = child.keeper();
                     let background = keeper.background(pid, super::process::mark(process));
+                    let work = work.clone();
                     tokio::spawn(async move {
-                        let warning = keeper.end_background(background, code.is_some()).await;
-                        let _ = report.send(Ended { exit, warning });
+                        let warnings = keeper.end_background(background, work).await;
+                        let _ = report.send(Ended { exit, warnings });
                     });
                 }
             }

@@ -4,6 +4,7 @@ use super::fork_server::{Ended, ForkServer, Forked, Launch};
 use crate::environment::CHILD;
 use crate::job::{JobFiles, JobProcess, exited};
 use crate::keeper::background::Background;
+use crate::keeper::left_files::LeftFiles;
 use crate::keeper::protocol::{ANSWER_LINE_BYTES_MAX, Exit, Rung};
 use crate::keeper_client::ChildEvent;
 use crate::output::JobLog;
@@ -18,7 +19,7 @@ use doyen_core::records::job::JobError;
 use doyen_stores::logs::log::note;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -33,6 +34,9 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct PythonProcess {
     forked: Forked,
     background: Background,
+    work: PathBuf,
+    /// From the start of its job on.
+    files: Option<LeftFiles>,
     state: State,
     pipes: Pipes,
     job: Option<(JobId, JobLog)>,
@@ -104,6 +108,8 @@ impl PythonProcess {
         let forked = server.fork(&request).await.map_err(refuse)?;
         Ok(Self {
             background: launch.keeper.background(forked.pid, mark(number)),
+            work: launch.folder.work(),
+            files: None,
             forked,
             state: State::Running {
                 _events: keep_reading,
@@ -133,6 +139,7 @@ impl PythonProcess {
         files: &JobFiles,
     ) -> io::Result<()> {
         self.job = Some((job.clone(), files.open_log()?));
+        self.files = Some(LeftFiles::watch(self.work.clone()));
         self.pipes.unsent = line(task).into();
         Ok(())
     }
@@ -174,8 +181,13 @@ impl PythonProcess {
         };
         self.drain();
         let last_output = self.job.as_ref().map(|(_, log)| log.last());
-        if let (Some((_, log)), Some(warning)) = (&mut self.job, &ended.warning) {
-            log.warn(warning);
+        // One that ends by itself has had the JVM report its files.
+        let files = self.files.take().filter(|_| ended.exit.signal.is_some());
+        let warnings = ended.warnings.into_iter();
+        if let Some((_, log)) = &mut self.job {
+            for warning in warnings.chain(files.and_then(|files| files.warning())) {
+                log.warn(&warning);
+            }
         }
         Some(ChildEvent::Exited(Exit {
             last_output: last_output.unwrap_or_default(),
