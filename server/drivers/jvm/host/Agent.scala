@@ -2,7 +2,7 @@ package doyen.host
 
 import java.io.File
 import java.lang.instrument.Instrumentation
-import java.nio.file.Paths
+import java.nio.file.{Files, Paths}
 
 import scala.collection.JavaConverters._
 import scala.util.Try
@@ -59,6 +59,8 @@ object Agent {
     val left = OwnJvm.leftIn(LeftFiles.workingFolder, LeftFiles.WithHistory)
     sys.addShutdownHook {
       ScriptOutput.await()
+      // The keeper reports what is written after this.
+      Try(Files.write(Paths.get(".doyen-reported"), Array[Byte]('\n')))
       left.foreach(_.report(output.warn(_)))
     }
     val termination = new Termination(task.flag("is_python"), task.number("grace_ms"), output)

@@ -57,7 +57,7 @@ enum Role {
     Other,
     /// The executable of a job.
     Executable(LeftFiles),
-    /// The JVM of an application. It reports its files itself, unless it is killed.
+    /// The JVM of an application. It reports the files that it has left so far, unless it is killed.
     Application(LeftFiles),
 }
 
@@ -71,19 +71,11 @@ impl Role {
         }
     }
 
-    /// What is written from now on, unless [`Self::left_files`] names that too.
-    fn late_files(&self, status: WaitStatus) -> Option<LeftFiles> {
-        match self {
-            Self::Application(files) if !status.signaled() => Some(files.again()),
-            Self::Application(_) | Self::Executable(_) | Self::Other => None,
-        }
-    }
-
-    fn left_files(&self, status: WaitStatus) -> Option<String> {
+    fn left_files(&self) -> Option<String> {
         match self {
             Self::Executable(files) => files.warning(),
-            Self::Application(files) if status.signaled() => files.warning(),
-            Self::Application(_) | Self::Other => None,
+            Self::Application(files) => files.unreported().warning(),
+            Self::Other => None,
         }
     }
 }
@@ -276,12 +268,10 @@ impl Children {
         tokio::spawn(async move {
             let mut warnings = Vec::new();
             if let Some(background) = background {
-                let late = child.role.late_files(status);
                 warnings.extend(background.wait().await);
-                warnings.extend(late.and_then(|files| files.warning()));
                 kill_leftovers(pid, &child.name);
             }
-            warnings.extend(child.role.left_files(status));
+            warnings.extend(child.role.left_files());
             // Answers first: a line must be reported before the end.
             let answer_bytes = match child.answer {
                 Some(answer) => answer.finish().await.unwrap_or(ANSWER_LOST),

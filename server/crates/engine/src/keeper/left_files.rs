@@ -16,6 +16,12 @@ const SHOWN_MAX: usize = 10;
 const TICK: Duration = Duration::from_millis(10);
 /// Python and Hive make these for themselves.
 const IGNORED: [&str; 3] = ["__pycache__", "derby.log", "metastore_db"];
+/// Doyen's own entries begin so.
+const OWN: &str = ".doyen-";
+/// Each script in a shared context has a folder there, whose entries move up at its end.
+const RUNS: &str = ".doyen-runs";
+/// The JVM of an application writes this file when it reports.
+const REPORTED: &str = ".doyen-reported";
 
 /// A working folder, from the start of a job on.
 pub(crate) struct LeftFiles {
@@ -29,16 +35,25 @@ impl LeftFiles {
         Self { folder, since }
     }
 
-    /// The same folder, from now on.
-    pub(super) fn again(&self) -> Self {
-        Self::watch(self.folder.clone())
+    /// Without what the JVM has reported.
+    pub(super) fn unreported(&self) -> Self {
+        let reported = fs::metadata(self.folder.join(REPORTED)).and_then(|it| it.modified());
+        // A file of the same tick may be the later one.
+        let since = reported.map_or(self.since, |at| at - Duration::from_nanos(1));
+        Self {
+            folder: self.folder.clone(),
+            since: since.max(self.since),
+        }
     }
 
     /// Names the entries that have a file which was written since.
     pub(crate) fn warning(&self) -> Option<String> {
         let mut room = SEARCHED_MAX;
-        let entries = fs::read_dir(&self.folder).ok()?.flatten();
-        let entries: Vec<_> = entries.take(SEARCHED_MAX).collect();
+        let list = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten();
+        let runs = list(self.folder.join(RUNS))
+            .filter(|run| is_users(run) && run.file_type().is_ok_and(|kind| kind.is_dir()));
+        let entries = list(self.folder.clone()).chain(runs.flat_map(|run| list(run.path())));
+        let entries: Vec<_> = entries.filter(is_users).take(SEARCHED_MAX).collect();
         let is_cut = entries.len() == SEARCHED_MAX;
         let written = entries
             .iter()
@@ -47,6 +62,7 @@ impl LeftFiles {
             .map(|entry| entry.file_name().to_string_lossy().into_owned())
             .collect();
         names.sort();
+        names.dedup();
         if is_cut && names.is_empty() && fs::metadata(&self.folder).is_ok_and(|it| self.is_new(&it))
         {
             names.push("files".to_owned());
@@ -93,4 +109,8 @@ impl LeftFiles {
         let seconds = Duration::from_secs(found.ctime().max(0).unsigned_abs());
         UNIX_EPOCH + seconds + Duration::from_nanos(found.ctime_nsec().unsigned_abs()) > self.since
     }
+}
+
+fn is_users(entry: &fs::DirEntry) -> bool {
+    !entry.file_name().to_string_lossy().starts_with(OWN)
 }
