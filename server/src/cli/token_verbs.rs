@@ -239,6 +239,12 @@ fn revoke(args: &RevokeArgs) -> Result<(), Error> {
         for token in revoked {
             text::line(&format!("Revoked token {} of {}.", token.id, token.user));
         }
+        if args.common.path()?.is_some() {
+            text::error(
+                "That changed only this file: copy it to every host. To revoke tokens in the store, \
+                 leave out --file and --config.",
+            );
+        }
     }
     Ok(())
 }

@@ -312,6 +312,19 @@ async fn a_token_file_is_moved_in_and_an_old_copy_brings_nothing_back() {
     let server = Server::start(&format!("{STORED}doyen.token-file = {file:?}")).await;
     let doyen = |command: &str| run(&server.cluster, 0, &admin, command);
 
+    // A record that expires early would be deleted, and the file would admit its token again.
+    let line = String::from_utf8_lossy(&old_copy).into_owned();
+    let mut words = line.split(|sign: char| !sign.is_ascii_hexdigit());
+    let hash = words.find(|word| word.len() == 64).unwrap();
+    let twin = format!("{hash:.12}{:052}", 0);
+    for (hash, refusal) in [(hash, "another expiry"), (&twin, "has this id")] {
+        let query = "user=admin&permission=jobs&expires=2000-01-01T00:00:00Z";
+        let put =
+            doyen_tests::http::Call::new(reqwest::Method::PUT, format!("/tokens/{hash}?{query}"));
+        let reply = server.bearer(&admin).call(put).await.unwrap();
+        assert!(reply.text().contains(refusal), "{}", reply.brief());
+    }
+
     ok(&doyen("token revoke --user ann"));
     assert_eq!(status(&server.bearer(&ann)).await, 401);
     let misspelt = doyen(&format!("token import {file} --except Monitor"));
@@ -403,10 +416,22 @@ async fn offboard_revokes_her_tokens_and_lists_what_is_hers() {
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_report_a_token_file_that_missed_a_revocation() {
+    // Without stored tokens, no server can revoke hers.
+    check_differing_files("", 1, "were not revoked").await;
+}
+
+#[needs(Heavy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offboard_fails_while_another_file_may_have_her_token() {
+    check_differing_files(STORED, 0, "make the files equal").await;
+}
+
+/// `offboard` is sent to `server`; the second has her token.
+async fn check_differing_files(settings: &str, server: usize, refusal: &str) {
     let files = [TokenFile::new(), TokenFile::new()];
     let admin = files.each_ref().map(|file| file.add("admin", &["*"]));
     files[1].add("ann", &["jobs"]);
-    let mut options = Site::options(2, "");
+    let mut options = Site::options(2, settings);
     options.authorization = Some(format!("Bearer {}", admin[0]));
     let mut cluster = Cluster::prepare(options).unwrap();
     for (server, file) in files.iter().enumerate() {
@@ -430,11 +455,7 @@ async fn servers_report_a_token_file_that_missed_a_revocation() {
     let doctor = format!("doctor --config {}", cluster.server(0).config.display());
     let said = run(&cluster, 0, &admin[0], &doctor).stdout;
     assert!(String::from_utf8_lossy(&said).contains("token files differ"));
-    // Without stored tokens, no server can revoke hers.
-    assert_fails(
-        &run(&cluster, 1, &admin[0], "offboard ann"),
-        "were not revoked",
-    );
+    assert_fails(&run(&cluster, server, &admin[0], "offboard ann"), refusal);
 
     fs::copy(files[0].path(), files[1].path()).unwrap();
     until_reported(false).await;

@@ -12,6 +12,7 @@ use doyen_core::jobs::tokens::{
     Selection, TOKENS_MAX, TokenChange, TokenEdit, TokenError, USER_TOKENS_MAX,
 };
 use doyen_core::records::tokens::TokenRecord;
+use doyen_support::health::{self, Cause};
 use doyen_support::task_runner::run_task;
 use std::future::ready;
 
@@ -54,7 +55,14 @@ pub async fn add(
     // Its record would take the place of the file's line.
     if let Some(line) = file.iter().find(|line| line.sha256 == token.sha256) {
         selection(caller, None, Some(&line.user))?;
+        if !line.grants_the_same(&token) {
+            return Err(failure(TokenError::Differs));
+        }
         token.is_from_file = true;
+    }
+    let all = logins.all_tokens().await.map_err(unreadable)?;
+    if (all.iter()).any(|(old, _)| old.id() == token.id() && old.sha256 != token.sha256) {
+        return Err(Error::Invalid("another token has this id".to_owned()));
     }
     let stored = change(service, logins, TokenEdit::Add(token)).await?.pop();
     stored.ok_or_else(|| Error::Internal("the token was not stored".to_owned()))
@@ -75,6 +83,16 @@ pub async fn revoke(
     let logins = with_stored_tokens(service)?;
     let file = logins.file_tokens().await.map_err(unreadable)?;
     let revoked = change(service, logins, TokenEdit::Revoke { selection, file }).await?;
+    let mut problems = health::reported().into_iter();
+    let differing = problems.find(|problem| problem.cause == Cause::TokenFilesDiffer);
+    if let Some(problem) = differing.filter(|_| id.is_none() || revoked.is_empty()) {
+        return Err(Error::Invalid(format!(
+            "revoked {} tokens, but {}, whose token file may have more: make the files equal, and \
+             repeat this",
+            revoked.len(),
+            problem.evidence
+        )));
+    }
     if revoked.is_empty() && id.is_some() {
         // The id is not repeated: it may be the token itself.
         let text = "there is no such token; `doyen token list` shows the ids";
@@ -133,7 +151,7 @@ fn failure(error: TokenError) -> Error {
             1,
         ),
         TokenError::Differs => Error::Invalid(
-            "the store has this token with another user, other rights or another expiry".to_owned(),
+            "the site has this token with another user, other rights or another expiry".to_owned(),
         ),
         TokenError::Full => full("the site", TOKENS_MAX),
         TokenError::UserFull => full("this user", USER_TOKENS_MAX),
