@@ -93,7 +93,12 @@ async fn connect_one(target: SocketAddr) -> io::Result<TcpStream> {
 
 fn warn_of_loopback(address: &Address, target: SocketAddr) {
     let is_name = address.host() != "localhost" && address.host().parse::<IpAddr>().is_err();
-    if is_name && target.ip().is_loopback() {
+    if is_name && target.ip().is_unspecified() {
+        tracing::warn!(
+            "{address} is on loopback in this machine's /etc/hosts, so the cluster's port is open on \
+             all addresses: to keep it local, set akka.remote.netty.tcp.hostname = 127.0.0.1"
+        );
+    } else if is_name && target.ip().is_loopback() {
         tracing::warn!(
             "{address} is {} on this machine, so no other host reaches this server: give that \
              name this host's network address in /etc/hosts or DNS",
