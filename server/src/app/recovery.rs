@@ -50,7 +50,7 @@ impl GuardHost {
     async fn perform(&self, request: Request) -> Response {
         match request {
             Request::Evidence(cluster) => {
-                let is_remembered = self.watermark.remembers(&cluster);
+                let is_remembered = self.watermark.remembers(cluster.as_ref());
                 let evidence = self.history.current().map(|history| Evidence {
                     history,
                     is_remembered,

@@ -50,9 +50,12 @@ impl WatermarkFile {
         }
     }
 
-    /// Whether this host had served that cluster before this start.
-    pub(super) fn remembers(&self, cluster: &ClusterId) -> bool {
-        self.first.as_ref().is_none_or(|it| it.remembers(cluster))
+    /// Whether this host had served that cluster, or any, before this start.
+    pub(super) fn remembers(&self, cluster: Option<&ClusterId>) -> bool {
+        self.first.as_ref().is_none_or(|first| match cluster {
+            Some(cluster) => first.remembers(cluster),
+            None => *first != Watermark::default(),
+        })
     }
 
     pub(super) fn latest(&self) -> Watermark {
@@ -105,7 +108,7 @@ mod tests {
     #[test]
     fn a_file_that_a_power_cut_has_emptied_shows_no_new_host() {
         let folder = tempfile::tempdir().unwrap();
-        let remembers = || WatermarkFile::open(folder.path()).remembers(&ClusterId::new("a"));
+        let remembers = || WatermarkFile::open(folder.path()).remembers(Some(&ClusterId::new("a")));
         assert!(!remembers());
         fs::write(folder.path().join(FILE), "").unwrap();
         assert!(remembers());

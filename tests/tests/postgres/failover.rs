@@ -237,4 +237,11 @@ async fn each_loss_of_one_run_is_counted_and_none_in_another_store() {
         let counted = database.query("SELECT count(*) FROM doyen_history WHERE lost > 0");
         assert_eq!(counted.unwrap().trim(), losses.to_string());
     }
+    let dump = "INSERT INTO doyen_store SELECT 'dumped', format, stamp FROM doyen_store";
+    database.sql(dump).unwrap();
+    reports(
+        &open(&database.url(database.port), STORE_CALL),
+        "two stores",
+    )
+    .await;
 }

@@ -7,6 +7,7 @@
 //! | a server's repair | waits for it, and takes over when its marker stalls |
 //! | work that would run again, in a cluster that it does not remember and that was not stopped gracefully | waits for a heartbeat of the holder or of that work's driver; repairs when their leases have expired |
 //! | another timeline than the cluster last used, or such a cluster without that work | is admitted, and warns unless another server saw the change |
+//! | nothing, although it remembers a site | is admitted, and warns |
 //! | anything else, also damage that needs a person (F9) | is admitted |
 
 use super::history::{Doubt, HistoryRecord, history_key};
@@ -50,7 +51,10 @@ const DRIVERS_WATCHED_MAX: usize = 256;
 const LOST: &str = "the store has lost acknowledged commits";
 const COPY: &str = "no server remembers this site, and its drivers' leases have expired: the store may \
      be an earlier copy, in which jobs that have ended still run";
-const AS_REPAIR: &str = "The servers repair the site, as `doyen repair` does";
+const EMPTIED: &str = "the store was empty, although a server had seen a site, so a new one has begun, \
+     in which Livy's ids start again. If you did not mean that, stop the servers and restore it";
+const AS_REPAIR: &str =
+    "The servers repair the site by themselves, so you need not run `doyen repair`";
 const REMEDY: &str =
     "Check what clients did last. If it is an earlier copy, run `doyen repair --force`";
 
@@ -81,6 +85,8 @@ enum Suspicion {
     Lineage,
     /// The same, long ago, and this server does not remember the site.
     Forgotten,
+    /// The store is empty, and this server remembers a site.
+    Emptied,
 }
 
 impl Guard {
@@ -123,10 +129,13 @@ async fn look(site: &Site<()>) -> Outcome<Finding> {
     let Some(cluster) = cluster else {
         return match Marker::of(&found) {
             Some(marker) => await_repair(site, &found, marker).await,
+            None if found.records.is_empty() && site.evidence(None).await?.is_remembered => {
+                Ok(Finding::Sound(Suspicion::Emptied))
+            }
             None => Ok(Finding::Sound(Suspicion::None)),
         };
     };
-    let evidence = site.evidence(&cluster.id).await?;
+    let evidence = site.evidence(Some(&cluster.id)).await?;
     let record = HistoryRecord::of(&found, &cluster.id);
     let layout = Layout::new(&cluster.id);
     let was_graceful = cluster.roster.listed.is_empty();
@@ -324,7 +333,7 @@ async fn follow_lineage(site: &Site<()>, mut suspicion: Suspicion) {
     loop {
         let is_current = match &noted {
             Some((_, history)) if history.lineage.is_none() => return,
-            Some((id, history)) => (site.evidence(id).await)
+            Some((id, history)) => (site.evidence(Some(id)).await)
                 .map_or(true, |evidence| evidence.history.lineage == history.lineage),
             None => false,
         };
@@ -344,7 +353,7 @@ async fn note_history(
     let (mut found, Some(cluster)) = read_cluster(site).await? else {
         return Ok(None);
     };
-    let history = site.evidence(&cluster.id).await?.history;
+    let history = site.evidence(Some(&cluster.id)).await?.history;
     let former = |found: &Snapshot| {
         let lineage = HistoryRecord::of(found, &cluster.id)?.lineage?;
         Some(lineage).filter(|it| history.lineage.as_ref().is_some_and(|now| now != it))
@@ -355,6 +364,7 @@ async fn note_history(
     }
     let doubt = match (suspicion, former(&found).zip(history.lineage.as_ref())) {
         (Suspicion::None, _) | (Suspicion::Lineage, None) => None,
+        (Suspicion::Emptied, _) => Some(EMPTIED.to_owned()),
         (_, Some((former, current))) => Some(format!(
             "the site was last written on {former}, and is on {current} now. No running server saw \
              that change, so the last commits before it may be lost. {REMEDY}"

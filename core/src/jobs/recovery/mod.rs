@@ -50,8 +50,8 @@ pub enum Request {
     MissingObjects(Vec<SavedRecord>),
     /// The backup's next records. The host restores the objects before them.
     Records,
-    /// What the store and this server know of this cluster's past.
-    Evidence(ClusterId),
+    /// What the store and this server know of this cluster's past, or of any cluster's.
+    Evidence(Option<ClusterId>),
     /// News for people. The response is [`Response::Noted`].
     Report(Report),
 }

@@ -184,8 +184,8 @@ impl<O> Site<O> {
         records
     }
 
-    pub(super) async fn evidence(&self, cluster: &ClusterId) -> Outcome<Evidence> {
-        let request = Request::Evidence(cluster.clone());
+    pub(super) async fn evidence(&self, cluster: Option<&ClusterId>) -> Outcome<Evidence> {
+        let request = Request::Evidence(cluster.cloned());
         let Response::Evidence(evidence) = self.0.request(request).await else {
             unreachable!("{UNFIT}");
         };

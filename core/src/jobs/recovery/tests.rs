@@ -410,3 +410,16 @@ fn f13_only_a_failover_without_a_witness_is_in_doubt() {
         }
     }
 }
+
+#[test]
+fn f13_an_emptied_store_is_in_doubt_for_those_who_knew_it() {
+    for is_remembered in [true, false] {
+        let (mut world, mut starting) = (World::default(), server());
+        world.evidence.is_remembered = is_remembered;
+        world.evidence.history.lineage = on_timeline(1);
+        world.until_admitted(&mut starting);
+        world.set_members(1);
+        world.run(&mut starting, 3);
+        assert_eq!(world.has_reported("was empty"), is_remembered);
+    }
+}

@@ -130,7 +130,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let Some(old) = self.damage.cluster.take() else {
             return;
         };
-        if self.folders_below(Layout::new(&old).root()).is_empty() {
+        let own = Layout::new(&old).own().map(Key::clone);
+        if own.iter().all(|key| self.store.model.get(key).is_none()) {
             // The servers have repaired it. Or the store went back to before the bootstrap, and gets a
             // new cluster by itself (F3).
             return self.report_repair(true);

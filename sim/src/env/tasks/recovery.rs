@@ -28,10 +28,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let response = match self.advance_task(life, &mut task, result) {
             Progress::Done(()) => return,
             Progress::Waits => None,
-            Progress::Requests(Request::Evidence(_)) => Some(Response::Evidence(Some(Evidence {
-                history: self.damage.history.clone(),
-                is_remembered: true,
-            }))),
+            Progress::Requests(Request::Evidence(cluster)) => {
+                Some(Response::Evidence(Some(Evidence {
+                    history: self.damage.history.clone(),
+                    is_remembered: cluster.is_some(),
+                })))
+            }
             Progress::Requests(Request::Report(Report::Admitted)) => {
                 self.tasks(life).is_admitted = true;
                 Some(Response::Noted)

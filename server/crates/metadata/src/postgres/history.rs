@@ -12,7 +12,7 @@
 
 use super::connect::{Connection, text};
 use super::problem::explain;
-use anyhow::{anyhow, bail};
+use anyhow::{anyhow, bail, ensure};
 use doyen_core::jobs::recovery::{Lineage, StoreHistory};
 use doyen_core::time::Stamp;
 use doyen_support::health::{self, Cause};
@@ -32,6 +32,8 @@ pub(super) const STATUS: &str = "
         (extract(epoch FROM max(lost_at)) * 1000)::bigint AS lost_ms
     FROM doyen_history WHERE lost > 0";
 const REPLACED: &str = "PostgreSQL now has another of Doyen's stores than this process has used";
+const MIXED: &str = "its tables hold two stores, as after a dump was loaded while servers ran. Stop the \
+     servers, load the dump into an empty database, and force a repair before you start them";
 const SYSTEM: &str = "SELECT system_identifier::text FROM pg_control_system()";
 
 /// What one process has seen of the store's history, over all its connections.
@@ -78,8 +80,8 @@ impl Status {
             format!(
                 "PostgreSQL lost at least {lost} acknowledged commits (found at {at}), as after a \
                  failover to an asynchronous standby: the latest jobs, contexts and binaries may be \
-                 missing. Use synchronous replication. To clear this report, run `UPDATE \
-                 doyen_history SET lost_at = NULL`"
+                 missing, and the repair ends all unfinished jobs. Use synchronous replication. To \
+                 clear this report, run `UPDATE doyen_history SET lost_at = NULL`"
             )
         });
         match &report {
@@ -104,8 +106,12 @@ impl History {
     pub(super) async fn verify(&self, connection: &Connection) -> anyhow::Result<i64> {
         let client = &connection.client;
         let failed = |error: Error| anyhow!(explain(&error));
-        let store = text(client, "SELECT id FROM doyen_store");
+        let store = text(
+            client,
+            "SELECT coalesce(string_agg(id, ','), '') FROM doyen_store",
+        );
         let ((run, found), store) = tokio::try_join!(counts(client), store).map_err(failed)?;
+        ensure!(!store.contains(','), MIXED);
         let before = self.observed().clone();
         let gap = |(run, seen): (&i64, &i64)| (*run, seen - found.get(run).unwrap_or(&0));
         let gaps = before.commits.iter().map(gap);
