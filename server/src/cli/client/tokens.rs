@@ -77,8 +77,14 @@ pub(super) async fn offboard(
     let user = args.name.as_str();
     let mut tokens = list(client, Some(user)).await?;
     let mut done = Ok(());
-    if !args.dry_run && !tokens.is_empty() {
-        done = revoke_all(client, user).await.map(|all| tokens = all);
+    // Also without any: the server knows whether another's token file may have one.
+    if !args.dry_run {
+        let revoked = revoke_all(client, user).await;
+        done = revoked.map(|all| {
+            if !tokens.is_empty() {
+                tokens = all;
+            }
+        });
     }
     let objects = client
         .call(&Request::get(&["users", user, "objects"]))

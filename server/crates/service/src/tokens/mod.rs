@@ -80,9 +80,14 @@ pub async fn revoke(
     if id.or(user).is_none() {
         return Err(Error::Invalid("name a token or a user".to_owned()));
     }
-    let logins = with_stored_tokens(service)?;
-    let file = logins.file_tokens().await.map_err(unreadable)?;
-    let revoked = change(service, logins, TokenEdit::Revoke { selection, file }).await?;
+    let revoked = match with_stored_tokens(service) {
+        Ok(logins) => {
+            let file = logins.file_tokens().await.map_err(unreadable)?;
+            change(service, logins, TokenEdit::Revoke { selection, file }).await?
+        }
+        Err(_) if id.is_none() && list(service, caller, user).await?.is_empty() => Vec::new(),
+        Err(error) => return Err(error),
+    };
     let mut problems = health::reported().into_iter();
     let differing = problems.find(|problem| problem.cause == Cause::TokenFilesDiffer);
     if let Some(problem) = differing.filter(|_| id.is_none() || revoked.is_empty()) {
