@@ -114,7 +114,7 @@ fn the_python_package_passes_its_own_tests() {
         .unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
-        output.status.success() && said.contains("Ran 17 tests"),
+        output.status.success() && said.contains("Ran 18 tests"),
         "{said}"
     );
 }
