@@ -104,7 +104,7 @@ impl Client for Records {
         (RecordOperation::Commit, "commit"),
         (RecordOperation::Read, "read"),
         (RecordOperation::ReadLarge, "read"),
-        (RecordOperation::Subfolders, "subfolders release"),
+        (RecordOperation::Subfolders, "subfolders all_below release"),
     ];
 
     async fn prepare(&self, operation: RecordOperation) -> Attempt {
@@ -135,7 +135,9 @@ impl Client for Records {
             }
             RecordOperation::Subfolders => {
                 let folders = self.folders.as_ref().unwrap();
-                let listed = folders.subfolders(&Key::new("c")).await;
+                let top = Key::new("c");
+                let listed = folders.subfolders(&top).await;
+                let listed = listed.and(folders.all_below(&top).await);
                 folders.release().await;
                 listed.map(drop).map_err(|error| error.to_string())
             }
