@@ -60,7 +60,8 @@ fn every_time_and_the_strategy_reach_core_as_they_do_in_a_server() {
         static-quorum.quorum-size = 2\n}\n\
         spark.jobserver.ha.masters = [\"127.0.0.1:2552\", \"127.0.0.1:2553\", \"127.0.0.1:2554\"]\n\
         custom-downing.oldest-auto-downing.down-if-alone = off\n\
-        spark.jobserver.max-jobs-per-context = 3\ndoyen.max-queued-jobs-per-context = 2\n"
+        spark.jobserver.max-jobs-per-context = 3\ndoyen.max-queued-jobs-per-context = 2\n\
+        doyen.access.stored-tokens = on\n"
         .to_owned();
     for (index, row) in (1..).zip(check["understood"].as_array().unwrap()) {
         let (key, value) = (row["key"].as_str().unwrap(), row["value"].as_str().unwrap());
