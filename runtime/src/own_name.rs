@@ -12,7 +12,11 @@ pub fn is_on_loopback(host: &str, found: &[SocketAddr]) -> bool {
 }
 
 /// Where to listen so that others can connect to `host`, which has the addresses `found` here.
-pub fn listen_addresses(host: &str, found: Vec<SocketAddr>) -> Vec<SocketAddr> {
+pub fn listen_addresses(
+    host: &str,
+    found: impl IntoIterator<Item = SocketAddr>,
+) -> Vec<SocketAddr> {
+    let found: Vec<_> = found.into_iter().collect();
     let Some(first) = found.first().filter(|_| is_on_loopback(host, &found)) else {
         return found;
     };
