@@ -9,13 +9,16 @@
 //! | another timeline than the cluster last used, or such a cluster without that work | is admitted, and warns unless another server saw the change |
 //! | nothing, although it remembers a site | is admitted, and warns |
 //! | anything else, also damage that needs a person (F9) | is admitted |
+//!
+//! No server is admitted before the store has the record `history`, so every copy of a site that has
+//! served has it too.
 
 use super::history::{Doubt, HistoryRecord, history_key};
 use super::marker::{Automatic, Marker};
 use super::repair::{RepairOptions, carry_out, plan};
 use super::site::{FolderWalk, Outcome, Site};
 use super::target::Target;
-use super::{Recovery, Report, StoreHistory};
+use super::{Evidence, Recovery, Report, StoreHistory};
 use crate::identity::{ClusterId, ContextId};
 use crate::planted::planted;
 use crate::records::cluster::ClusterRecord;
@@ -93,8 +96,10 @@ impl Guard {
     /// Whether the host must refuse this commit of the server's own until [`Report::Admitted`].
     #[must_use]
     pub fn holds_back(transaction: &Transaction) -> bool {
-        let mut operations = transaction.operations.iter();
-        operations.any(|it| matches!(it, Operation::Put { key, .. } if *key == cluster_key()))
+        transaction.operations.iter().any(|operation| {
+            matches!(operation, Operation::Create { key, .. } | Operation::Put { key, .. }
+                if *key == cluster_key())
+        })
     }
 
     /// Begins with the first look at the store.
@@ -126,21 +131,42 @@ async fn read_cluster(site: &Site<()>) -> Outcome<(Snapshot, Option<ClusterRecor
 
 async fn look(site: &Site<()>) -> Outcome<Finding> {
     let (found, cluster) = read_cluster(site).await?;
-    let Some(cluster) = cluster else {
-        return match Marker::of(&found) {
-            Some(marker) => await_repair(site, &found, marker).await,
-            None if found.records.is_empty() && site.evidence(None).await?.is_remembered => {
-                Ok(Finding::Sound(Suspicion::Emptied))
-            }
-            None => Ok(Finding::Sound(Suspicion::None)),
-        };
+    let id = cluster.as_ref().map(|cluster| &cluster.id);
+    let evidence = site.evidence(id).await?;
+    let has_had_cluster = found.records.contains_key(&cluster_key())
+        || HistoryRecord::read(&found).is_some_and(|record| record.cluster.is_some());
+    let finding = match (&cluster, Marker::of(&found)) {
+        (Some(cluster), _) => examine(site, &found, cluster, &evidence).await?,
+        (None, Some(marker)) => await_repair(site, &found, marker).await?,
+        (None, None) if evidence.is_remembered && !has_had_cluster => {
+            Finding::Sound(Suspicion::Emptied)
+        }
+        (None, None) => Finding::Sound(Suspicion::None),
     };
-    let evidence = site.evidence(Some(&cluster.id)).await?;
-    let record = HistoryRecord::of(&found, &cluster.id);
+    let fresh = HistoryRecord::new(id.cloned(), &evidence.history);
+    let has_record = match id {
+        Some(id) => HistoryRecord::of(&found, id).is_some(),
+        None => HistoryRecord::read(&found).is_some_and(|it| it.cluster.is_some() || it == fresh),
+    };
+    let is_sound = matches!(finding, Finding::Sound(_));
+    if is_sound && !has_record && !write_history(site, &fresh, &found).await? {
+        return Ok(Finding::LookAgain);
+    }
+    Ok(finding)
+}
+
+async fn examine(
+    site: &Site<()>,
+    found: &Snapshot,
+    cluster: &ClusterRecord,
+    evidence: &Evidence,
+) -> Outcome<Finding> {
+    let record = HistoryRecord::of(found, &cluster.id);
     let layout = Layout::new(&cluster.id);
     let was_graceful = cluster.roster.listed.is_empty();
-    // Without the record, the servers were of a release that may have kept no watermark.
-    let is_forgotten = record.is_some() && !evidence.is_remembered && !was_graceful;
+    // Without any record, the servers were of a release that may have kept no watermark.
+    let keeps_watermarks = HistoryRecord::read(found).is_some();
+    let is_forgotten = keeps_watermarks && !evidence.is_remembered && !was_graceful;
     let ordinary = Finding::Sound(match was_graceful {
         true => Suspicion::None,
         false => Suspicion::Lineage,
@@ -175,7 +201,7 @@ async fn look(site: &Site<()>) -> Outcome<Finding> {
         }
         COPY
     };
-    begin_repair(site, &found, &evidence.history, cause).await
+    begin_repair(site, found, &evidence.history, cause).await
 }
 
 fn version(found: &Snapshot, key: &Key) -> Option<Version> {
@@ -287,7 +313,7 @@ async fn begin_repair(
         repair: Some(repair),
     };
     // From here on, one more loss needs one more repair: the new cluster may have run in what it took.
-    let record = HistoryRecord::new(marker.restoring.clone(), history);
+    let record = HistoryRecord::new(Some(marker.restoring.clone()), history);
     let target = Target::claim(site, found, marker, Some(record.write(found))).await?;
     repair_as(target).await
 }
@@ -375,18 +401,15 @@ async fn note_history(
         )),
     };
     let stored = HistoryRecord::of(&found, &cluster.id);
-    let fresh = HistoryRecord::new(cluster.id.clone(), &history);
+    let fresh = HistoryRecord::new(Some(cluster.id.clone()), &history);
     let since = found.stamp;
     let mut record = stored.clone().unwrap_or_else(|| fresh.clone());
-    (record.losses, record.lineage) = (fresh.losses, fresh.lineage);
+    record.cluster = fresh.cluster;
+    record.losses = fresh.losses;
+    record.lineage = fresh.lineage;
     record.doubt = doubt.map(|text| Doubt { since, text }).or(record.doubt);
-    if stored.as_ref() != Some(&record) {
-        let id = TransactionId(format!("history/{:x}", site.draw().await.1));
-        let mut transaction = Transaction::new(id);
-        transaction.operations.push(record.write(&found));
-        if !site.commit(transaction).await? {
-            return Ok(None);
-        }
+    if stored.as_ref() != Some(&record) && !write_history(site, &record, &found).await? {
+        return Ok(None);
     }
     if let Some(doubt) = record.doubt {
         let left = doubt.since.after(DOUBT_LASTS).0.saturating_sub(since.0);
@@ -396,4 +419,12 @@ async fn note_history(
         }
     }
     Ok(Some((cluster.id, history)))
+}
+
+/// Returns false if another server has written the record since `found`.
+async fn write_history(site: &Site<()>, record: &HistoryRecord, found: &Snapshot) -> Outcome<bool> {
+    let id = TransactionId(format!("history/{:x}", site.draw().await.1));
+    let mut transaction = Transaction::new(id);
+    transaction.operations.push(record.write(found));
+    site.commit(transaction).await
 }

@@ -49,7 +49,8 @@ impl fmt::Display for Lineage {
 /// release reads it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HistoryRecord {
-    pub(super) cluster: ClusterId,
+    /// `None` before the bootstrap: the record is then that of the first cluster.
+    pub(super) cluster: Option<ClusterId>,
     /// The store's losses when this cluster began.
     pub(super) losses: u64,
     /// Where the cluster's records were last written.
@@ -71,7 +72,7 @@ pub(super) fn history_key() -> Key {
 }
 
 impl HistoryRecord {
-    pub(super) fn new(cluster: ClusterId, history: &StoreHistory) -> Self {
+    pub(super) fn new(cluster: Option<ClusterId>, history: &StoreHistory) -> Self {
         Self {
             cluster,
             losses: history.losses,
@@ -81,10 +82,14 @@ impl HistoryRecord {
         }
     }
 
-    /// That of this cluster. A damaged one is written again, like a missing one.
+    /// That of any cluster. A damaged one is written again, like a missing one.
+    pub(super) fn read(found: &Snapshot) -> Option<Self> {
+        found.records.get(&history_key())?.value.read().ok()
+    }
+
+    /// That of this cluster.
     pub(super) fn of(found: &Snapshot, cluster: &ClusterId) -> Option<Self> {
-        let record: Self = found.records.get(&history_key())?.value.read().ok()?;
-        (record.cluster == *cluster).then_some(record)
+        Self::read(found).filter(|record| record.cluster.as_ref().is_none_or(|id| id == cluster))
     }
 
     /// Replaces the record that `found` shows.

@@ -62,25 +62,30 @@ impl World {
         let mut world = Self::default();
         world.evidence.is_remembered = true;
         world.evidence.history.lineage = on_timeline(1);
-        let (id, layout) = (ContextId::new(CONTEXT), old());
-        let settings = json!({ RestartPolicy::SETTING: RestartPolicy::new(RestartWhen::Always) });
-        let context = json!({"id": id, "name": "c", "settings": settings.to_string(), "adhoc": false,
-            "user": "", "state": "RUNNING", "started": 1});
-        let mut job = JobRecord::new(JobId::new(JOB), id.clone(), "c", "Main", Stamp(1));
-        job.state = JobState::Running;
-        world.set_members(1);
-        world.put(layout.context(&id), &context);
-        world.put(layout.job(&id, &job.id), &job);
-        let own = layout.own().map(Key::clone);
-        for key in own.into_iter().chain([layout.owner(&id), layout.life(&id)]) {
-            world.put(key, &json!({}));
-        }
+        world.start_job();
         world.run(&mut server(), 3);
         world.reports.clear();
         world
     }
 
-    /// The same after a process has found a loss.
+    fn start_job(&mut self) {
+        let id = ContextId::new(CONTEXT);
+        let layout = old();
+        let settings = json!({ RestartPolicy::SETTING: RestartPolicy::new(RestartWhen::Always) });
+        let context = json!({"id": id, "name": "c", "settings": settings.to_string(), "adhoc": false,
+            "user": "", "state": "RUNNING", "started": 1});
+        let mut job = JobRecord::new(JobId::new(JOB), id.clone(), "c", "Main", Stamp(1));
+        job.state = JobState::Running;
+        self.set_members(1);
+        self.put(layout.context(&id), &context);
+        self.put(layout.job(&id, &job.id), &job);
+        let own = layout.own().map(Key::clone);
+        for key in own.into_iter().chain([layout.owner(&id), layout.life(&id)]) {
+            self.put(key, &json!({}));
+        }
+    }
+
+    /// A running site after a process has found a loss.
     fn after_loss() -> Self {
         let mut world = Self::running();
         world.find_loss();
@@ -346,6 +351,24 @@ fn f13_a_forgotten_site_is_repaired_after_its_leases() {
 }
 
 #[test]
+fn f13_a_copy_from_the_first_moment_is_noticed() {
+    let mut admitted = World::default();
+    admitted.evidence.history.lineage = on_timeline(1);
+    admitted.until_admitted(&mut server());
+    admitted.start_job();
+
+    let mut new_hosts = admitted.clone();
+    new_hosts.until_admitted(&mut server());
+    new_hosts.assert_repaired();
+
+    let mut promoted = admitted;
+    promoted.evidence.is_remembered = true;
+    promoted.evidence.history.lineage = on_timeline(2);
+    promoted.run(&mut server(), 10);
+    assert!(promoted.has_reported("may be lost"));
+}
+
+#[test]
 fn f13_another_servers_repair_is_no_heartbeat() {
     let mut forgotten = World::running();
     forgotten.evidence.is_remembered = false;
@@ -417,6 +440,8 @@ fn f13_an_emptied_store_is_in_doubt_for_those_who_knew_it() {
         let (mut world, mut starting) = (World::default(), server());
         world.evidence.is_remembered = is_remembered;
         world.evidence.history.lineage = on_timeline(1);
+        // Another server has written the first record.
+        world.until_admitted(&mut server());
         world.until_admitted(&mut starting);
         world.set_members(1);
         world.run(&mut starting, 3);
