@@ -7,8 +7,14 @@ const DEBIAN: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
 
 /// Whether `found`, the addresses of `host`, hide the one at which other hosts reach this machine.
 pub fn is_on_loopback(host: &str, found: &[SocketAddr]) -> bool {
-    let machine = || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    hides_address(host, found, machine)
+    hides_address(host, found, host_name)
+}
+
+/// This machine's name; empty when the kernel does not say.
+#[must_use]
+pub fn host_name() -> String {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    name.trim().to_owned()
 }
 
 /// Where to listen so that others can connect to `host`, which has the addresses `found` here.

@@ -26,12 +26,11 @@ const KERNEL_THREAD: u64 = 0x0020_0000;
 #[must_use]
 pub fn host_id() -> String {
     let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
-    format!("{}/{}", machine.trim(), host_name())
-}
-
-pub(super) fn host_name() -> String {
-    let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    name.trim().to_owned()
+    format!(
+        "{}/{}",
+        machine.trim(),
+        doyen_runtime::own_name::host_name()
+    )
 }
 
 /// Which boot of the machine this is; empty when the kernel does not say.

@@ -74,7 +74,7 @@ impl LeftFiles {
                  an absolute path or a URI",
                 super::listed(&names, SHOWN_MAX),
                 self.folder.display(),
-                crate::process_table::host_name(),
+                doyen_runtime::own_name::host_name(),
             )
         })
     }

@@ -132,7 +132,7 @@ impl ContextOutput {
         if let Some(file) = &mut file {
             let _ = file.seek(SeekFrom::End(0));
         }
-        let host = crate::process_table::host_name();
+        let host = doyen_runtime::own_name::host_name();
         let pid = std::process::id();
         let first = format!("[doyen: the driver is process {pid} on host {host}]\n");
         Self {
