@@ -76,6 +76,17 @@ pub(crate) fn name() -> Value {
 }
 
 impl Description {
+    /// The parameters of a request that starts a job and may wait for its end.
+    pub(crate) fn waits_for_result(self) -> Self {
+        let seconds = json!({"type": "integer", "format": "int32"});
+        self.query("sync", &boolean(false), "Wait for the result.")
+            .query(
+                "timeout",
+                &seconds,
+                "Seconds to wait for the result (10) or for acceptance (30).",
+            )
+    }
+
     pub(crate) fn idempotency_key(self) -> Self {
         self.parameter(json!({
             "name": "Idempotency-Key", "in": "header",

@@ -89,7 +89,6 @@ const SUBMIT: &str = "\
     its id.";
 
 pub(crate) fn submit() -> Description {
-    let seconds = json!({"type": "integer", "format": "int32"});
     let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
     let body = json!({"type": "object", "examples": [{"input": {"string": "a b a"}}]});
     let others = ["getJob", "getJobLog", "killJob"];
@@ -108,12 +107,7 @@ pub(crate) fn submit() -> Description {
         .query("appName", &string(), "The older form of `cp`: one binary.")
         .query("classPath", &string(), "The older form of `mainClass`.")
         .query("context", &string(), "The name of a running context.")
-        .query("sync", &boolean(false), "Wait for the result.")
-        .query(
-            "timeout",
-            &seconds,
-            "Seconds to wait for the result (10) or for acceptance (30).",
-        )
+        .waits_for_result()
         .query(
             "callbackUrl",
             &url,

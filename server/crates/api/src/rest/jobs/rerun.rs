@@ -3,7 +3,7 @@
 use super::submit::respond;
 use crate::App;
 use crate::description::common::name;
-use crate::description::{Description, boolean, schema, string};
+use crate::description::{Description, schema, string};
 use crate::http::body::{self, Limit};
 use crate::http::reply::Outcome;
 use crate::http::request::ApiRequest;
@@ -46,7 +46,6 @@ pub(crate) async fn rerun(app: &App, request: &ApiRequest, body: Body) -> Outcom
 }
 
 pub(crate) fn describe() -> Description {
-    let seconds = json!({"type": "integer", "format": "int32"});
     let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
     Description::new("jobs", "Run a job again")
         .details(
@@ -63,12 +62,7 @@ pub(crate) fn describe() -> Description {
             "A running context to use instead of the job's. It is needed if that has ended, even \
              if a new one has its name.",
         )
-        .query("sync", &boolean(false), "Wait for the result.")
-        .query(
-            "timeout",
-            &seconds,
-            "Seconds to wait for the result (10) or for acceptance (30).",
-        )
+        .waits_for_result()
         .query(
             "callbackUrl",
             &url,
