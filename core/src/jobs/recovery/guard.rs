@@ -10,16 +10,16 @@
 //! | nothing, although it remembers a site | is admitted, and warns |
 //! | anything else, also damage that needs a person (F9) | is admitted |
 //!
-//! No server is admitted before the store has the record `history`, so every copy of a site that has
-//! served has it too.
+//! No server is admitted before the record `history` is current. So every copy of a site that has
+//! served has that record, and a doubt outlasts the server that has found it.
 
-use super::history::{Doubt, HistoryRecord, history_key};
+use super::history::{Doubt, HistoryRecord, Lineage, history_key};
 use super::marker::{Automatic, Marker};
 use super::repair::{RepairOptions, carry_out, plan};
 use super::site::{FolderWalk, Outcome, Site};
 use super::target::Target;
 use super::{Evidence, Recovery, Report, StoreHistory};
-use crate::identity::{ClusterId, ContextId};
+use crate::identity::ContextId;
 use crate::planted::planted;
 use crate::records::cluster::ClusterRecord;
 use crate::records::context::{ContextRecord, ContextState};
@@ -107,15 +107,15 @@ impl Guard {
     pub fn guard() -> Self {
         Self::of(|host| async move {
             let site = Site(host);
-            let suspicion = loop {
-                match look(&site).await {
-                    Ok(Finding::Sound(suspicion)) => break suspicion,
-                    Ok(Finding::LookAgain) => {}
+            let noted = loop {
+                match admit(&site).await {
+                    Ok(Some(noted)) => break noted,
+                    Ok(None) => {}
                     Err(_) => site.wait(POLL_INTERVAL).await,
                 }
             };
             site.report(Report::Admitted).await;
-            follow_lineage(&site, suspicion).await;
+            follow_lineage(&site, noted).await;
         })
     }
 }
@@ -129,30 +129,27 @@ async fn read_cluster(site: &Site<()>) -> Outcome<(Snapshot, Option<ClusterRecor
     Ok((found, cluster))
 }
 
+/// Returns the record `history` if the server may serve, and `None` if it must look again.
+async fn admit(site: &Site<()>) -> Outcome<Option<HistoryRecord>> {
+    match look(site).await? {
+        Finding::Sound(suspicion) => note_history(site, suspicion).await,
+        Finding::LookAgain => Ok(None),
+    }
+}
+
 async fn look(site: &Site<()>) -> Outcome<Finding> {
     let (found, cluster) = read_cluster(site).await?;
-    let id = cluster.as_ref().map(|cluster| &cluster.id);
-    let evidence = site.evidence(id).await?;
+    let evidence = site.evidence(cluster.as_ref().map(|it| &it.id)).await?;
     let has_had_cluster = found.records.contains_key(&cluster_key())
         || HistoryRecord::read(&found).is_some_and(|record| record.cluster.is_some());
-    let finding = match (&cluster, Marker::of(&found)) {
-        (Some(cluster), _) => examine(site, &found, cluster, &evidence).await?,
-        (None, Some(marker)) => await_repair(site, &found, marker).await?,
+    match (&cluster, Marker::of(&found)) {
+        (Some(cluster), _) => examine(site, &found, cluster, &evidence).await,
+        (None, Some(marker)) => await_repair(site, &found, marker).await,
         (None, None) if evidence.is_remembered && !has_had_cluster => {
-            Finding::Sound(Suspicion::Emptied)
+            Ok(Finding::Sound(Suspicion::Emptied))
         }
-        (None, None) => Finding::Sound(Suspicion::None),
-    };
-    let fresh = HistoryRecord::new(id.cloned(), &evidence.history);
-    let has_record = match id {
-        Some(id) => HistoryRecord::of(&found, id).is_some(),
-        None => HistoryRecord::read(&found).is_some_and(|it| it.cluster.is_some() || it == fresh),
-    };
-    let is_sound = matches!(finding, Finding::Sound(_));
-    if is_sound && !has_record && !write_history(site, &fresh, &found).await? {
-        return Ok(Finding::LookAgain);
+        (None, None) => Ok(Finding::Sound(Suspicion::None)),
     }
-    Ok(finding)
 }
 
 async fn examine(
@@ -161,7 +158,8 @@ async fn examine(
     cluster: &ClusterRecord,
     evidence: &Evidence,
 ) -> Outcome<Finding> {
-    let record = HistoryRecord::of(found, &cluster.id);
+    // A record from before the bootstrap also fits a cluster that a repair has made since.
+    let record = HistoryRecord::of(found, &cluster.id).filter(|it| it.cluster.is_some());
     let layout = Layout::new(&cluster.id);
     let was_graceful = cluster.roster.listed.is_empty();
     // Without any record, the servers were of a release that may have kept no watermark.
@@ -354,41 +352,78 @@ async fn repair_as(target: Target<'_, ()>) -> Outcome<Finding> {
 
 /// Keeps the record `history` current. A server that lives through a change of the lineage is its
 /// witness: it would have exited if commits had been lost.
-async fn follow_lineage(site: &Site<()>, mut suspicion: Suspicion) {
-    let mut noted: Option<(ClusterId, StoreHistory)> = None;
+async fn follow_lineage(site: &Site<()>, mut noted: HistoryRecord) {
     loop {
-        let is_current = match &noted {
-            Some((_, history)) if history.lineage.is_none() => return,
-            Some((id, history)) => (site.evidence(Some(id)).await)
-                .map_or(true, |evidence| evidence.history.lineage == history.lineage),
+        let is_current = match &noted.cluster {
+            Some(_) if noted.lineage.is_none() => return,
+            Some(id) => (site.evidence(Some(id)).await)
+                .map_or(true, |evidence| evidence.history.lineage == noted.lineage),
             None => false,
         };
-        if !is_current && let Ok(Some(current)) = note_history(site, suspicion).await {
-            noted = Some(current);
-            suspicion = Suspicion::None;
+        if !is_current && let Ok(Some(current)) = note_history(site, Suspicion::None).await {
+            noted = current;
         }
         site.wait(POLL_INTERVAL).await;
     }
 }
 
-/// Returns what the record has, if it is current now.
-async fn note_history(
-    site: &Site<()>,
-    suspicion: Suspicion,
-) -> Outcome<Option<(ClusterId, StoreHistory)>> {
-    let (mut found, Some(cluster)) = read_cluster(site).await? else {
-        return Ok(None);
+/// Brings the record up to date, and reports its doubt. Returns `None` if another server has written
+/// it meanwhile.
+async fn note_history(site: &Site<()>, suspicion: Suspicion) -> Outcome<Option<HistoryRecord>> {
+    let (mut found, cluster) = read_cluster(site).await?;
+    let id = cluster.map(|cluster| cluster.id);
+    let history = site.evidence(id.as_ref()).await?.history;
+    let stored = |found: &Snapshot| match &id {
+        Some(id) => HistoryRecord::of(found, id),
+        None => HistoryRecord::read(found),
     };
-    let history = site.evidence(Some(&cluster.id)).await?.history;
+    let fresh = HistoryRecord::new(id.clone(), &history);
+    if id.is_none() && stored(&found).is_some_and(|record| record.cluster.is_some()) {
+        // It belongs to a repair, or to a cluster that needs one.
+        return Ok(Some(fresh));
+    }
     let former = |found: &Snapshot| {
-        let lineage = HistoryRecord::of(found, &cluster.id)?.lineage?;
+        let lineage = stored(found)?.lineage?;
         Some(lineage).filter(|it| history.lineage.as_ref().is_some_and(|now| now != it))
     };
-    if suspicion == Suspicion::Lineage && former(&found).is_some() {
-        site.wait(WITNESS_TIMEOUT).await;
-        found = read_cluster(site).await?.0;
+    let due = site.now().after(WITNESS_TIMEOUT);
+    while suspicion == Suspicion::Lineage && former(&found).is_some() && site.now() < due {
+        site.wait(POLL_INTERVAL).await;
+        let (current, cluster) = read_cluster(site).await?;
+        if cluster.map(|cluster| cluster.id) != id {
+            return Ok(None);
+        }
+        found = current;
     }
-    let doubt = match (suspicion, former(&found).zip(history.lineage.as_ref())) {
+    let doubt = doubt(suspicion, former(&found).zip(history.lineage.clone()));
+    let since = found.stamp;
+    let mut record = stored(&found).unwrap_or_else(|| fresh.clone());
+    record.cluster = fresh.cluster;
+    record.losses = fresh.losses;
+    record.lineage = fresh.lineage;
+    record.doubt = doubt.map(|text| Doubt { since, text }).or(record.doubt);
+    if stored(&found).as_ref() != Some(&record) {
+        let id = TransactionId(format!("history/{:x}", site.draw().await.1));
+        let mut transaction = Transaction::new(id);
+        transaction.operations.push(record.write(&found));
+        if !site.commit(transaction).await? {
+            return Ok(None);
+        }
+    }
+    if let Some(doubt) = &record.doubt {
+        let left = doubt.since.after(DOUBT_LASTS).0.saturating_sub(since.0);
+        if left > 0 {
+            let lasts = Duration::from_millis(left).min(DOUBT_LASTS);
+            site.report(Report::InDoubt(doubt.text.clone(), lasts))
+                .await;
+        }
+    }
+    Ok(Some(record))
+}
+
+/// The warning for operators. `change` is the former and the current lineage, if they differ.
+fn doubt(suspicion: Suspicion, change: Option<(Lineage, Lineage)>) -> Option<String> {
+    match (suspicion, change) {
         (Suspicion::None, _) | (Suspicion::Lineage, None) => None,
         (Suspicion::Emptied, _) => Some(EMPTIED.to_owned()),
         (_, Some((former, current))) => Some(format!(
@@ -399,32 +434,5 @@ async fn note_history(
             "this server does not remember the site, which was not stopped gracefully, so it cannot \
              tell whether the store has all commits. {REMEDY}"
         )),
-    };
-    let stored = HistoryRecord::of(&found, &cluster.id);
-    let fresh = HistoryRecord::new(Some(cluster.id.clone()), &history);
-    let since = found.stamp;
-    let mut record = stored.clone().unwrap_or_else(|| fresh.clone());
-    record.cluster = fresh.cluster;
-    record.losses = fresh.losses;
-    record.lineage = fresh.lineage;
-    record.doubt = doubt.map(|text| Doubt { since, text }).or(record.doubt);
-    if stored.as_ref() != Some(&record) && !write_history(site, &record, &found).await? {
-        return Ok(None);
     }
-    if let Some(doubt) = record.doubt {
-        let left = doubt.since.after(DOUBT_LASTS).0.saturating_sub(since.0);
-        if left > 0 {
-            let lasts = Duration::from_millis(left).min(DOUBT_LASTS);
-            site.report(Report::InDoubt(doubt.text, lasts)).await;
-        }
-    }
-    Ok(Some((cluster.id, history)))
-}
-
-/// Returns false if another server has written the record since `found`.
-async fn write_history(site: &Site<()>, record: &HistoryRecord, found: &Snapshot) -> Outcome<bool> {
-    let id = TransactionId(format!("history/{:x}", site.draw().await.1));
-    let mut transaction = Transaction::new(id);
-    transaction.operations.push(record.write(found));
-    site.commit(transaction).await
 }

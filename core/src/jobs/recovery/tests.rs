@@ -369,6 +369,19 @@ fn f13_a_copy_from_the_first_moment_is_noticed() {
 }
 
 #[test]
+fn f12_a_repaired_copy_from_the_first_moment_is_not_repaired_again() {
+    let mut world = World::default();
+    world.until_admitted(&mut server());
+    world.find_loss();
+    world.now = world.now.after(LEASE);
+    world.start_job();
+    world.set_members(0);
+    world.evidence.history.lineage = on_timeline(1);
+    world.until_admitted(&mut server());
+    assert_eq!(world.cluster().unwrap().as_str(), "old");
+}
+
+#[test]
 fn f13_another_servers_repair_is_no_heartbeat() {
     let mut forgotten = World::running();
     forgotten.evidence.is_remembered = false;
@@ -418,13 +431,18 @@ fn f13_only_a_failover_without_a_witness_is_in_doubt() {
         world.set_members(members);
         world.run(&mut witness, 3);
         world.evidence.history.lineage = on_timeline(2);
-        world.until_admitted(&mut starting);
+        world.reports.clear();
+        world.run(&mut starting, 1);
         if has_witness {
             world.run(&mut witness, 2);
         }
-        world.run(&mut starting, 10);
+        if !world.has_reported("Admitted") {
+            world.until_admitted(&mut starting);
+        }
         let is_in_doubt = !has_witness && members > 0;
         assert_eq!(world.has_reported("may be lost"), is_in_doubt);
+        // The server is stopped gracefully at once.
+        world.set_members(0);
         for (later, is_warned) in [(60, is_in_doubt), (3_600, false)] {
             world.reports.clear();
             world.now = world.now.after(Duration::from_secs(later));
@@ -443,8 +461,10 @@ fn f13_an_emptied_store_is_in_doubt_for_those_who_knew_it() {
         // Another server has written the first record.
         world.until_admitted(&mut server());
         world.until_admitted(&mut starting);
+        assert_eq!(world.has_reported("was empty"), is_remembered);
+        // It is killed right after the bootstrap.
         world.set_members(1);
-        world.run(&mut starting, 3);
+        world.until_admitted(&mut server());
         assert_eq!(world.has_reported("was empty"), is_remembered);
     }
 }
