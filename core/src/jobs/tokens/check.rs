@@ -4,12 +4,15 @@ use super::list::{BATCH_MAX, Head, TokenList};
 use crate::jobs::sequence::{Host, Sequence};
 use crate::records::layout::Layout;
 use crate::records::tokens::TokenRecord;
-use crate::store::transaction::TransactionId;
+use crate::store::transaction::{CommitOutcome, TransactionId};
+use crate::time::Stamp;
 use std::convert::Infallible;
 use std::sync::Arc;
 
 /// The first tokens of a site are stored together or not at all.
 pub const FIRST_TOKENS_MAX: usize = BATCH_MAX;
+/// How often one check tries to store lost revocations, if other changes come first.
+const ATTEMPTS_MAX: usize = 3;
 
 /// One check. It ends with a list that has every change which was acknowledged before the check
 /// began, or with the store's error.
@@ -54,17 +57,33 @@ async fn check(
         }
         list = head.read_list(&host).await?;
     }
-    let is_lost = |old: &&TokenRecord| match list.get(&old.sha256) {
-        Some(stored) => stored.revoked.is_none(),
-        None => !old.is_obsolete(head.now),
-    };
-    let lost: Vec<_> = known.revoked().filter(is_lost).cloned().collect();
-    if let Some(batch) = lost.chunks(BATCH_MAX).next() {
-        // The next check finds out whether it was committed.
-        host.commit(head.write(&list, id, batch)).await;
+    let mut lost = lost_revocations(&known, &list, head.now);
+    for attempt in 0..ATTEMPTS_MAX {
+        let Some(batch) = lost.chunks(BATCH_MAX).next() else {
+            break;
+        };
+        let id = TransactionId(format!("{}/{attempt}", id.0));
+        // A starting server changes `cluster` at about this time. After any other outcome, the next
+        // check finds out whether it was committed.
+        let outcome = host.commit(head.write(&list, id, batch)).await;
+        if !matches!(outcome, CommitOutcome::Refused { .. }) {
+            break;
+        }
+        head = Head::read(&host, &layout).await?;
+        list = head.read_list(&host).await?;
+        lost = lost_revocations(&known, &list, head.now);
     }
     list.lost_revocations = lost.len();
     let lost = lost.into_iter().map(|token| (token.sha256.clone(), token));
     list.tokens.extend(lost);
     Ok(Arc::new(list))
+}
+
+/// The revocations that were `known`, and that the store's `list` lacks.
+fn lost_revocations(known: &TokenList, list: &TokenList, now: Stamp) -> Vec<TokenRecord> {
+    let is_lost = |old: &&TokenRecord| match list.get(&old.sha256) {
+        Some(stored) => stored.revoked.is_none(),
+        None => !old.is_obsolete(now),
+    };
+    known.revoked().filter(is_lost).cloned().collect()
 }

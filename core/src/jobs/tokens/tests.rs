@@ -325,6 +325,27 @@ fn a_revocation_that_the_store_has_lost_holds_and_is_stored_again() {
 }
 
 #[test]
+fn a_lost_revocation_is_stored_although_the_roster_changes_meanwhile() {
+    let mut site = Site::new();
+    site.change(TokenEdit::Add(token(1, "ann"))).unwrap();
+    let mut backup = site.clone();
+    site.change(revoke_user("ann", &[])).unwrap();
+    let known = site.check(&Arc::default(), &[]);
+    let mut task = TokenCheck::new(layout(), known, Vec::new(), backup.id());
+    let mut reply = Reply::Resumed;
+    let mut has_changed = false;
+    loop {
+        let step = task.next(Time::ZERO, reply);
+        if matches!(step, Step::Commit(_)) && !std::mem::replace(&mut has_changed, true) {
+            backup.name_cluster("one");
+        }
+        let Ok(next) = backup.reply(step) else { break };
+        reply = next;
+    }
+    assert_eq!(backup.valid(&[]), []);
+}
+
+#[test]
 fn a_damaged_record_admits_nobody_and_hides_no_other() {
     let (mut site, damaged) = (Site::new(), token(1, "ann").sha256);
     site.put(layout().tokens().child(&damaged), "{".into());
