@@ -220,7 +220,9 @@ async fn each_loss_of_one_run_is_counted_and_none_in_another_store() {
     for (losses, more) in [
         (1, ""),
         (2, ""),
-        (2, "UPDATE doyen_store SET id = 'another'"),
+        // The dump is from before the second loss.
+        (3, "DELETE FROM doyen_history WHERE run < 0"),
+        (3, "UPDATE doyen_store SET id = 'another'"),
     ] {
         let store = open(&database.url(database.port), STORE_CALL);
         for name in ["a", "b"] {
@@ -238,7 +240,11 @@ async fn each_loss_of_one_run_is_counted_and_none_in_another_store() {
         assert_eq!(counted.unwrap().trim(), losses.to_string());
     }
     let dump = "INSERT INTO doyen_store SELECT 'dumped', format, stamp FROM doyen_store";
+    let running = open(&database.url(database.port), STORE_CALL);
+    commit(&running, "c").await;
     database.sql(dump).unwrap();
+    let read = running.read(super::Query::default()).await;
+    assert!(format!("{read:?}").contains("two stores"), "{read:?}");
     reports(
         &open(&database.url(database.port), STORE_CALL),
         "two stores",

@@ -32,7 +32,7 @@ pub(super) const STATUS: &str = "
         (extract(epoch FROM max(lost_at)) * 1000)::bigint AS lost_ms
     FROM doyen_history WHERE lost > 0";
 const REPLACED: &str = "PostgreSQL now has another of Doyen's stores than this process has used";
-const MIXED: &str = "its tables hold two stores, as after a dump was loaded while servers ran. Stop the \
+pub(super) const MIXED: &str = "its tables hold two stores, as after a dump was loaded while servers ran. Stop the \
      servers, load the dump into an empty database, and force a repair before you start them";
 const SYSTEM: &str = "SELECT system_identifier::text FROM pg_control_system()";
 
@@ -222,7 +222,8 @@ async fn counts(client: &Client) -> Result<(i64, BTreeMap<i64, i64>), Error> {
 
 /// Only the first process to find a run's gap dates it and notifies the others, so that a late one
 /// does not stop the servers that have restarted since. A run can lose commits twice, as when dumps are
-/// loaded into a running server. If the losses are still the `known` ones, that gets a row of its own.
+/// loaded into a running server, and a dump can lack earlier losses. So rows of no run are added until
+/// there are more losses than the `known` ones.
 async fn record_losses(client: &Client, gaps: &[(i64, i64)], known: i64) -> Result<(), Error> {
     let Some((_, lost)) = gaps.first() else {
         return Ok(());
@@ -238,8 +239,8 @@ async fn record_losses(client: &Client, gaps: &[(i64, i64)], known: i64) -> Resu
     });
     let again = format!(
         "WITH again AS (
-            INSERT INTO doyen_history SELECT -1 - {known}, 0, {lost}, now() FROM doyen_history
-            WHERE lost > 0 HAVING count(*) = {known} AND max(lost_at) IS DISTINCT FROM now()
+            INSERT INTO doyen_history SELECT -1 - loss, 0, CASE loss WHEN {known} THEN {lost} ELSE 1 END, now()
+            FROM generate_series((SELECT count(*) FROM doyen_history WHERE lost > 0), {known}) loss
             ON CONFLICT DO NOTHING RETURNING run
         ) SELECT pg_notify('doyen_loss', '') FROM again"
     );

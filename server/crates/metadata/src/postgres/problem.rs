@@ -1,5 +1,6 @@
 //! Turns the errors of PostgreSQL and PgBouncer into a cause, and a message with the remedy.
 
+use super::history::MIXED;
 use doyen_support::health::Cause;
 use std::fmt::Display;
 use tokio_postgres::Error;
@@ -74,6 +75,8 @@ pub(super) fn explain(error: &Error) -> String {
         return format!("{message}; raise {limit}, {FEWER_CONNECTIONS}");
     }
     let remedy = match error.code() {
+        // Each statement reads the one row of `doyen_store` in a subquery.
+        Some(&SqlState::CARDINALITY_VIOLATION) => return MIXED.to_owned(),
         _ if is_about_password(error) => "; check `doyen.postgres.password-file`",
         Some(&SqlState::INSUFFICIENT_PRIVILEGE | &SqlState::INVALID_SCHEMA_NAME) => {
             "; the user needs CREATE on its schema, and must own Doyen's tables"
