@@ -1,8 +1,8 @@
 //! Keeps the server's [`Watermark`] in the data folder, so that it notices a store that went back
 //! while it was stopped (rule F9).
 //!
-//! An outdated or unreadable file only notices less. So the file is not synced, and the servers of one
-//! data folder may overwrite each other's. Only a missing one shows a new host (F13).
+//! An outdated file only notices less, so the servers of one data folder may overwrite each other's.
+//! A server without a readable file is a new host (F13), so a power cut must leave the old or the new one.
 //!
 //! A loss goes unnoticed if it includes no write of the cluster's five records, of which one is
 //! written every 2 s. It also does if all servers were stopped, and the first to start got an old
@@ -23,8 +23,8 @@ const FILE: &str = "watermark.json";
 pub(super) struct WatermarkFile {
     data_dir: PathBuf,
     latest: watch::Sender<Watermark>,
-    /// The file as it was at the start; `None` if it could not be read, as after a power cut.
-    first: Option<Watermark>,
+    /// The file as it was at the start.
+    first: Watermark,
 }
 
 impl WatermarkFile {
@@ -32,30 +32,29 @@ impl WatermarkFile {
         let path = data_dir.join(FILE);
         let saved = fs::read(&path).and_then(|text| Ok(serde_json::from_slice(&text)?));
         let first = match saved {
-            Ok(saved) => Some(saved),
-            Err(error) if error.kind() == ErrorKind::NotFound => Some(Watermark::default()),
+            Ok(saved) => saved,
+            Err(error) if error.kind() == ErrorKind::NotFound => Watermark::default(),
             Err(error) => {
                 tracing::warn!(
-                    "cannot read {}, so this server cannot tell whether the store went back while it \
-                     was stopped: {error}",
+                    "cannot read {}, so this server starts like one on a new host: {error}",
                     path.display()
                 );
-                None
+                Watermark::default()
             }
         };
         Self {
             data_dir: data_dir.to_owned(),
-            latest: watch::Sender::new(first.clone().unwrap_or_default()),
+            latest: watch::Sender::new(first.clone()),
             first,
         }
     }
 
     /// Whether this host had served that cluster, or any, before this start.
     pub(super) fn remembers(&self, cluster: Option<&ClusterId>) -> bool {
-        self.first.as_ref().is_none_or(|first| match cluster {
-            Some(cluster) => first.remembers(cluster),
-            None => *first != Watermark::default(),
-        })
+        match cluster {
+            Some(cluster) => self.first.remembers(cluster),
+            None => self.first != Watermark::default(),
+        }
     }
 
     pub(super) fn latest(&self) -> Watermark {
@@ -96,6 +95,7 @@ impl WatermarkFile {
         let text = serde_json::to_vec(&*self.latest.borrow())?;
         let mut temporary = tempfile::NamedTempFile::with_prefix_in(".watermark-", &self.data_dir)?;
         temporary.write_all(&text)?;
+        temporary.as_file().sync_data()?;
         temporary.persist(self.data_dir.join(FILE))?;
         Ok(())
     }
@@ -106,11 +106,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_a_power_cut_has_emptied_shows_no_new_host() {
+    fn only_a_readable_file_remembers() {
         let folder = tempfile::tempdir().unwrap();
         let remembers = || WatermarkFile::open(folder.path()).remembers(Some(&ClusterId::new("a")));
         assert!(!remembers());
-        fs::write(folder.path().join(FILE), "").unwrap();
-        assert!(remembers());
+        for (text, is_remembered) in [
+            (r#"{"clusters": [{"id": "a", "writes": {}}]}"#, true),
+            ("", false),
+        ] {
+            fs::write(folder.path().join(FILE), text).unwrap();
+            assert_eq!(remembers(), is_remembered);
+        }
     }
 }
