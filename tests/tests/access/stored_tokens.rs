@@ -417,7 +417,7 @@ async fn offboard_revokes_her_tokens_and_lists_what_is_hers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_report_a_token_file_that_missed_a_revocation() {
     // Without stored tokens, no server can revoke hers.
-    check_differing_files("", 1, "were not revoked").await;
+    check_differing_files("", 1, "not all tokens were revoked").await;
 }
 
 #[needs(Heavy)]

@@ -79,12 +79,15 @@ pub(super) async fn offboard(
     let mut done = Ok(());
     // Also without any: the server knows whether another's token file may have one.
     if !args.dry_run {
-        let revoked = revoke_all(client, user).await;
-        done = revoked.map(|all| {
-            if !tokens.is_empty() {
-                tokens = all;
+        match revoke_all(client, user).await {
+            Ok(_) if tokens.is_empty() => {}
+            Ok(revoked) => tokens = revoked,
+            Err(error) => {
+                // The server may have revoked some.
+                tokens = list(client, Some(user)).await.unwrap_or(tokens);
+                done = Err(error);
             }
-        });
+        }
     }
     let objects = client
         .call(&Request::get(&["users", user, "objects"]))
@@ -94,13 +97,14 @@ pub(super) async fn offboard(
         text::line(&json!({"user": user, "tokens": tokens, "objects": objects}).to_string());
     } else if tokens.is_empty() && objects.is_empty() {
         text::line(&format!(
-            "{user} has no token and owns nothing. The case of a name matters."
+            "{user} owns nothing, and has no token in the store or in this server's token file. The \
+             case of a name matters."
         ));
     } else {
         show(tokens, objects);
     }
     done.map_err(|error| match error {
-        Error::Failed(why) => Error::Failed(format!("the tokens were not revoked: {why}")),
+        Error::Failed(why) => Error::Failed(format!("not all tokens were revoked: {why}")),
         other => other,
     })
 }
