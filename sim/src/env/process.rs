@@ -11,7 +11,8 @@ use doyen_core::time::Time;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// The key under which a schedule names the service that it is for.
+/// The name of your own service, which runs in place of the job server. Only `Simulation::replay`
+/// can run such a schedule.
 pub(crate) const SERVICE: &str = "service";
 
 /// The arguments of a starting server.

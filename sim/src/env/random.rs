@@ -1,5 +1,7 @@
 //! Value-stable streams of random numbers, one for each purpose and node: a seed means the same in
 //! every release and on every machine.
+//!
+//! The generator is SplitMix64.
 
 use crate::fnv::fnv;
 use doyen_core::splitmix::{SplitMix64, mix};
@@ -9,25 +11,25 @@ use std::time::Duration;
 /// What random numbers are for. One more draw for one purpose moves no other purpose's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
-    /// Ids: incarnations, calls, jobs, clusters.
+    /// The ids of incarnations, context operations, jobs and clusters.
     Identity,
-    /// How long packets take, by link.
+    /// The latency of packets on each link.
     Latency,
-    /// Which packets are lost, doubled or overtaken, by link.
+    /// Which packets are lost, duplicated or reordered on each link.
     Loss,
-    /// How late a process does what it decided, and how late its timers are.
+    /// The delays of a process's outputs and timers.
     Host,
-    /// Clocks: where they begin.
+    /// The initial values of clocks.
     Clock,
-    /// How long the store takes, and what becomes of its answers.
+    /// The store's latency, and the fate of its responses.
     Store,
-    /// How long launches take, and what goes wrong with them.
+    /// The duration and the failures of launches.
     Launch,
-    /// How long engines and their jobs take.
+    /// The delays of engines and their jobs.
     Engine,
-    /// How long clients' requests are on their way.
+    /// The latency of clients' requests.
     Client,
-    /// What faults leave to chance.
+    /// The random choices within faults.
     Fault,
 }
 

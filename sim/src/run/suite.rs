@@ -19,20 +19,19 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, Deserialize)]
 #[serde(from = "SuiteFile")]
 pub struct Suite {
-    /// What it is called in reports.
+    /// The suite's name in reports. Default: `default`.
     pub name: String,
-    /// The seeds of generated schedules, `0..1000`, when the command names none.
+    /// The seed range `A..B` (B excluded) of generated schedules. Default: `0..1000`.
     pub seeds: Option<String>,
-    /// Begin no further schedule after so long, `10m`, when the command names no time.
+    /// The time after which no further schedule starts, such as `10m`.
     pub for_: Option<String>,
-    /// The backend, `direct` or `madsim`, when the command names none.
+    /// The backend: `direct` (the default) or `madsim`.
     pub engine: Option<String>,
-    /// Folders and files of named schedules, beside the suite's own file.
+    /// Files and folders of named schedules, relative to the suite's file. They run first.
     pub corpus: Vec<PathBuf>,
-    /// What schedules are generated from: settings, members, weights of faults.
+    /// How schedules are generated.
     pub profile: Profile,
-    /// What must have happened at least once in the whole suite; by default everything that the
-    /// generator can bring about, when 10,000 schedules or more are run.
+    /// The counters that must rise at least once. By default all, if 10,000 schedules or more run.
     pub sometimes: Option<Vec<CoveragePoint>>,
 }
 
@@ -54,6 +53,8 @@ struct SuiteFile {
     profile: Profile,
     #[serde(default, alias = "coverage")]
     sometimes: Option<Vec<CoveragePoint>>,
+    /// The oracles and checks that must be judged at least once. An oracle's name stands for each
+    /// of its checks that was reached, and fails if none was.
     #[serde(default)]
     judged: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Validates a schedule. Every limit has a name here.
+//! Validates a schedule against its limits and its own names.
 
 use super::coverage_point::CoveragePoint;
 use super::model::{
@@ -11,40 +11,40 @@ use doyen_core::records::spare::is_slot_name;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// Servers of one schedule.
+/// The maximum number of servers.
 pub const SERVERS_MAX: usize = doyen_core::gossip::MEMBERS_MAX;
-/// Asks of one schedule.
+/// The maximum number of requests in `workload`.
 pub const WORKLOAD_MAX: usize = 10_000;
-/// Faults of one schedule.
+/// The maximum number of faults.
 pub const FAULTS_MAX: usize = 1_000;
-/// The longest run, and the longest time in one.
+/// The maximum length of a run, and of any time in it.
 pub const TIME_MAX: At = At::from_secs(3_600);
-/// The shortest round of a fault that comes and goes.
+/// The minimum period of a repeating fault.
 pub const ROUND_MIN: At = At::from_millis(10);
-/// The largest share of what is counted in a thousand.
+/// The maximum of a rate per thousand.
 pub const PERMILLE_MAX: u32 = 1_000;
-/// The longest burst of lost packets.
+/// The maximum number of packets in a burst of losses.
 pub const BURST_MAX: u32 = 10_000;
-/// The strongest drift of a clock, in parts per million.
+/// The maximum drift of a clock, in parts per million.
 pub const DRIFT_MAX: i32 = 500_000;
-/// The largest number of an act.
+/// The maximum `nth` of a crash point.
 pub const NTH_MAX: u32 = 1_000_000;
-/// The largest step of the store's clock, in milliseconds: ten days.
+/// The maximum step of the store's clock, in milliseconds: ten days.
 pub const STAMP_STEP_MAX: i64 = 864_000_000;
-/// The longest name, in bytes.
+/// The maximum length of a name, in bytes.
 pub const NAME_MAX: usize = 100;
-/// The longest story, in bytes.
+/// The maximum length of a story, in bytes.
 pub const STORY_MAX: usize = 20_000;
-/// The largest seed: TOML has no larger integers.
+/// The maximum seed, which is TOML's largest integer.
 pub const SEED_MAX: u64 = i64::MAX as u64;
 
-/// What is wrong in a schedule, and where.
+/// An invalid value in a schedule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {what}")]
 pub struct Wrong {
-    /// The way from the schedule to the value that is wrong.
+    /// The path of the value.
     pub path: Path,
-    /// What, and what was expected.
+    /// What is wrong with it, and what was expected.
     pub what: String,
 }
 
@@ -57,10 +57,10 @@ pub(super) fn wrong(path: Path, what: impl Into<String>) -> Checked {
     })
 }
 
-/// Checks a schedule.
+/// Validates a schedule.
 ///
 /// # Errors
-/// The first thing that is wrong, with its place.
+/// The first invalid value, with its path.
 pub fn check(schedule: &Schedule) -> Checked {
     head(schedule)?;
     super::measures::check(schedule)?;
@@ -434,7 +434,7 @@ fn faults(schedule: &Schedule, names: &Names<'_>) -> Checked {
     Ok(())
 }
 
-/// Whom a fault names, and by which key.
+/// The targets of a fault, each with the key that names it.
 fn targets(fault: &Fault) -> Vec<(&'static str, &Target)> {
     match &fault.kind {
         FaultKind::Cut { topology, .. } | FaultKind::Flap { topology, .. } => topology
@@ -574,7 +574,7 @@ fn sides(path: Path, topology: &Topology) -> Checked {
     }
     let mut named = BTreeSet::new();
     for target in topology.targets() {
-        // The store may be on several sides: those that reach it.
+        // The store may be on several sides: all of them reach it.
         if *target != Target::Store && !named.insert(target) {
             return wrong(path, format!("`{target}` appears twice"));
         }

@@ -11,7 +11,7 @@ macro_rules! coverage_points {
         }
 
         impl CoveragePoint {
-            /// All of them.
+            /// All coverage points.
             pub const ALL: &'static [Self] = &[$(Self::$point,)*];
 
             /// Its name in schedules, suites and reports.

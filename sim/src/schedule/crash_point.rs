@@ -6,7 +6,7 @@ use doyen_core::store::transaction::{Operation, Transaction};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// What a process does that can be counted.
+/// A kind of operation that a crash point counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Act {
@@ -14,70 +14,73 @@ pub enum Act {
     Commit,
     /// A read sent to the store.
     Read,
-    /// An effect begun.
+    /// A launch, a kill or the start of a job. In a background task: the request of a callback, the
+    /// deletion of an object, or a submission or kill at the cluster manager.
     Effect,
-    /// A message sent.
+    /// A message to another process. Background tasks send none.
     Send,
 }
 
-/// What happens at an act.
+/// What happens at a crash point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Accident {
-    /// Killed before it.
+    /// The process is killed before the operation.
     KillBefore,
-    /// Killed after it, before its answer.
+    /// The process is killed after the operation, before its response.
     KillAfter,
-    /// Stopped between decision and act, until the fault ends.
+    /// The process is paused between its decision and the operation, until the fault ends.
     PauseBefore,
-    /// Stopped right after it, until the fault ends.
+    /// The process is paused right after the operation, until the fault ends.
     PauseAfter,
-    /// It is carried out, and its answer is lost.
+    /// The operation is carried out, and its response is lost.
     LoseAnswer,
-    /// A call of the store is lost on its way there; what is none is done.
+    /// A store operation is lost on its way to the store. Other operations are carried out.
     Never,
-    /// Its answer is lost, and it is carried out when the fault ends.
+    /// The operation is carried out when the fault ends. A store operation times out meanwhile. On
+    /// the madsim backend, a message is not delayed.
     ActLate,
-    /// From it on the store is out of reach, until the fault ends.
+    /// From this operation on, the process cannot reach the store, until the fault ends.
     StoreLost,
-    /// From it on commits are lost on their way to the store, until the fault ends; reads are answered.
+    /// From this operation on, the process's commits are lost until the fault ends. Reads still
+    /// work.
     CommitsFail,
-    /// For this commit alone the store's clock is [`LEAP`] ahead; of what is none nothing comes.
+    /// The store's clock is an hour ahead for this one commit. Other operations are not affected.
     StampLeaps,
 }
 
-/// So far the store's clock leaps for one commit.
+/// How far the store's clock is ahead under [`Accident::StampLeaps`].
 pub const LEAP: Duration = Duration::from_secs(3_600);
 
-/// A kind of record, by the part of its key that names it (core/src/records/layout.rs).
+/// A kind of record, named by a part of its key (`core/src/records/layout.rs`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Family {
-    /// The roster.
+    /// The roster: the member list in the store.
     Cluster,
-    /// Epoch and holder.
+    /// The singleton's epoch and holder.
     Singleton,
-    /// The holder's sign of life.
+    /// The holder's store heartbeat.
     Pulse,
-    /// The last challenge of a holder.
+    /// The last challenge to a holder.
     Challenge,
-    /// The last announcement of a split.
+    /// The last announcement of a partition.
     Split,
-    /// An open or accepted call.
+    /// An open or accepted context operation.
     Call,
-    /// A settled or expired call.
+    /// A settled or expired context operation.
     Settled,
-    /// A context that is not final.
+    /// A context that has not ended.
     Context,
-    /// A final context.
+    /// A context in a terminal state.
     Ended,
-    /// Who owns a context.
+    /// The driver that owns a context.
     Owner,
-    /// A driver's sign of life.
+    /// A driver's status and store heartbeat.
     Life,
-    /// A job that is not final.
+    /// A job that has not ended.
     Job,
-    /// A final job.
+    /// A job in a terminal state.
     Done,
     /// A pending callback.
     Callback,
@@ -111,7 +114,7 @@ impl Family {
         Self::Split,
     ];
 
-    /// The part of a key that stands for it.
+    /// The part of a record's key that names this kind.
     #[must_use]
     pub const fn part(self) -> &'static str {
         match self {
@@ -142,7 +145,8 @@ impl Family {
     }
 
     fn has(self, key: &Key) -> bool {
-        // The roster lies beside the cluster's folder; all else in it: `c/<cluster>/job/…`.
+        // The roster's key is outside the cluster's folder. All others are like
+        // `c/<cluster>/job/…`.
         let mut parts = key.as_str().split('/');
         parts.nth(2).unwrap_or(key.as_str()) == self.part()
     }
@@ -158,21 +162,21 @@ impl Family {
     }
 }
 
-/// An act that is about to be done.
+/// An operation that a process is about to carry out.
 #[derive(Clone, Copy, Debug)]
 pub enum Doing<'a> {
-    /// This goes to the store.
+    /// It commits this transaction.
     Commit(&'a Transaction),
-    /// Something is read there.
+    /// It reads from the store.
     Read,
-    /// An effect begins.
+    /// It begins an effect.
     Effect,
-    /// A message goes out.
+    /// It sends a message.
     Send,
 }
 
 impl<'a> Doing<'a> {
-    /// The act that an output is, if it is one.
+    /// The operation that an output asks for, if a crash point can count it.
     #[must_use]
     pub const fn of(output: &'a Output) -> Option<Self> {
         match output {
@@ -189,7 +193,7 @@ impl<'a> Doing<'a> {
         }
     }
 
-    /// Its kind.
+    /// The kind of the operation.
     #[must_use]
     pub const fn act(self) -> Act {
         match self {
@@ -200,7 +204,7 @@ impl<'a> Doing<'a> {
         }
     }
 
-    /// Whether a fault that waits for such acts counts this one.
+    /// Whether a crash point with this `act` and `writes` counts the operation.
     #[must_use]
     pub fn counts(self, act: Act, writes: Option<Family>) -> bool {
         self.act() == act

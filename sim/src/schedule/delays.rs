@@ -4,14 +4,14 @@
 use doyen_core::config::Times;
 use std::time::Duration;
 
-/// For what no setting limits: reconnecting, restarting, store operations.
+/// Allows for delays that no setting limits: reconnections, restarts and store operations.
 const SLACK: Duration = Duration::from_secs(10);
 /// The longest store outage that counts as brief.
 pub(crate) const BRIEF_OUTAGE: Duration = Duration::from_secs(2);
-/// What a brief outage may cost, with the new session after it.
+/// The maximum delay that a brief outage causes, including the new session after it.
 pub(crate) const BRIEF_OUTAGE_COST: Duration = Duration::from_secs(5);
 
-/// How long a side waits for one that should survive in its place.
+/// How long a side of a partition waits for another that should survive in its place.
 pub(crate) fn extension(times: &Times) -> Duration {
     times.detection + times.witness_delay
 }
@@ -29,7 +29,7 @@ pub(crate) fn outage_recovery(times: &Times) -> Duration {
     times.hung_after + BRIEF_OUTAGE_COST
 }
 
-/// How long it may take to resolve a partition with so many successive downings.
+/// How long it may take to resolve a partition with this many successive downings.
 pub(crate) fn resolution(times: &Times, downings: usize) -> Duration {
     let downing = times.detection + times.stable_after + extension(times) * 4;
     let takeover = times.hung_after + times.claim_after + times.challenge_wait;

@@ -9,19 +9,30 @@ use super::tagged::is_default;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// A list of distances to the store, each of which delays store operations.
 pub(crate) const DISTANCE: &str = "store-distance";
-/// The seats that a site is promised to use for a distant store: half of one server's maximum (A1).
+/// The admission seats that a site must use for a distant store: half of one server's maximum (A1).
 const SEATS: u32 = 128;
-/// A request holds its seat, and a short job its slot, for at most so many round trips (A2).
+/// The maximum number of round trips for which a request holds its seat, and a short job its slot
+/// (A2).
 const ROUND_TRIPS: u32 = 8;
 
-/// The distance from a time on, until the next one or the heal.
+/// A distance delays store operations and uses no capacity. It holds until the next one, or the
+/// heal. An operation, a response and a notification each take half of `round-trip`, and up to half
+/// of `jitter` more.
+///
+/// Unlike `store-slow`, distance is not a fault, so the oracles of a load keep judging, except
+/// `goodput_recovery`. They allow a request twelve round trips, and servers 12 s to learn a longer
+/// distance. In one round trip they expect at most 16 requests, and one job for every eight slots
+/// of a context. All other oracles treat distance like `store-slow`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct Distance {
+    /// When the distance begins to apply.
     pub(crate) at: At,
+    /// The time of a round trip. With `jitter` it may be at most 7/8 of `store-timeout`.
     pub(crate) round_trip: At,
-    /// A round trip takes up to so much longer.
+    /// The maximum random addition to a round trip.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) jitter: At,
 }
@@ -37,7 +48,7 @@ impl Schedule {
         self.section(DISTANCE).ok().flatten().unwrap_or_default()
     }
 
-    /// The most that distance adds to a store operation.
+    /// The maximum delay that distance adds to a store operation.
     pub(crate) fn longest_round_trip(&self) -> Duration {
         let longest = self.distances().iter().map(Distance::longest).max();
         longest.unwrap_or_default()
@@ -66,7 +77,7 @@ impl Schedule {
     }
 }
 
-/// The requests in a second that so many seats or job slots carry at this round trip.
+/// The requests per second that this many seats or job slots can serve at this round trip.
 pub(crate) fn rate_through(places: u32, round_trip: Duration) -> u64 {
     let held = round_trip.as_micros() * u128::from(ROUND_TRIPS);
     let rate = (u128::from(places) * 1_000_000).checked_div(held);
@@ -74,7 +85,8 @@ pub(crate) fn rate_through(places: u32, round_trip: Duration) -> u64 {
         .unwrap_or(u64::MAX)
 }
 
-/// The requests in a second that a site is promised to serve at this round trip, if its store can.
+/// The requests per second that a site must serve at this round trip, if its store has the
+/// capacity.
 pub(crate) fn promised_rate(round_trip: Duration) -> u64 {
     rate_through(SEATS, round_trip)
 }

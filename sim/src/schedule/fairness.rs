@@ -1,5 +1,5 @@
-//! How long a cluster may take to come together after the last fault: derived from its settings,
-//! term by term, so that the bound is neither too short for what is legal nor without end.
+//! Computes how long a cluster may take to converge after the last fault. The limit is a sum of
+//! terms from its settings, so it is finite and allows every legal run.
 
 use super::model::{At, FaultKind, Request, Schedule};
 use super::settings;
@@ -7,14 +7,14 @@ use doyen_core::config::{Config, Times};
 use doyen_core::records::restart::Lease;
 use std::time::Duration;
 
-/// For what no setting bounds: gossip, reads, starts of processes, delays of the network.
+/// Allows for delays that no setting limits: gossip, reads, process starts and the network.
 const SLACK: Duration = Duration::from_secs(10);
 
-/// A holder begins to delete the history so long after its take-over.
+/// The delay from a holder's take-over to its first cleanup of the history.
 pub(crate) const FIRST_CLEANUP: Duration = Duration::from_secs(120);
 
-/// How long the deletion of the history takes, if the store's clock jumps by more than a day: the holder
-/// looks at one hour of it in a second or two.
+/// How long the deletion of the history takes if the store's clock jumps by more than a day. The
+/// holder scans one hour of history in a second or two.
 pub(crate) fn cleanup_bound<'a>(faults: impl Iterator<Item = &'a FaultKind>) -> Option<Duration> {
     let hours = faults.map(|fault| match fault {
         FaultKind::StampStep { millis } => u64::try_from(*millis / 3_600_000).unwrap_or_default(),
@@ -24,16 +24,16 @@ pub(crate) fn cleanup_bound<'a>(faults: impl Iterator<Item = &'a FaultKind>) -> 
     (hours > 24).then(|| FIRST_CLEANUP + Duration::from_secs(2 * hours + 60))
 }
 
-/// A part of the time that convergence may take, and what for.
+/// One term of the time that convergence may take.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Term {
-    /// What for, by the names of settings.
+    /// The settings or the activity that the term allows for.
     pub name: &'static str,
-    /// How long at most.
+    /// Its maximum duration.
     pub lasts: Duration,
 }
 
-/// What the time from the heal to the end is made of.
+/// The terms whose sum is the time from the heal to the end.
 #[must_use]
 pub fn terms(schedule: &Schedule) -> Vec<Term> {
     let t = slowest(schedule);
@@ -70,8 +70,8 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
         ("context-init", t.context_init),
         ("jobs", jobs(schedule)),
         ("context-stop", t.context_stop),
-        // A host that no server of it lives on proves no death (E6). A run that needs less ends
-        // when it has come to rest.
+        // A host without a live server gives no proof of death (E6). A run that needs less time
+        // ends as soon as it has converged.
         ("driver-lost-after", t.driver_lost_after),
         ("slack", SLACK),
     ];
@@ -95,7 +95,7 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
     all.map(|(name, lasts)| Term { name, lasts }).collect()
 }
 
-/// When a run of this schedule ends at the latest.
+/// The latest end of a run of this schedule.
 #[must_use]
 pub fn end(schedule: &Schedule) -> At {
     let sum = terms(schedule)
@@ -110,7 +110,7 @@ pub fn end(schedule: &Schedule) -> At {
     At(end).min(super::check::TIME_MAX)
 }
 
-/// Whether a server leaves, or is never started again, so that its turn passes unused.
+/// Whether a server stays down, so that its turn to bootstrap passes unused.
 fn stays_away(schedule: &Schedule) -> bool {
     schedule.faults.iter().any(|fault| {
         fault.until.is_none()
@@ -131,7 +131,8 @@ fn last_ask(schedule: &Schedule) -> Duration {
     At(last.0.saturating_sub(schedule.phases.heal.0)).duration()
 }
 
-/// All jobs one after the other would be too much: the two longest, and all of one context's slots.
+/// The time that the jobs may need: the longest one, plus all of them spread over one context's
+/// slots.
 fn jobs(schedule: &Schedule) -> Duration {
     let mut lasts: Vec<_> = schedule
         .workload
@@ -140,7 +141,7 @@ fn jobs(schedule: &Schedule) -> Duration {
             Request::Submit { lasts, .. } => Some(match ask.options().supervision() {
                 Some(policy) => {
                     let restarts = policy.max_restarts.unwrap_or_default();
-                    // The longest back-off has room for the launch of a driver.
+                    // The maximum back-off leaves time for the launch of a driver.
                     let round = lasts.duration().saturating_add(policy.backoff(u32::MAX));
                     round.saturating_mul(restarts.saturating_add(1))
                 }
@@ -174,7 +175,7 @@ fn jobs(schedule: &Schedule) -> Duration {
     of_livy.fold(jobs, Duration::saturating_add)
 }
 
-/// Of each time the longest that any server has.
+/// For each time setting, the largest value among the servers.
 pub(crate) fn slowest(schedule: &Schedule) -> Times {
     let mut slowest = Times::default();
     let mut first = true;

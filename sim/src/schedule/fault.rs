@@ -1,4 +1,4 @@
-//! What can go wrong in a run.
+//! The faults of a schedule.
 
 use super::crash_point::{Accident, Act, Family};
 use super::model::Rest;
@@ -6,21 +6,21 @@ use super::tagged;
 use super::words::{At, Target};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Something that goes wrong.
+/// An injected fault.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Fault {
-    /// When it begins.
+    /// When the fault begins. It must be before `phases.heal`.
     pub at: At,
-    /// When it ends; without, it lasts to the heal, or is over at once.
+    /// When the fault ends. By default it lasts until the heal, or is instantaneous.
     pub until: Option<At>,
-    /// What goes wrong, and for whom.
+    /// The kind of fault, which determines its further keys.
     pub kind: FaultKind,
-    /// What this release does not know.
+    /// Options, and keys that this release does not know.
     pub rest: Rest,
 }
 
 impl Fault {
-    /// A fault that is over at once, or lasts to the heal.
+    /// A fault without `until`: it is instantaneous, or lasts until the heal.
     #[must_use]
     pub fn new(at: At, kind: FaultKind) -> Self {
         Self {
@@ -31,7 +31,7 @@ impl Fault {
         }
     }
 
-    /// The same fault, ended at this time.
+    /// The same fault, ending at this time.
     #[must_use]
     pub fn until(self, until: At) -> Self {
         Self {
@@ -40,7 +40,7 @@ impl Fault {
         }
     }
 
-    /// Whether it lasts from its begin to an end of its own, rather than being over at once.
+    /// Whether the fault has a duration, as opposed to being instantaneous.
     #[must_use]
     pub const fn lasts(&self) -> bool {
         match self.kind {
@@ -89,213 +89,216 @@ fn read(mut table: Rest) -> Result<Fault, tagged::Wrong> {
     })
 }
 
-/// What can go wrong. Targets are resolved when the fault begins, those of a flap each time that it
-/// cuts; one that names nobody then does nothing.
+/// The kind of a fault. Roles among its targets are resolved when it begins, and for `flap` in
+/// every period. A role that no node has at that moment is ignored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", rename_all_fields = "kebab-case")]
 pub enum FaultKind {
-    /// Packets are lost, or refused, between sides.
+    /// A network partition: packets between its sides are dropped.
     Cut {
-        /// Who cannot reach whom.
+        /// The paths that are cut.
         topology: Topology,
-        /// A firewall that refuses (a reset) instead of dropping.
+        /// A firewall resets connections instead of dropping packets.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         refuses: bool,
     },
-    /// A cut that comes and goes until the fault ends.
+    /// A partition that comes and goes.
     Flap {
-        /// Who cannot reach whom.
+        /// The paths that are cut.
         topology: Topology,
-        /// A firewall that refuses (a reset) instead of dropping.
+        /// A firewall resets connections instead of dropping packets.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         refuses: bool,
-        /// How long one round takes.
+        /// The length of one cycle.
         period: At,
-        /// How long of it is cut.
+        /// How long the partition lasts at the start of each cycle.
         cut: At,
     },
-    /// Targets lose their links one by one, and get them back in another order.
+    /// The targets are isolated one by one, and reconnected in random order.
     Swizzle {
-        /// Those that lose their links.
+        /// The processes to isolate.
         targets: Vec<Target>,
-        /// The pause between two steps.
+        /// The interval between two steps.
         step: At,
     },
-    /// Slow and lossy links, one way: loss delays what a connection carries and loses beats.
+    /// Links are slow and lossy in one direction. A lost packet delays the messages of a
+    /// connection; a lost heartbeat is gone. On the madsim backend, `burst`, `duplicate` and
+    /// `reorder` have no effect.
     Link {
-        /// From whom; empty for everybody.
+        /// The senders; by default all.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         from: Vec<Target>,
-        /// To whom; empty for everybody.
+        /// The receivers; by default all.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         to: Vec<Target>,
-        /// Further latency.
+        /// The added latency.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         latency: At,
-        /// Up to so much more, at random.
+        /// The maximum random addition to it.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         jitter: At,
-        /// Of a thousand packets so many are lost.
+        /// Lost packets per thousand.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         loss: u32,
-        /// Losses come in bursts of so many packets.
+        /// The number of packets that are lost in a row.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         burst: u32,
-        /// Of a thousand beats so many come twice.
+        /// Duplicated heartbeats per thousand.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         duplicate: u32,
-        /// Of a thousand beats so many overtake others.
+        /// Reordered heartbeats per thousand.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         reorder: u32,
     },
-    /// What was sent long ago on a connection that is gone comes once more.
+    /// Messages of a closed connection arrive again. No effect on the madsim backend, which uses
+    /// TCP.
     Replay {
-        /// Whose messages.
+        /// The sender.
         from: Target,
-        /// The process that they come to.
+        /// The receiver.
         to: Target,
     },
-    /// SIGSTOP; SIGCONT at the end of the fault.
+    /// SIGSTOP, and SIGCONT when the fault ends.
     Pause {
-        /// The process that is stopped.
+        /// The process to pause.
         target: Target,
     },
-    /// `kill -9`; started again at the end of the fault, if it has one.
+    /// `kill -9`. The process restarts at `until`.
     Crash {
-        /// The process that is killed.
+        /// The process to kill.
         target: Target,
     },
-    /// `kill -9` again and again, started again at once each time.
+    /// A process is killed repeatedly, and restarts at once each time.
     CrashLoop {
-        /// The process that is killed each time.
+        /// The process to kill.
         target: Target,
-        /// The pause between two deaths.
+        /// The interval between two kills.
         every: At,
     },
-    /// All servers are killed, and started again at the end of the fault.
+    /// All servers are killed. They restart when the fault ends.
     CrashAll {
-        /// Drivers die too (power-off).
+        /// The drivers die too, as in a power failure.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         drivers: bool,
     },
-    /// Leaves in order; started again at the end of the fault, if it has one.
+    /// A server leaves gracefully. It restarts at `until`.
     Leave {
         /// The server that leaves.
         target: Target,
     },
-    /// A server that has not been started yet, or is dead, is started.
+    /// A server that is not running is started.
     Start {
-        /// The server that is started.
+        /// The server to start.
         target: Target,
     },
-    /// At its n-th act of this kind from now on, a process dies, stops, or its answer is lost.
+    /// A crash point: at a chosen operation a process is killed or paused, or the operation is lost
+    /// or delayed.
     AtAct {
-        /// The process whose acts are counted.
+        /// The process whose operations are counted, from `at` on.
         target: Target,
-        /// Which kind of act.
+        /// The kind of operation to count.
         act: Act,
-        /// The how many-th, from 1.
+        /// Which occurrence triggers it, counted from 1.
         nth: u32,
-        /// What happens there.
+        /// What happens then.
         what: Accident,
-        /// Only commits that write a record of this kind count.
+        /// Count only commits that write this kind of record.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         writes: Option<Family>,
     },
-    /// The process's clock runs so many parts in a million faster (slower when negative).
+    /// A process's clock runs fast or slow.
     ClockDrift {
-        /// The process whose clock it is.
+        /// The process.
         target: Target,
-        /// Parts per million.
+        /// The drift in parts per million; negative for a slow clock.
         ppm: i32,
     },
-    /// The process's clock jumps ahead; with `suspended` the machine slept and its other processes
-    /// on the same host too.
+    /// A process's clock jumps ahead.
     ClockStep {
-        /// The process whose clock it is.
+        /// The process.
         target: Target,
-        /// How far.
+        /// The size of the jump.
         by: At,
-        /// The process did not run meanwhile: it was suspended for as long.
+        /// Its machine is suspended for that long, with all its processes.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         suspended: bool,
     },
-    /// The process's clock stands still.
+    /// A process's clock stops.
     ClockFreeze {
-        /// The process whose clock it is.
+        /// The process.
         target: Target,
     },
-    /// The store's clock jumps; back when negative (milliseconds).
+    /// The store's clock jumps.
     StampStep {
-        /// How far, in milliseconds.
+        /// The size of the jump in milliseconds; negative for a jump back.
         millis: i64,
     },
-    /// The store takes longer for these; empty for everybody.
+    /// Store operations take longer. With the store `zookeeper`, so does each record of a read.
     StoreSlow {
-        /// For whom.
+        /// The affected processes; by default all.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         targets: Vec<Target>,
-        /// How much longer.
+        /// The added latency.
         latency: At,
     },
-    /// These do not reach the store; empty for everybody.
+    /// The store does not respond.
     StoreAway {
-        /// Those without the store.
+        /// The affected processes; by default all.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         targets: Vec<Target>,
-        /// Refused at once instead of silence.
+        /// Operations fail at once instead of timing out.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         refuses: bool,
     },
-    /// These lose their session: events since then are lost, the watch is set again.
+    /// Store sessions expire. Change notifications are lost until the watch is set again.
     SessionLost {
-        /// Who; empty for everybody.
+        /// The affected processes; by default all.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         targets: Vec<Target>,
     },
-    /// Of a thousand commits so many lose their answer; some of those are carried out late,
-    /// some never.
+    /// Commits lose their responses. Some of these commits are applied late, and some never.
     AnswersLost {
-        /// Whose; empty for everybody.
+        /// The affected processes; by default all.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         targets: Vec<Target>,
-        /// Of a thousand.
+        /// Affected commits per thousand.
         permille: u32,
     },
-    /// Of a thousand events of the store so many are merged with a later one.
+    /// Change notifications of the store are merged with later ones.
     EventsMerged {
-        /// Whose; empty for everybody.
+        /// The affected processes; by default all.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         targets: Vec<Target>,
-        /// Of a thousand.
+        /// Merged notifications per thousand.
         permille: u32,
     },
-    /// The engine child of a driver dies.
+    /// A driver's engine dies. Half of the time, its jobs are not reported.
     EngineDeath {
-        /// Which driver.
+        /// The driver.
         target: Target,
     },
-    /// Launches by this server misbehave.
+    /// A server's launches of drivers misbehave.
     Launches {
-        /// The server that launches.
+        /// The server.
         target: Target,
-        /// How its launches misbehave.
+        /// How they misbehave.
         how: LaunchFault,
     },
-    /// Engine children started from now on do not heed SIGTERM.
+    /// Engines that a driver starts from now on ignore SIGTERM.
     IgnoresTerm {
-        /// Of which driver.
+        /// The driver.
         target: Target,
     },
-    /// Dies, and its pid is at once given to another process of the host.
+    /// A driver dies, and another process of its host gets its pid at once.
     PidReused {
-        /// Which driver.
+        /// The driver.
         target: Target,
     },
-    /// The data folder of its host is emptied: no lock file is there any more, and who holds a lock holds
-    /// it for nobody else to see.
+    /// A host's data folder is emptied, including its lock files and watermark. A lock that is
+    /// still held becomes invisible to others. During a `crash`, this gives a restart without
+    /// state.
     DataLost {
-        /// Whose host.
+        /// A process on that host.
         target: Target,
     },
     /// The cluster manager misbehaves. It has no effect unless a context has a `spark.master`.
@@ -303,19 +306,22 @@ pub enum FaultKind {
         /// How it misbehaves.
         how: ManagerFault,
     },
-    /// The store restarts with an earlier state. The operator repairs the site at the end of the fault.
+    /// Damage: the store restarts with an earlier state. All sessions end, and operations on their
+    /// way to it are lost. When the fault ends, the operator runs `doyen repair --force`.
     StoreRollback {
         /// The age of that state.
         by: At,
     },
-    /// A record of the cluster is deleted. The operator repairs the site at the end of the fault.
+    /// Damage: one of the cluster's records is deleted. When the fault ends, the operator runs
+    /// `doyen repair --force`.
     RecordLost {
-        /// One of the cluster's five records.
+        /// `cluster`, `singleton`, `pulse`, `challenge` or `split`.
         record: Family,
     },
 }
 
-/// How the cluster manager misbehaves.
+/// How the cluster manager misbehaves. It has three workers, and half of the executors outlive
+/// their driver until they are killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -328,7 +334,8 @@ pub enum ManagerFault {
     StaleLists,
     /// Its lists omit two applications of three.
     FilteredLists,
-    /// It is down. Afterwards it has forgotten what has ended or waits, and lists the rest late.
+    /// It is down. Afterwards it has forgotten what has ended or waits, and lists the rest up to 7
+    /// s late.
     Restart,
     /// It places no driver.
     Full,
@@ -355,49 +362,53 @@ impl ManagerFault {
     }
 }
 
-/// How launches misbehave.
+/// How a server's launches misbehave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LaunchFault {
-    /// They come late, by up to the time that a driver may take.
+    /// Launches are delayed by up to `driver-take`.
     Late,
-    /// Each happens twice.
+    /// Each launch happens twice.
     Doubled,
-    /// They happen, but are not reported.
+    /// Launches happen, but are not reported.
     Unreported,
-    /// They fail.
+    /// Launches fail.
     Failing,
-    /// The child of a dead driver lives on until its keeper's bound.
+    /// The engine of a dead driver lives on until its keeper's timeout.
     Orphaned,
-    /// They fail on a full disk, as do the engines and jobs of its drivers.
+    /// Launches fail on a full disk, as do the engines and jobs of the server's drivers. The server
+    /// reports its disk.
     DiskFull,
-    /// Their drivers die before they take their contexts.
+    /// Drivers die before they take their contexts.
     Dying,
-    /// Their drivers cannot start an engine.
+    /// Drivers cannot start an engine, because of their host.
     NoEngine,
-    /// Its drivers have no room for the binaries of jobs.
+    /// New and running drivers have no room for the binaries of jobs.
     NoRoom,
 }
 
-/// Who cannot reach whom.
+/// The paths that a partition cuts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Topology {
-    /// Sides that cannot reach each other. Who is named nowhere reaches everybody. `store` is on
-    /// the sides that name it, reached by all when none does.
+    /// `{ sides = [["s1", "store"], ["s2", "s3"]] }`: the sides cannot reach each other. An unnamed
+    /// node reaches all. The store is reachable from the sides that name it, or from all if none
+    /// does.
     Sides(Vec<Vec<Target>>),
-    /// Each of these alone, cut off from everybody.
+    /// `{ isolate = ["s1", "s2"] }`: each of these is cut off from all other nodes.
     Isolate(Vec<Target>),
-    /// From the first to the second, one way.
+    /// `{ one-way = [["s1"], ["s2", "s3"]] }`: the first group cannot reach the second. The other
+    /// direction works.
     OneWay(Vec<Target>, Vec<Target>),
-    /// Two sides that share one member.
+    /// `{ bridge = [["s1"], "s2", ["s3"]] }`: two sides that share one member.
     Bridge(Vec<Target>, Target, Vec<Target>),
-    /// In a ring, each reaches only a majority around itself.
+    /// `"majorities-ring"`: the servers form a ring, and each reaches only a majority around
+    /// itself.
     MajoritiesRing,
 }
 
 impl Topology {
-    /// Everybody that it names.
+    /// All targets that the topology names.
     #[must_use]
     pub fn targets(&self) -> Vec<&Target> {
         match self {
@@ -411,7 +422,7 @@ impl Topology {
 }
 
 impl FaultKind {
-    /// Whether it is about everybody, and not about those whom it names, who may be nobody.
+    /// Whether the fault affects all processes, as opposed to the targets that it names.
     #[must_use]
     pub fn hits_everybody(&self) -> bool {
         match self {
@@ -421,7 +432,7 @@ impl FaultKind {
             | Self::SessionLost { targets }
             | Self::AnswersLost { targets, .. }
             | Self::EventsMerged { targets, .. } => targets.is_empty(),
-            // A store that is cut off is missed by all.
+            // An isolated store is unavailable to all processes.
             Self::Cut { topology, .. } | Self::Flap { topology, .. } => {
                 matches!(topology, Topology::Isolate(alone) if alone.contains(&Target::Store))
             }
@@ -435,7 +446,7 @@ impl FaultKind {
         matches!(self, Self::StoreRollback { .. } | Self::RecordLost { .. })
     }
 
-    /// Its lists of targets: sides, ends of links, those that the store fails.
+    /// The fault's lists of targets, such as the sides of a partition or the ends of a link.
     pub(crate) fn lists_mut(&mut self) -> Vec<&mut Vec<Target>> {
         match self {
             Self::Cut { topology, .. } | Self::Flap { topology, .. } => match topology {
@@ -455,7 +466,7 @@ impl FaultKind {
         }
     }
 
-    /// Its name in a schedule.
+    /// The released name of this kind, with which schedules are written.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {

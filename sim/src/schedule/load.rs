@@ -8,36 +8,48 @@ use super::tagged::is_default;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+/// Limits the store's throughput: `{ request = "4ms", record = "50us" }`. By default it has no
+/// limit.
 pub(crate) const CAPACITY: &str = "store-capacity";
+/// A list of loads: clients that keep sending. It needs `store-capacity`.
 pub(crate) const LOAD: &str = "load";
-/// The requests of all loads together, with their retries.
+/// The maximum number of requests of all loads together, including retries.
 const REQUESTS_MAX: u64 = 500_000;
 
-/// What the store's work costs. It serves one operation at a time, in order of arrival.
+/// The cost of store operations. The store serves one at a time, in order of arrival. An operation
+/// has its cost also if its sender has timed out, or sent it during a silent `store-unavailable`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Capacity {
     /// The time for each read and each commit.
     pub(crate) request: At,
-    /// The further time for each record in it.
+    /// The additional time for each of its records.
     #[serde(default)]
     pub(crate) record: At,
 }
 
-/// Clients of one user that send at their rate to any ready server, whatever the answers are.
+/// A load is a stream of one user's requests, sent at random times to any ready server, whatever
+/// the responses are. Only these requests pass through a server's admission control.
+/// `tests/corpus/load-a-flood-beside-a-modest-user.toml` is an example.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct Load {
+    /// When the load begins. The cluster must have formed by then.
     pub(crate) at: At,
+    /// When it ends, at `phases.heal` or before.
     pub(crate) until: At,
+    /// The user who sends the requests.
     pub(crate) user: String,
+    /// `submit` (a synchronous job of 5 ms), `create-context`, `delete-context` or `read-context`.
     pub(crate) ask: LoadRequest,
+    /// The context that the requests name.
     pub(crate) context: String,
-    /// New requests in a second.
+    /// New requests per second. All loads together may send at most 500,000.
     pub(crate) rate: u32,
-    /// A client hangs up after so long without an answer.
+    /// How long a client waits for a response before it disconnects.
     pub(crate) timeout: At,
-    /// How often a client repeats a request that was not served. It does not back off.
+    /// How often a client repeats a request that was not served, each time after 100 ms. Default:
+    /// 0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) retries: u8,
 }
@@ -53,15 +65,15 @@ pub(crate) enum LoadRequest {
 }
 
 impl Capacity {
-    /// The requests in a second that a site with this store is promised to serve: each may cost
-    /// twelve store operations of three records.
+    /// The requests per second that a site with this store must serve. Each may cost twelve store
+    /// operations of three records.
     pub(crate) fn promised_rate(self) -> u64 {
         1_000_000 / (12 * (self.request.0 + 3 * self.record.0)).max(1)
     }
 }
 
 impl Load {
-    /// Its request of this number.
+    /// The load's request with this number.
     pub(crate) fn request(&self, number: u64) -> Request {
         let context = self.context.clone();
         match self.ask {

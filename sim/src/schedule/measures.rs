@@ -6,7 +6,14 @@ use super::model::{At, Expect, Schedule};
 use std::fmt;
 use toml::Value;
 
+/// `"classic"` runs the schedule on the model of spark-jobserver's cluster. It then cannot have
+/// `happens`, `never`, `catches` or an expected violation, and `explain`, `shrink` and `run
+/// --sweep` refuse it.
 pub(crate) const BASELINE: &str = "baseline";
+/// Measures that the run must have, each with a value, or with `min`, `max` or both:
+/// `measures.downed = 0`, `measures.no-singleton = { max = "7s" }`. The times are `no-singleton`,
+/// `two-believe`, `two-write` and `no-server`; the counts are `downed`, `downed-needlessly` and
+/// `clusters-lost`.
 pub(crate) const MEASURES: &str = "measures";
 const CLASSIC: &str = "classic";
 
@@ -136,12 +143,12 @@ impl fmt::Display for Expected {
 }
 
 impl Schedule {
-    /// Whether it runs on the baseline instead of Doyen.
+    /// Whether the schedule runs on the baseline instead of Doyen.
     pub(crate) fn is_classic(&self) -> bool {
         self.rest.get(BASELINE).and_then(Value::as_str) == Some(CLASSIC)
     }
 
-    /// Makes it a schedule for the baseline, and drops what it expected of Doyen.
+    /// Converts it to a schedule for the baseline, and removes its expectations of Doyen.
     pub(crate) fn set_classic(&mut self) {
         if !self.is_classic() {
             self.forget_deeds();

@@ -3,6 +3,10 @@
 //! [`model`] has its types, [`format`](mod@format) reads and writes it, and [`generate`] derives
 //! one from a seed. A seed only generates a schedule: the schedule is what is kept, shrunk and
 //! replayed.
+//!
+//! The book's pages "Schedule format" and "Suite format" are generated from the comments of the
+//! types here, by `tests/tests/reference/schedule.rs`. Write those comments for somebody who edits
+//! a file.
 
 pub mod check;
 pub(crate) mod coverage_point;

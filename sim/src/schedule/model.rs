@@ -13,76 +13,83 @@ pub use super::words::{At, AtError, Target, TargetError};
 /// The version of the format that this release writes.
 pub const FORMAT: u32 = 1;
 
-/// The version of the rules that this release simulates: it rises whenever a change of core, world
-/// or oracles may change what a schedule leads to.
+/// The version of the rules that this release simulates. It rises whenever a change to core, the
+/// environment or an oracle may change a schedule's outcome.
 pub const RULES: u32 = doyen_core::recording::RULES;
 
-/// What a release does not know, kept as it was.
+/// Keys that have no field of their own. Unknown ones are kept and written back unchanged.
 pub type Rest = toml::Table;
 
-/// One run.
+/// The description of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Schedule {
-    /// The version of the format, [`FORMAT`] when written by this release.
+    /// The version of the format: 1. It rises only if an older release would misread a file. A
+    /// reader refuses a newer format, and reads all older ones.
     pub format: u32,
-    /// The version of the rules under which it was recorded; see [`RULES`].
+    /// The version of the rules under which the schedule was saved. It rises when a change to core,
+    /// the environment or an oracle may change an outcome. Under other rules a schedule runs with a
+    /// warning that names both versions.
     pub rules: u32,
-    /// A short name, unique in its corpus.
+    /// Its name in reports. In a corpus, the name of its file.
     #[serde(default, skip_serializing_if = "tagged::is_default")]
     pub name: String,
-    /// What happens and why it is kept, in sentences.
+    /// What happens in the run, and why the schedule is kept.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub story: String,
-    /// What a run of it is expected to end with.
+    /// The expected outcome: `"pass"` (the default), `{ violation = "ORACLE" }`, or `{ waiting =
+    /// "WHY" }` for a schedule that suites count but do not run.
     #[serde(default, skip_serializing_if = "tagged::is_default")]
     pub expect: Expect,
-    /// The planted bugs that a run of it shows, by name: each is what a rule keeps out.
+    /// The names of the planted bugs that it detects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub catches: Vec<String>,
-    /// What a run of it in the direct backend must bring about: so its story is no mere claim.
+    /// Counters that must rise: `["moved-by-grant"]`. Without `happens` and `never`, a schedule
+    /// passes even if its faults miss the moment that they aim at. Only the direct backend checks
+    /// the two, because madsim's timing differs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub happens: Vec<CoveragePoint>,
-    /// What must not come about in such a run.
+    /// Counters that must stay at zero. `shrink`, `corpus minimise` and `run --sweep` drop
+    /// `happens` and `never`, except that `shrink` keeps a `never` that failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub never: Vec<CoveragePoint>,
-    /// The seed of the run's random streams; each purpose and node has a stream of its own.
+    /// The seed of the run's random streams. Each purpose and node has its own stream.
     pub seed: u64,
-    /// Seeds of single purposes that differ from what `seed` gives, by the purpose's name.
+    /// Other seeds for single purposes: `seeds.latency = 9`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub seeds: BTreeMap<String, u64>,
-    /// The servers, in the order of the seed list.
+    /// The servers, in the order of the seed list. More than 16 need the setting `members-max`.
     pub servers: Vec<Server>,
-    /// Settings of every process, `stable-after = "7s"`: the names of core's configuration.
+    /// The settings of every process: `settings.stable-after = "7s"`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[serde(deserialize_with = "names::settings")]
     pub settings: BTreeMap<String, Setting>,
-    /// How the store behaves when no fault says otherwise.
+    /// The model of the store. Default: `"local"`.
     #[serde(default, skip_serializing_if = "tagged::is_default")]
     pub store: StoreProfile,
-    /// When faults end and how long the run may take after that.
+    /// When the faults end, and when the run ends.
     #[serde(default, skip_serializing_if = "tagged::is_default")]
     pub phases: Phases,
-    /// What clients ask, in order of time.
+    /// The client requests, sorted by time.
     #[serde(default, skip_serializing_if = "tagged::is_default")]
     pub workload: Vec<Ask>,
-    /// What goes wrong, in order of time.
+    /// The faults, sorted by time.
     #[serde(default, skip_serializing_if = "tagged::is_default")]
     pub faults: Vec<Fault>,
-    /// What this release does not know.
+    /// Further sections, and keys that this release does not know.
     #[serde(flatten)]
     pub rest: Rest,
 }
 
 impl Schedule {
-    /// Whether it waits for what is not built yet: suites count it, and do not run it.
+    /// Whether the schedule waits for a missing feature. Suites count it and do not run it.
     #[must_use]
     pub const fn waits(&self) -> bool {
         matches!(self.expect, Expect::Waiting(_))
     }
 
-    /// Forgets what a run must bring about, and on which protocol: that belongs to a story which a
-    /// changed schedule no longer tells.
+    /// Removes `happens`, `never`, `measures` and `baseline`, which need not hold for a changed
+    /// schedule.
     pub(crate) fn forget_deeds(&mut self) {
         self.happens.clear();
         self.never.clear();
@@ -91,16 +98,16 @@ impl Schedule {
     }
 }
 
-/// What a run is expected to end with.
+/// The expected outcome of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Expect {
-    /// Every oracle is content.
+    /// No oracle finds a violation.
     #[default]
     Pass,
-    /// This oracle is violated (a planted bug, the canary).
+    /// The oracle of this name finds a violation, for example of a planted bug.
     Violation(String),
-    /// Waits for what is not built yet, and says for what: counted, not run.
+    /// The schedule waits for the missing feature that the text names. It is counted and not run.
     Waiting(String),
 }
 
@@ -108,19 +115,19 @@ pub enum Expect {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Server {
-    /// Its name, `s1`: what faults and clients call it.
+    /// The name by which faults and requests refer to it, such as `s1`.
     pub name: String,
-    /// When it is started first.
+    /// When it first starts. Default: `0s`.
     #[serde(default, skip_serializing_if = "tagged::is_default")]
     pub start: At,
-    /// Its own seed list; empty for the schedule's servers in order.
+    /// Its seed nodes. Default: all servers, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub seed_list: Vec<String>,
-    /// Settings that differ from the schedule's.
+    /// Its own settings, which override the schedule's.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[serde(deserialize_with = "names::settings")]
     pub settings: BTreeMap<String, Setting>,
-    /// What this release does not know.
+    /// Options, and keys that this release does not know.
     #[serde(flatten)]
     pub rest: Rest,
 }
@@ -132,7 +139,7 @@ pub struct Server {
     expecting = "expected a time like `20s`, a whole number, `true`, `false` or a strategy's name"
 )]
 pub enum Setting {
-    /// Yes or no.
+    /// `true` or `false`.
     Switch(bool),
     /// A number.
     Number(u64),
@@ -142,15 +149,15 @@ pub enum Setting {
     Word(String),
 }
 
-/// How a store behaves without faults.
+/// How the store behaves without faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StoreProfile {
-    /// The embedded store: quick, every read is current.
+    /// Like the embedded store: fast, and every read is atomic.
     #[default]
     Local,
-    /// ZooKeeper: slower; a read of several records is not of one moment, events come with the
-    /// session.
+    /// Like ZooKeeper: slower, a commit can fall between the records of one read, and watches
+    /// depend on the session.
     Zookeeper,
 }
 
@@ -158,11 +165,11 @@ pub enum StoreProfile {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub struct Phases {
-    /// When every fault ends and every server that should run is started again.
+    /// When all faults end and every stopped server restarts. Default: `30s`.
     pub heal: At,
-    /// The end, whether it has converged or not. A run may end earlier, once it has.
+    /// The latest end of the run. It ends earlier once it has converged. Default: `120s`.
     pub end: At,
-    /// What this release does not know.
+    /// Keys that this release does not know.
     #[serde(flatten)]
     pub rest: Rest,
 }
@@ -177,23 +184,23 @@ impl Default for Phases {
     }
 }
 
-/// Something that a client asks of a server.
+/// A client's request to a server.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ask {
-    /// When it is asked, from the start of the run.
+    /// When the request is sent.
     pub at: At,
-    /// Of which server; a server that is dead then is asked all the same and refuses.
+    /// The server that gets it, by name or role. A dead server refuses the connection.
     pub of: Target,
-    /// The request itself.
+    /// The kind of request, which determines its further keys.
     pub what: Request,
-    /// With this key of idempotency.
+    /// Its `Idempotency-Key`, if any.
     pub key: Option<String>,
-    /// What this release does not know.
+    /// Options, and keys that this release does not know.
     pub rest: Rest,
 }
 
 impl Ask {
-    /// Asked of a server, without a key.
+    /// A request without an idempotency key.
     #[must_use]
     pub fn new(at: At, of: Target, what: Request) -> Self {
         Self {
@@ -239,49 +246,49 @@ fn read_ask(mut table: Rest) -> Result<Ask, tagged::Wrong> {
     })
 }
 
-/// What a client asks.
+/// The kind of a request, with its arguments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", rename_all_fields = "kebab-case")]
 pub enum Request {
     /// `POST /contexts/<context>`.
     CreateContext {
-        /// Its name.
+        /// The context's name.
         context: String,
     },
     /// `DELETE /contexts/<context>`.
     DeleteContext {
-        /// Its name.
+        /// The context's name.
         context: String,
     },
-    /// `POST /jobs?context=<context>`: a job that lasts so long, then ends as told.
+    /// `POST /jobs?context=<context>`.
     Submit {
         /// The context's name.
         context: String,
-        /// The client's own name of the job.
+        /// The job's name in the schedule.
         job: String,
-        /// How long it runs.
+        /// How long the job runs.
         lasts: At,
-        /// Wait for the result.
+        /// The client waits for the result.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         sync: bool,
-        /// It ends with an error.
+        /// The job ends with an error.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         fails: bool,
-        /// Its validation says no, so that its code never runs.
+        /// The job fails its validation, so its code never runs.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         invalid: bool,
-        /// It gets a context of its own: `POST /jobs` without one. `context` begins its name.
+        /// The job gets an ad hoc context, whose name begins with `context`.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         adhoc: bool,
     },
-    /// `DELETE /jobs/<id>` of the job that this name was given to, if it was accepted.
+    /// `DELETE /jobs/<id>`, if the job was accepted.
     Kill {
-        /// The client's own name of the job.
+        /// The job's name in the schedule.
         job: String,
     },
-    /// `GET /jobs/<id>` of the job that this name was given to, if it was accepted.
+    /// `GET /jobs/<id>`, if the job was accepted.
     ReadJob {
-        /// The client's own name of the job.
+        /// The job's name in the schedule.
         job: String,
     },
     /// `GET /contexts/<context>`.
@@ -291,80 +298,80 @@ pub enum Request {
     },
     /// `POST /binaries/<binary>`.
     UploadBinary {
-        /// Its name.
+        /// The binary's name.
         binary: String,
-        /// Stands for its bytes: equal numbers are one object of the binary store.
+        /// A number that stands for its content: equal numbers are equal bytes.
         content: u32,
     },
     /// `DELETE /binaries/<binary>`.
     DeleteBinary {
-        /// Its name.
+        /// The binary's name.
         binary: String,
     },
     /// `POST /data/<file>`.
     UploadData {
-        /// The prefix of its name.
+        /// The prefix of the file's name.
         file: String,
     },
-    /// Deletes the data files that were uploaded under this prefix.
+    /// `DELETE /data/<name>` of all data files with this prefix.
     DeleteData {
         /// The prefix of their names.
         file: String,
     },
     /// Livy's `POST /batches`.
     CreateBatch {
-        /// The client's own name of the batch.
+        /// The batch's name in the schedule.
         batch: String,
         /// Its unique name in Livy, if it has one.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         name: String,
-        /// How long it runs.
+        /// How long the batch runs.
         lasts: At,
-        /// It ends with an error.
+        /// The batch ends with an error.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         fails: bool,
     },
     /// Livy's `POST /sessions`.
     CreateSession {
-        /// The client's own name of the session.
+        /// The session's name in the schedule.
         session: String,
         /// Its unique name in Livy, if it has one.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         name: String,
-        /// The context that it attaches to; without one, it gets its own.
+        /// The context to attach to. By default the session gets its own.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         context: String,
-        /// It expires after so long without a request.
+        /// The session expires after this time without a request.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         heartbeat_timeout: At,
-        /// It expires after so long without a statement.
+        /// The session expires after this time without a statement.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         idle_timeout: At,
     },
     /// Livy's `POST /sessions/<id>/statements`, if the session was acknowledged.
     PostStatement {
-        /// The client's own name of the session.
+        /// The session's name in the schedule.
         session: String,
-        /// The client's own name of the statement.
+        /// The statement's name in the schedule.
         statement: String,
-        /// How long it runs.
+        /// How long the statement runs.
         lasts: At,
     },
     /// Cancels a statement, if it was acknowledged.
     CancelStatement {
-        /// The client's own name of the session.
+        /// The session's name in the schedule.
         session: String,
-        /// The client's own name of the statement.
+        /// The statement's name in the schedule.
         statement: String,
     },
     /// Reads a batch, or a session with its statements, if it was acknowledged.
     ReadLivy {
-        /// The client's own name of it.
+        /// Its name in the schedule.
         object: String,
     },
     /// Deletes a batch or session, if it was acknowledged.
     DeleteLivy {
-        /// The client's own name of it.
+        /// Its name in the schedule.
         object: String,
     },
     /// `DELETE /data/<name>` of the user's oldest data file with this prefix.
@@ -374,48 +381,48 @@ pub enum Request {
     },
     /// Uploads a file for an application.
     UploadApplicationFile {
-        /// Stands for its bytes.
+        /// A number that stands for its content.
         content: u32,
     },
-    /// Gives the right to use an object.
+    /// Grants the right to use an object.
     Grant {
-        /// The object's kind.
+        /// `context`, `binary` or `data-file`.
         object: ObjectKind,
         /// The object's name.
         name: String,
-        /// A user, or `@` and a role.
+        /// A user, or a role such as `@etl`.
         to: String,
-        /// Takes the right away instead.
+        /// Revoke the right instead.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         revoke: bool,
     },
-    /// Gives an object another owner.
+    /// Transfers an object to another owner.
     HandOver {
-        /// The object's kind.
+        /// `context`, `binary` or `data-file`.
         object: ObjectKind,
         /// The object's name.
         name: String,
-        /// A user, or `@` and a role.
+        /// A user, or a role such as `@etl`.
         to: String,
     },
-    /// `PUT /contexts?reset=reboot`.
+    /// `PUT /contexts?reset=reboot`. It waits 18 s for each context.
     ResetContexts {
-        /// With `sync=false`.
+        /// Send `sync=false`.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         background: bool,
     },
-    /// `PUT /cluster/drains/{server}`.
+    /// `PUT /cluster/drains/<target>`.
     Drain {
-        /// The server's name. In a file, `server` is the one that gets the request.
+        /// The name of the server to drain.
         #[serde(rename = "target")]
         server: String,
         /// How long running jobs may take. Without it, no context moves.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         timeout: Option<At>,
     },
-    /// `DELETE /cluster/drains/{server}`.
+    /// `DELETE /cluster/drains/<target>`.
     UndoDrain {
-        /// The server's name. In a file, `server` is the one that gets the request.
+        /// The name of the drained server.
         #[serde(rename = "target")]
         server: String,
     },

@@ -38,7 +38,7 @@ pub(crate) const FAULTS: Aliases = Aliases(&[
     ("driver-unreachable", "driver-unheard"),
 ]);
 
-/// What happens at a crash point.
+/// The actions of a crash point.
 pub(crate) const ACTIONS: Aliases = Aliases(&[
     ("lose-response", "lose-answer"),
     ("lose-request", "never"),
@@ -83,13 +83,13 @@ impl Aliases {
         pair.map_or(word, |(clear, _)| clear)
     }
 
-    /// These released names by their clear ones, for an error message.
+    /// Lists these released names by their clear ones, for an error message.
     pub(crate) fn list(&self, words: &[&str]) -> String {
         let words: Vec<_> = words.iter().map(|word| self.clear(word)).collect();
         format!("`{}`", words.join("`, `"))
     }
 
-    /// Gives the keys of a table their released names.
+    /// Renames the keys of a table to their released names.
     pub(crate) fn translate<T>(
         &self,
         table: BTreeMap<String, T>,
@@ -116,7 +116,7 @@ impl Aliases {
     }
 }
 
-/// A table has a word under both of its names.
+/// The error for a table that has a key under both of its names.
 #[derive(Debug, thiserror::Error)]
 #[error("`{clear}` and `{released}` mean the same: remove one of them")]
 pub(crate) struct BothNames {

@@ -1,8 +1,8 @@
-//! Places in a schedule, as errors name them.
+//! The paths by which errors name a value of a schedule.
 
 use std::fmt;
 
-/// A step from a schedule to a value in it.
+/// One step of a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// The field of this name.
@@ -11,7 +11,7 @@ pub enum Step {
     Index(usize),
 }
 
-/// The way from a schedule to a value in it: `faults[3].until`.
+/// The path of a value in a schedule, such as `faults[3].until`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Path(pub Vec<Step>);
 

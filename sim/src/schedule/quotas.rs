@@ -5,17 +5,20 @@ use super::model::Schedule;
 use doyen_core::records::quota::{Account, Limits, Quota, Resource, Subject};
 use serde::{Deserialize, Serialize};
 
+/// A list of quotas, which every server has.
 pub(crate) const QUOTAS: &str = "quotas";
 
 /// The quota of one user, or of the members of a role together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ScheduledQuota {
-    /// Without it, `users` has one user.
+    /// The role. Without it, `users` must name exactly one user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) role: Option<String>,
-    /// Servers know the first member of a role from their configuration, and the others from requests.
+    /// The members of the role. Servers know the first from their configuration, and the others
+    /// from their requests.
     pub(crate) users: Vec<String>,
+    /// The limits: `{ contexts = 1, jobs = 2, bytes = 3 }`.
     pub(crate) limits: Limits,
 }
 
@@ -34,7 +37,7 @@ impl ScheduledQuota {
 
 impl Schedule {
     /// # Errors
-    /// What was expected of them.
+    /// The value of `quotas` is invalid.
     pub(crate) fn quotas(&self) -> Result<Vec<ScheduledQuota>, Wrong> {
         let Some(quotas) = self.rest.get(QUOTAS).cloned() else {
             return Ok(Vec::new());
@@ -54,7 +57,7 @@ impl Schedule {
         }
     }
 
-    /// What a server charges this user's requests to.
+    /// The account to which a server charges this user's requests.
     pub(crate) fn account(&self, user: &str) -> Option<Account> {
         let of = |quota: ScheduledQuota| {
             let is_member = quota.users.iter().any(|member| member == user);

@@ -5,18 +5,18 @@ use super::model::{At, Fault, FaultKind, Target, Topology};
 use doyen_core::config::Times;
 use std::time::Duration;
 
-/// The distance from a boundary: more than a store operation takes.
+/// The distance from a timer's boundary. It is longer than a store operation.
 const MARGIN: Duration = Duration::from_millis(100);
 
 /// A fault during a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SecondFault {
     Crash,
-    /// The longest stall that must not change who survives.
+    /// The longest stall that must not change which side survives.
     Stall,
     Isolation,
     StoreLoss,
-    /// All lose the store, and one side has it back almost `detection` before the others.
+    /// All servers lose the store, and one side has it back almost `detection` before the others.
     CommonOutage,
 }
 
@@ -39,7 +39,8 @@ impl SecondFault {
         }
     }
 
-    /// Its faults in a schedule. After a common outage, the side of `target` returns first.
+    /// The faults that it adds to a schedule. After a common outage, the side of `target` recovers
+    /// first.
     pub(crate) fn faults(
         self,
         at: At,

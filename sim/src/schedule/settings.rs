@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-/// A time longer than this is a typing error.
+/// The maximum of a time setting. A longer time is taken for a typing error.
 pub const SETTING_TIME_MAX: At = At::from_secs(100 * 3600);
-/// A bound larger than this is a typing error.
+/// The maximum of a numeric setting. A larger number is taken for a typing error.
 pub const SETTING_NUMBER_MAX: u64 = 1_000_000;
 /// The port of every simulated server.
 pub const PORT: u16 = 2552;
@@ -21,32 +21,32 @@ pub(crate) const MEMBERS_MAX: &str = "members-max";
 /// The setting that static-quorum needs.
 pub(crate) const QUORUM_SIZE: &str = "quorum-size";
 
-/// Why settings cannot be used.
+/// Why settings are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
-    /// Nothing has this name.
+    /// No setting has this name.
     #[error("unknown setting: expected one of {}", SETTINGS.list(&names()))]
     Unknown {
-        /// The name.
+        /// The unknown name.
         name: String,
     },
-    /// It is of another type, or out of bounds.
+    /// The value has the wrong type, or is out of range.
     #[error("{found}: expected {expected}")]
     Form {
-        /// The name.
+        /// The setting's name.
         name: String,
-        /// What was found.
+        /// The invalid value.
         found: String,
         /// What was expected.
         expected: &'static str,
     },
-    /// Two settings do not fit each other; names both.
+    /// Two settings contradict each other. The text names both.
     #[error("{0}")]
     Rule(String),
 }
 
 impl SettingError {
-    /// Which setting, if it is one alone.
+    /// The name of the invalid setting, unless the error is about two.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         match self {
@@ -56,17 +56,17 @@ impl SettingError {
     }
 }
 
-/// The address of a server of this name.
+/// The address of the server with this name.
 #[must_use]
 pub fn address_of(name: &str) -> Address {
     Address::new(name, PORT)
 }
 
-/// The configuration of one server, or of a driver when no server is given: the schedule's
-/// settings, then its own, and its seed list.
+/// The configuration of a server, or of a driver if `server` is `None`. It has the schedule's
+/// settings, overridden by the server's own, and the server's seed list.
 ///
 /// # Errors
-/// [`SettingError`] when a setting is unknown or of a wrong form, or when two do not fit.
+/// [`SettingError`] if a setting is unknown or invalid, or contradicts another.
 pub fn config_of(
     schedule: &Schedule,
     server: Option<&Server>,
@@ -115,11 +115,11 @@ pub(crate) fn strategy_of(
     })
 }
 
-/// Puts settings into a configuration. That has no place for `strategy` and `quorum-size`, of which
-/// only the form is checked: [`config_of`] applies them.
+/// Applies settings to a configuration. `Config` has no fields for `strategy` and `quorum-size`, so
+/// only their types are checked here; [`config_of`] applies them.
 ///
 /// # Errors
-/// [`SettingError`] when one is unknown or of a wrong form.
+/// [`SettingError`] if a setting is unknown or invalid.
 pub fn apply(
     config: &mut Config,
     settings: &BTreeMap<String, Setting>,
@@ -231,7 +231,7 @@ macro_rules! times {
             }
         }
 
-        /// Of each time the longer one.
+        /// Raises each time to that of `others`, if that is longer.
         pub(super) fn take_longer(times: &mut Times, others: &Times) {
             $(times.$field = times.$field.max(others.$field);)*
         }

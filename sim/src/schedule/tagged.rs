@@ -1,9 +1,9 @@
-//! Tables whose kind and fields lie flat beside fields of their owner and what a later release
-//! added: `{ at = "20s", kind = "pause", target = "s1", later = 1 }`.
+//! Reads and writes flat tables that mix a kind, its fields, the fields of its owner, and unknown
+//! keys: `{ at = "20s", kind = "pause", target = "s1", later = 1 }`.
 //!
-//! Serde's own `flatten` gives the fields of a kind to the catch-all map too, so that they would be
-//! written twice. Here a kind is an enum of struct variants, tagged from outside; its derived code
-//! tells which fields it knows, and what is left is the rest.
+//! Serde's `flatten` would put the fields of a kind into the catch-all map too, so they would be
+//! written twice. Here a kind is an externally tagged enum of struct variants. Its derived code
+//! lists the fields that it knows, and the remaining keys go to `rest`.
 
 use super::model::Rest;
 use super::names::{ACTIONS, FAULTS, KEYS};
@@ -16,7 +16,7 @@ use serde::de::{
 use serde::ser::Error as _;
 use std::fmt;
 
-/// Why a table cannot be read: names the key and what was expected.
+/// Why a table cannot be read. The text names the key and what was expected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Wrong(String);
@@ -40,7 +40,7 @@ fn key_in<'a>(table: &Rest, released: &'a str) -> &'a str {
     }
 }
 
-/// Takes a field of this name out of a table.
+/// Removes a field from a table and parses it.
 pub(super) fn take<T: DeserializeOwned>(key: &str, table: &mut Rest) -> Result<Option<T>, Wrong> {
     let key = key_in(table, key);
     let value = table.remove(key);
@@ -49,12 +49,12 @@ pub(super) fn take<T: DeserializeOwned>(key: &str, table: &mut Rest) -> Result<O
         .transpose()
 }
 
-/// Takes a field that must be there.
+/// The same for a required field.
 pub(super) fn need<T: DeserializeOwned>(key: &'static str, table: &mut Rest) -> Result<T, Wrong> {
     take(key, table)?.ok_or_else(|| Wrong::missing_field(key))
 }
 
-/// Reads the kind that `tag` names, and its fields; gives what it does not know.
+/// Reads the kind that `tag` names, with its fields. Also returns the remaining keys.
 pub(super) fn read<T: DeserializeOwned>(
     tag: &'static str,
     table: Rest,
@@ -94,8 +94,8 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Reads a whole table with a function, within the table's own deserializer, which so knows the
-/// table's place when something is wrong.
+/// Reads a table with `read`. It runs inside the table's own deserializer, so that an error has the
+/// table's position.
 pub(super) fn with<'de, T, D: Deserializer<'de>>(
     from: D,
     read: fn(Rest) -> Result<T, Wrong>,

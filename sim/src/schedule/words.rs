@@ -5,29 +5,30 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Whom a fault hits, or a client asks.
+/// A process or the store, as the target of a fault or a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Target {
-    /// The server of this name.
+    /// The server with this name.
     Named(String),
-    /// The oldest listed server.
+    /// The oldest member.
     Oldest,
-    /// The youngest listed server.
+    /// The youngest member.
     Youngest,
-    /// The leader in the view of the oldest.
+    /// The leader in the oldest member's view.
     Leader,
-    /// The holder.
+    /// The singleton holder.
     SingletonHost,
-    /// The first of the seed list.
+    /// The first of `servers`.
     FirstSeed,
-    /// The driver that owns the context of this name.
+    /// The driver that owns this context. Until one does, the last live driver that was started for
+    /// it.
     DriverOf(String),
-    /// The metadata store: only in a topology.
+    /// The metadata store. Only a topology may name it.
     Store,
 }
 
-/// Why a text names no target.
+/// The error for a text that is not a target.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{0}` is not a target: expected a server's name, `oldest`, `youngest`, `leader`, \
@@ -85,7 +86,8 @@ impl From<Target> for String {
     }
 }
 
-/// A time of a run, or a span of it, in whole microseconds: written `20s`, `1.5s`, `300ms`, `50us`.
+/// A time in a run, or a duration, in whole microseconds. It is written like `20s`, `1.5s`, `300ms`
+/// or `50us`.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -93,38 +95,38 @@ impl From<Target> for String {
 pub struct At(pub u64);
 
 impl At {
-    /// So many seconds.
+    /// A time in seconds.
     #[must_use]
     pub const fn from_secs(seconds: u64) -> Self {
         Self(seconds.saturating_mul(1_000_000))
     }
 
-    /// So many milliseconds.
+    /// A time in milliseconds.
     #[must_use]
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis.saturating_mul(1_000))
     }
 
-    /// The next whole second, itself when it is one.
+    /// Rounds up to a whole second.
     #[must_use]
     pub const fn rounded_up(self) -> Self {
         Self(self.0.div_ceil(1_000_000).saturating_mul(1_000_000))
     }
 
-    /// So much later.
+    /// Adds a duration.
     pub(crate) fn after(self, duration: Duration) -> Self {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         Self(self.0.saturating_add(micros))
     }
 
-    /// As a duration.
+    /// Converts it to a `Duration`.
     #[must_use]
     pub const fn duration(self) -> Duration {
         Duration::from_micros(self.0)
     }
 }
 
-/// Why a text is no time.
+/// The error for a text that is not a time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a time: expected a number with `s`, `ms` or `us`, like `20s` or `1.5s`")]
 pub struct AtError(String);

@@ -13,9 +13,9 @@ use doyen_core::wire::Message;
 use serde_json::Value;
 use std::fmt::{Debug, Write as _};
 
-/// The most bytes of a detail.
+/// The maximum length of a detail, in bytes.
 const DETAIL_MAX: usize = 1_200;
-/// The most bytes of a record's value in a detail.
+/// The maximum length of a record's value in a detail, in bytes.
 const VALUE_MAX: usize = 300;
 
 /// The debug text of a value, shortened. The explain page shows it on demand.
@@ -36,7 +36,7 @@ pub(crate) fn shorten(mut text: String, max: usize) -> String {
     text
 }
 
-/// A process by its host, and by its port if that is not the usual one.
+/// A process's name: its host, with the port unless that is the default.
 pub(crate) fn name(address: &Address) -> String {
     match address.port() {
         0 | PORT => address.host().to_owned(),
@@ -83,7 +83,7 @@ pub(crate) const fn message(message: &Message) -> &'static str {
     }
 }
 
-/// A request, to follow "a client asks s1".
+/// Describes a request, to follow "a client asks s1".
 pub(crate) fn request(request: &Request) -> String {
     match request {
         Request::CreateContext { context } => format!("to create context {context}"),
@@ -155,7 +155,7 @@ pub(crate) fn request(request: &Request) -> String {
     }
 }
 
-/// An event, to follow the name of the process: "s1 …".
+/// Describes an event, to follow the name of its process.
 pub(crate) fn event(event: &ClusterEvent) -> String {
     match event {
         ClusterEvent::Founded { .. } => "bootstraps the cluster".to_owned(),
@@ -246,7 +246,7 @@ pub(crate) fn output(output: &Output) -> String {
     }
 }
 
-/// An effect, as a command: "start job …".
+/// Describes an effect in the imperative: "start job …".
 pub(crate) fn effect(effect: &Effect) -> String {
     match effect {
         Effect::Launch { context, .. } => format!("launch a driver for context {}", context.id),
@@ -262,7 +262,7 @@ pub(crate) fn effect(effect: &Effect) -> String {
     }
 }
 
-/// What a client is told.
+/// Describes the response to a client.
 pub(crate) fn answer(answer: &Answer) -> String {
     match answer {
         Answer::Call(result) => outcome(result),
@@ -426,7 +426,7 @@ fn record(operation: &Operation) -> String {
     }
 }
 
-/// A path without the cluster: `singleton`, `job/…<id>`; long ids by their last eight digits.
+/// A record's key without the cluster's folder. A long id is cut to its last eight characters.
 fn tail(path: &str) -> String {
     let mut parts: Vec<_> = path.split('/').collect();
     if parts.first() == Some(&"c") && parts.len() > 2 {
@@ -456,7 +456,7 @@ pub(crate) fn stop_reason(reason: &StopReason) -> String {
     }
 }
 
-/// Each operation on a line, with the one that failed marked.
+/// Lists a transaction's operations, one per line, and marks the one that failed.
 pub(crate) fn operations(written: &Written<'_>) -> String {
     let failed = match written.outcome {
         CommitOutcome::Refused { operation } => Some(*operation),

@@ -10,24 +10,24 @@ use doyen_core::time::Time;
 /// The observations from one checkpoint to the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// The first, counted from 0.
+    /// The number of its first observation, counted from 0.
     pub from: u64,
-    /// The first observation after it.
+    /// The number of the first observation after it.
     pub to: u64,
 }
 
 /// The first observation that differs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// Its number, from 0.
+    /// Its number, counted from 0.
     pub number: u64,
-    /// What the one run showed; `None` when it had ended.
+    /// The first run's observation; `None` if that run had ended.
     pub one: Option<String>,
-    /// What the other run showed; `None` when it had ended.
+    /// The second run's observation; `None` if that run had ended.
     pub other: Option<String>,
 }
 
-/// In which window two trails begin to differ; `None` when they are equal.
+/// The first window in which two trails differ; `None` if they are equal.
 #[must_use]
 pub fn window(one: &Trail, other: &Trail) -> Option<Window> {
     let pairs = one.checkpoints.iter().zip(&other.checkpoints);
@@ -49,12 +49,12 @@ pub fn window(one: &Trail, other: &Trail) -> Option<Window> {
 pub struct Scribe {
     window: Window,
     length: u64,
-    /// The observations of the window, a line each.
+    /// The observations of the window, one per line.
     pub lines: Vec<String>,
 }
 
 impl Window {
-    /// A whole run.
+    /// The window that covers a whole run.
     pub const ALL: Self = Self {
         from: 0,
         to: u64::MAX,
@@ -86,7 +86,7 @@ impl Sink for Scribe {
     }
 }
 
-/// An observation in one line.
+/// Formats an observation as one line.
 #[must_use]
 pub fn line(at: Time, seen: &Seen<'_>) -> String {
     match seen {
@@ -99,7 +99,7 @@ pub fn line(at: Time, seen: &Seen<'_>) -> String {
     }
 }
 
-/// The first line of a window that differs.
+/// The first line in which two recordings of a window differ.
 #[must_use]
 pub fn difference(window: Window, one: &[String], other: &[String]) -> Option<Difference> {
     let equal = one.iter().zip(other).take_while(|(a, b)| a == b).count();
@@ -118,7 +118,7 @@ mod tests {
     use crate::trace::trail::Tracker;
     use doyen_core::input::Input;
 
-    /// A run of so many observations, one of which is odd.
+    /// A run of `length` observations, of which the one at `odd` is changed.
     fn run(length: u64, odd: u64, sink: &mut dyn FnMut(Time, &Seen<'_>)) {
         for number in 0..length {
             let seen = Seen::Input {

@@ -20,24 +20,25 @@ impl Default for Hash64 {
 }
 
 impl Hash64 {
-    /// Takes a word.
+    /// Hashes one word.
     pub const fn word(&mut self, word: u64) {
         self.pair(word, 0);
     }
 
-    /// Takes two words.
+    /// Hashes two words.
     #[allow(
         clippy::cast_possible_truncation,
         reason = "each half of a product is a word"
     )]
     pub const fn pair(&mut self, one: u64, other: u64) {
         let product = ((self.0 ^ one) as u128).wrapping_mul((other ^ MULTIPLIER) as u128);
-        // Both halves, so that no bit of the input is lost; the addition keeps zero from sticking.
+        // Use both halves, so that no input bit is lost. The addition keeps the state from staying
+        // zero.
         let (high, low) = ((product >> 64) as u64, (product & u64::MAX as u128) as u64);
         self.0 = (high ^ low).wrapping_add(SEED).rotate_left(23);
     }
 
-    /// Takes bytes, and how many they are.
+    /// Hashes the bytes and their length.
     pub fn bytes(&mut self, bytes: &[u8]) {
         let mut chunks = bytes.chunks_exact(16);
         for chunk in &mut chunks {
@@ -51,7 +52,7 @@ impl Hash64 {
         self.word(bytes.len() as u64);
     }
 
-    /// Takes both words of a number, the low one first.
+    /// Hashes both halves of a number, the low one first.
     #[allow(
         clippy::cast_possible_truncation,
         reason = "each half of the number is a word"
@@ -73,7 +74,7 @@ impl Hash64 {
         text.end();
     }
 
-    /// The hash so far, well mixed.
+    /// The hash of all input so far, after a final mixing step.
     #[must_use]
     pub const fn value(self) -> u64 {
         let mut last = self;
@@ -83,7 +84,7 @@ impl Hash64 {
     }
 }
 
-/// At most eight bytes as the low bytes of a word.
+/// Packs at most eight bytes into the low bytes of a word.
 fn short(bytes: &[u8]) -> u64 {
     let shifted = |word: u64, by: usize| word << (8 * by);
     let byte = |at: usize| {
@@ -92,7 +93,7 @@ fn short(bytes: &[u8]) -> u64 {
             .map_or(0, |byte| shifted(u64::from(*byte), at))
     };
     match (bytes.first_chunk::<4>(), bytes.last_chunk::<4>()) {
-        // Two halves that may overlap: where they do, they are equal.
+        // The two halves may overlap. The overlapping bytes are equal, so the OR is exact.
         (Some(low), Some(high)) => {
             let high = u64::from(u32::from_le_bytes(*high));
             u64::from(u32::from_le_bytes(*low)) | shifted(high, bytes.len() - 4)
@@ -101,12 +102,12 @@ fn short(bytes: &[u8]) -> u64 {
     }
 }
 
-/// Gathers text into pairs of words, however it is cut into pieces.
+/// Buffers text into pairs of words, so that the hash does not depend on how the text is split.
 struct Text<'a> {
     hash: &'a mut Hash64,
-    /// The bytes of the pair that is not full yet, from the low end.
+    /// The bytes of the incomplete pair, from the low end.
     words: u128,
-    /// How many they are: fewer than 16.
+    /// The number of those bytes, which is below 16.
     filled: u32,
     length: u64,
 }
@@ -119,7 +120,7 @@ impl Text<'_> {
         self.hash.word(self.length);
     }
 
-    /// Takes at most eight bytes.
+    /// Appends at most eight bytes.
     fn take(&mut self, bytes: &[u8]) {
         let piece = u128::from(short(bytes));
         self.words |= piece << (8 * self.filled);
@@ -130,7 +131,8 @@ impl Text<'_> {
             return;
         }
         self.hash.both(self.words);
-        // What did not fit: some of eight bytes, so that at least eight of the pair were filled.
+        // Keep the bytes that did not fit. At least eight were filled before, so the shift is
+        // valid.
         self.words = piece >> (128 - 8 * self.filled);
         self.filled = filled - 16;
     }

@@ -21,7 +21,7 @@ use doyen_core::store::transaction::{Change, CommitOutcome, Stored, Transaction}
 use doyen_core::time::{Stamp, Time};
 use std::collections::BTreeSet;
 
-/// A node: a server's address or one driver. Its processes run one after the other.
+/// A node: a server's address, or one driver. It runs one process at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u16);
 
@@ -30,11 +30,11 @@ pub struct NodeId(pub u16);
 pub enum Phase {
     /// From the start to the first fault.
     WarmUp,
-    /// Faults come and go: safety.
+    /// Faults are injected. Only safety properties must hold.
     Faults,
-    /// Every fault has ended, every server was started again: liveness.
+    /// All faults have ended and every server has restarted. Liveness properties must hold too.
     Converge,
-    /// The run is over; results are read at every server.
+    /// The final check: all results are read at every server.
     Final,
 }
 
@@ -50,19 +50,19 @@ pub enum Ended {
 /// A transaction and its outcome in the store.
 #[derive(Clone, Debug)]
 pub struct Written<'a> {
-    /// Who sent it.
+    /// The process that sent it.
     pub by: &'a Identity,
-    /// What it wanted to write, and its guards.
+    /// Its writes and guards.
     pub transaction: &'a Transaction,
-    /// Committed or refused, whatever its sender learns.
+    /// The true outcome, whether or not the sender learns it.
     pub outcome: &'a CommitOutcome,
     /// Whether its sender gets the response. Otherwise it does not know the outcome.
     pub told: bool,
-    /// The records that it wrote or removed.
+    /// The records that it wrote or deleted.
     pub changed: &'a BTreeSet<Key>,
-    /// The store after it.
+    /// The store after the transaction.
     pub store: &'a StoreModel,
-    /// The store's time.
+    /// The store's timestamp.
     pub stamp: Stamp,
 }
 
@@ -71,59 +71,59 @@ pub struct Written<'a> {
 pub enum Deed {
     /// A driver process was started for an intent.
     DriverStarted {
-        /// Of which context.
+        /// The driver's context.
         context: ContextId,
-        /// By which intent.
+        /// The launch intent.
         intent: IntentNumber,
-        /// Which process.
+        /// The driver's incarnation.
         driver: Incarnation,
     },
-    /// A driver's engine child was started.
+    /// A driver started its engine process.
     EngineStarted {
-        /// Of which context.
+        /// The engine's context.
         context: ContextId,
-        /// By which driver.
+        /// The driver that started it.
         driver: Incarnation,
     },
-    /// An engine child and all that it had started is gone.
+    /// An engine process and all its children have exited.
     EngineEnded {
-        /// Of which context.
+        /// The engine's context.
         context: ContextId,
-        /// Of which driver.
+        /// The engine's driver.
         driver: Incarnation,
     },
     /// A job's code began to run.
     JobStarted {
         /// The id of the job.
         job: JobId,
-        /// Under which driver.
+        /// The driver that runs it.
         driver: Incarnation,
     },
-    /// A job's code ended, however.
+    /// A job's code ended, for any reason.
     JobEnded {
         /// The id of the job.
         job: JobId,
-        /// Under which driver.
+        /// The driver that ran it.
         driver: Incarnation,
     },
-    /// A kill was carried out, for an intent.
+    /// A kill was carried out for an intent.
     Killed {
-        /// Of which context.
+        /// The context whose driver was to be killed.
         context: ContextId,
-        /// By which intent.
+        /// The intent that asked for the kill.
         intent: IntentNumber,
         /// The intended driver.
         owner: Owner,
         /// The driver that was hit, if any.
         hit: Option<Incarnation>,
     },
-    /// A verdict was given about an attempt.
+    /// A server checked whether an attempt's processes are dead.
     Verified {
-        /// Of which context.
+        /// The attempt's context.
         context: ContextId,
-        /// Of which driver.
+        /// The attempt's driver, if it is known.
         driver: Option<Incarnation>,
-        /// What was said.
+        /// The verdict that the check gave.
         verdict: Verdict,
         /// Whether any process of the attempt was really alive.
         lives: bool,
@@ -152,7 +152,7 @@ pub enum Seen<'a> {
         node: NodeId,
         /// Its address and incarnation.
         identity: &'a Identity,
-        /// Killed from outside, or stopped by itself.
+        /// Whether it was killed or stopped itself.
         how: &'a Ended,
     },
     /// A process is paused, by SIGSTOP or a host suspend, or resumes.
@@ -187,11 +187,11 @@ pub enum Seen<'a> {
     },
     /// The store handled a transaction.
     Store(Written<'a>),
-    /// Something was done outside the cluster.
+    /// A launcher, a keeper or an engine carried out an effect.
     Deed {
-        /// Where: the server or driver whose host did it.
+        /// The server or driver on whose host it happened.
         node: NodeId,
-        /// What was done.
+        /// The effect.
         deed: &'a Deed,
     },
     /// A client sent a request.
@@ -204,36 +204,37 @@ pub enum Seen<'a> {
         what: &'a Request,
         /// Its idempotency key.
         key: Option<&'a str>,
-        /// The job's id, when it is a submission.
+        /// The job's id, if the request is a submission.
         job: Option<&'a JobId>,
         /// The client's deadline, in simulated time.
         deadline: Time,
     },
-    /// A client was answered; `None` when its server was gone (connection refused or reset).
+    /// A client's request ended.
     Answered {
         /// The server's node.
         node: NodeId,
-        /// The request, as `Asked` named it.
+        /// The request's id, as in `Asked`.
         request: RequestId,
-        /// What the client was told.
+        /// The response; `None` if the connection was refused or reset.
         answer: Option<&'a Answer>,
     },
     /// A client's read was answered.
     Read {
         /// The server's node.
         node: NodeId,
-        /// The read that is answered.
+        /// The id of the read.
         request: RequestId,
-        /// Which record.
+        /// The record's key.
         key: &'a Key,
-        /// What was found; the outer `None` when the answer was marked stale or failed.
+        /// The record, if it exists. The outer `None` means that the read failed or was marked
+        /// stale.
         found: Option<Option<&'a Stored>>,
     },
     /// A fault begins or ends.
     Fault {
         /// Its index in the schedule.
         index: usize,
-        /// Whether it begins.
+        /// True when it begins, and false when it ends.
         begins: bool,
         /// The nodes that it hits.
         hits: &'a [NodeId],
@@ -262,8 +263,8 @@ pub enum Seen<'a> {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum TaskSeen<'a> {
-    /// The store handled a transaction of a task. No [`Seen::Store`] shows it; that has those of Livy's
-    /// tasks instead, which write context operations and jobs.
+    /// The store handled a transaction of a task. Those of Livy's tasks appear as [`Seen::Store`]
+    /// instead, because they write context operations and jobs.
     Store(Written<'a>),
     /// The request of a callback reached its receiver.
     CallbackPosted {
@@ -278,9 +279,9 @@ pub enum TaskSeen<'a> {
     },
     /// The cluster manager accepted a submission.
     ApplicationAccepted {
-        /// For which context.
+        /// The application's context.
         context: &'a ContextId,
-        /// Of which launch.
+        /// The intent of its launch.
         intent: IntentNumber,
         /// The driver that it is to start.
         driver: Incarnation,
@@ -292,9 +293,9 @@ pub enum TaskSeen<'a> {
     },
     /// A launch in cluster mode reported that no driver will come.
     LaunchFailed {
-        /// For which context.
+        /// The context of the launch.
         context: &'a ContextId,
-        /// Which launch.
+        /// The intent of the launch.
         intent: IntentNumber,
     },
     /// The reaper asked for the end of an application or of its executors.
@@ -306,7 +307,7 @@ pub enum TaskSeen<'a> {
     },
     /// The executors of an attempt started.
     ExecutorsStarted {
-        /// For which context.
+        /// Their context.
         context: &'a ContextId,
         /// Their driver.
         driver: Incarnation,
@@ -325,7 +326,7 @@ pub enum TaskSeen<'a> {
         /// Their driver.
         driver: Incarnation,
     },
-    /// A server that takes itself for the holder begins a round of measuring the store.
+    /// A server that believes it is the holder begins to measure the store's size.
     AccountingRound {
         /// Its node.
         node: NodeId,
@@ -350,12 +351,12 @@ pub enum TaskSeen<'a> {
     },
     /// An object was deleted from the binary store.
     ObjectDeleted {
-        /// By which node.
+        /// The node that deleted it.
         node: NodeId,
         /// Its name.
         name: &'a str,
     },
-    /// A server identified the sender of the change that it takes next.
+    /// A server identified the sender of the change that it accepts next.
     ChangeAuthenticated {
         /// The request's id.
         id: &'a str,
@@ -364,7 +365,7 @@ pub enum TaskSeen<'a> {
         /// The request.
         what: &'a Request,
     },
-    /// A server took a request to change a binary or a data file.
+    /// A server accepted a request to change a binary or a data file.
     ChangeRequested {
         /// The server's node.
         node: NodeId,
@@ -373,29 +374,29 @@ pub enum TaskSeen<'a> {
         /// The request itself.
         what: &'a Request,
     },
-    /// Such a request was answered.
+    /// A request to change a binary or a data file was answered.
     ChangeAnswered {
         /// The request's id.
         id: &'a str,
-        /// What its client was told.
+        /// The response.
         outcome: &'a Result<Changed, ChangeError>,
     },
-    /// A server took a request of Livy's API.
+    /// A server accepted a request of Livy's API.
     LivyRequested {
-        /// The request's id, which is that of its job too.
+        /// The request's id, which is also its job's id.
         id: &'a str,
         /// The request itself.
         what: &'a Request,
         /// The batch or session that it is about, unless it creates one.
         object: Option<ObjectId>,
     },
-    /// Such a request was answered.
+    /// A request of Livy's API was answered.
     LivyAnswered {
         /// The request's id.
         id: &'a str,
         /// The request itself.
         what: &'a Request,
-        /// What its client was told.
+        /// The response.
         outcome: &'a Result<Report, OperationError>,
     },
     /// A request of a load has ended for its client.
@@ -407,17 +408,17 @@ pub enum TaskSeen<'a> {
         /// How it ended.
         outcome: LoadOutcome,
     },
-    /// A starting driver reaches the store through servers.
+    /// A relayed driver starts. It reaches the store through servers.
     RouteStarted {
         /// Its node.
         node: NodeId,
     },
-    /// The code of such a driver's context floods the servers.
+    /// The code of a relayed driver's context floods the servers.
     RelayFlooded {
         /// The driver's node.
         node: NodeId,
     },
-    /// Such a driver has connected to another server than before.
+    /// A relayed driver has connected to a different server.
     RouteMoved {
         /// Its node.
         node: NodeId,
@@ -428,7 +429,7 @@ pub enum TaskSeen<'a> {
         attempt: &'a AttemptId,
         /// The request.
         request: &'a relay::Request,
-        /// When the server took it.
+        /// When the server received it.
         received: Time,
         /// Whether it came from code that misuses the credential, and not from the driver.
         is_abuse: bool,
@@ -447,7 +448,7 @@ pub enum TaskSeen<'a> {
         /// The node of its process.
         node: NodeId,
     },
-    /// A server took a submission with a callback.
+    /// A server accepted a submission with a callback.
     CallbackRequested {
         /// The id that the server gave its job.
         job: &'a JobId,
@@ -461,23 +462,23 @@ pub enum TaskSeen<'a> {
         /// Whether one of its own store operations has failed or timed out.
         has_store_errors: bool,
     },
-    /// A server has started whose configuration names contexts.
+    /// A server whose configuration names contexts has started.
     ContextsConfigured {
         /// The server's node.
         node: NodeId,
         /// Their names.
         names: &'a [String],
     },
-    /// A server has stopped asking for such a context.
+    /// A server has stopped trying to create a context of its configuration.
     ConfiguredStartEnded {
         /// The server's node.
         node: NodeId,
         /// The context's name.
         name: &'a str,
-        /// What it logs.
+        /// The outcome that it logs.
         outcome: &'a StartOutcome,
     },
-    /// A server took a reset.
+    /// A server accepted a reset.
     ResetRequested {
         /// The server's node.
         node: NodeId,
@@ -494,7 +495,7 @@ pub enum TaskSeen<'a> {
         node: NodeId,
         /// The request's id.
         id: &'a str,
-        /// Whether its client has waited.
+        /// Whether its client waited for it.
         mode: ResetMode,
         /// The names of the contexts that it reports as not stopped.
         remaining: &'a [String],
@@ -506,7 +507,7 @@ pub enum TaskSeen<'a> {
         /// The intended driver.
         driver: Incarnation,
     },
-    /// Such a search has ended.
+    /// A search for lost drivers has ended.
     DriverSearchEnded {
         /// The server's node.
         node: NodeId,
@@ -516,24 +517,24 @@ pub enum TaskSeen<'a> {
         has_store_errors: bool,
         /// The drivers whose attempts still hold a lock on the server's host.
         survivors: &'a [Incarnation],
-        /// What it logs about its kills.
+        /// The verdicts that it logs about its kills.
         verdicts: &'a [(ContextId, Verdict)],
     },
     /// The store went back, or lost a record of the cluster.
     StoreDamaged {
         /// The cluster that it held.
         cluster: &'a ClusterId,
-        /// What it holds now.
+        /// The store after the damage.
         store: &'a StoreModel,
     },
-    /// Its clients detect that, so its servers repair it.
+    /// The store's clients detect the damage, so the servers repair it.
     #[doc(hidden)]
     LossDetected,
     /// The operator's repair has changed the store.
     StoreRepaired {
-        /// What it holds now.
+        /// The store after this step of the repair.
         store: &'a StoreModel,
-        /// Otherwise the repair has more steps.
+        /// Whether this was the last step.
         is_complete: bool,
     },
     /// A holder lists drivers as silent. This precedes each [`Seen::Views`] while it does.
@@ -541,7 +542,7 @@ pub enum TaskSeen<'a> {
     DriversSilent {
         /// Its node.
         node: NodeId,
-        /// What it has to store.
+        /// The list that it must store.
         list: &'a doyen_core::records::silent_drivers::SilentDrivers,
     },
 }
@@ -550,7 +551,7 @@ pub enum TaskSeen<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LoadOutcome {
-    /// It got its answer in time.
+    /// It got its response in time.
     Served,
     /// A server's admission refused it.
     Refused,
@@ -560,14 +561,14 @@ pub enum LoadOutcome {
 
 /// Consumes the observations of a run.
 pub trait Sink {
-    /// One observation, in order of time. `at` is the simulated time.
+    /// Receives one observation, in order of time. `at` is the simulated time.
     fn seen(&mut self, at: Time, seen: &Seen<'_>);
 
     /// Whether everything has converged after the faults, so that the run may end early. Called
     /// after each `Seen::Views` of the last phases.
     fn is_settled(&self) -> bool;
 
-    /// One observation of a background task. It is not part of the trace's hash.
+    /// Receives one observation of a background task. These are not part of the trace hash.
     fn task_seen(&mut self, _at: Time, _seen: &TaskSeen<'_>) {}
 
     /// A fault changed what can be reached. `reaches` says whether a node's packets get to another
@@ -575,7 +576,7 @@ pub trait Sink {
     fn connectivity(&mut self, _at: Time, _reaches: &dyn Fn(NodeId, Option<NodeId>) -> bool) {}
 }
 
-/// Two listeners of one run.
+/// Passes each observation to two sinks.
 pub(crate) struct Both<A, B>(pub(crate) A, pub(crate) B);
 
 impl<A: Sink, B: Sink> Sink for Both<A, B> {

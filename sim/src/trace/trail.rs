@@ -12,15 +12,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-/// There is a checkpoint every so many observations.
+/// The number of observations between two checkpoints.
 pub const EVERY: u64 = 1_000;
 
-/// The run up to some observation.
+/// The hash of a run up to one observation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
     /// How many observations it covers.
     pub length: u64,
-    /// The hash of them.
+    /// The hash of those observations.
     pub hash: u64,
     /// The digest of the states of all processes at the last sample.
     pub state: u64,
@@ -29,7 +29,7 @@ pub struct Checkpoint {
 /// The hash of a whole run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trail {
-    /// Checkpoints, [`EVERY`] so many observations, and the last one at the run's end.
+    /// A checkpoint after each [`EVERY`] observations, and one at the end of the run.
     pub checkpoints: Vec<Checkpoint>,
 }
 
@@ -40,7 +40,7 @@ impl Trail {
         self.checkpoints.last().map_or(0, |last| last.hash)
     }
 
-    /// How many observations the run showed.
+    /// The number of observations in the run.
     #[must_use]
     pub fn length(&self) -> u64 {
         self.checkpoints.last().map_or(0, |last| last.length)

@@ -1,5 +1,8 @@
-//! The text of a schedule: read with errors that name file, line, key and what was expected;
-//! written so that what is read and written again stays as it was.
+//! Reads and writes schedules as TOML. An error names the file, the line, the key and what was
+//! expected. Reading and writing a file keeps all its values, including unknown ones.
+//!
+//! `sim/tests/golden` holds files of every format. They are never changed, and must be written back
+//! byte for byte. `sim/tests/sim/golden.rs` fails if runs change while `rules` does not.
 
 #[cfg(test)]
 mod tests;
@@ -13,7 +16,7 @@ use serde::Deserialize;
 use std::ops::Range;
 use toml::de::{DeTable, DeValue};
 
-/// The longest text of a schedule, in bytes.
+/// The maximum size of a schedule's file, in bytes.
 pub const TEXT_MAX: usize = 4 << 20;
 
 /// Why a text is not a valid schedule.
@@ -22,9 +25,9 @@ pub const TEXT_MAX: usize = 4 << 20;
 pub struct FormatError {
     /// The file's name, as given.
     pub file: String,
-    /// The line, from 1, as far as it is known.
+    /// The line, counted from 1, if it is known.
     pub line: Option<usize>,
-    /// The key, `faults[3].until`; empty for the whole.
+    /// The path of the value, such as `faults[3].until`; empty for the whole file.
     pub key: String,
     /// What is wrong and what was expected.
     pub what: String,
@@ -42,10 +45,10 @@ fn key_of(key: &str) -> String {
     }
 }
 
-/// Reads and checks a schedule; `file` is what errors call it.
+/// Reads and validates a schedule. `file` is its name in errors.
 ///
 /// # Errors
-/// [`FormatError`] for the first thing that is wrong.
+/// [`FormatError`] for the first invalid value.
 pub fn read(file: &str, text: &str) -> Result<Schedule, FormatError> {
     let at = |line, key: String, what: String| FormatError {
         file: file.to_owned(),
@@ -89,7 +92,7 @@ pub fn read(file: &str, text: &str) -> Result<Schedule, FormatError> {
 /// Writes a schedule.
 ///
 /// # Errors
-/// [`FormatError`] when it could not be read again: a bound is passed.
+/// [`FormatError`] if the schedule is invalid, so that it could not be read again.
 pub fn write(schedule: &Schedule) -> Result<String, FormatError> {
     let error = |key: String, what: String| FormatError {
         file: schedule.name.clone(),
@@ -101,7 +104,7 @@ pub fn write(schedule: &Schedule) -> Result<String, FormatError> {
     writer::write(schedule).map_err(|failed| error(String::new(), failed.to_string()))
 }
 
-/// What to tell who replays a schedule under other rules than it was recorded under.
+/// A warning if the schedule was recorded under other rules than this release's.
 #[must_use]
 pub fn rules_mismatch(schedule: &Schedule) -> Option<String> {
     (schedule.rules != RULES).then(|| {
@@ -147,7 +150,7 @@ fn line(text: &str, offset: usize) -> usize {
         .saturating_add(1)
 }
 
-/// The way to the innermost value that a span lies in.
+/// The path of the innermost value that contains a span.
 fn path_at(table: &DeTable<'_>, span: &Range<usize>) -> Option<Path> {
     let mut steps = Vec::new();
     find_in_table(table, span, &mut steps).then_some(Path(steps))
@@ -189,7 +192,8 @@ fn find(value: &DeValue<'_>, span: &Range<usize>, steps: &mut Vec<Step>) -> bool
     }
 }
 
-/// The offset of the value at a path, or of what holds it. Spells the path as the file does.
+/// The offset of the value at a path, or else of its closest parent. Renames the path's keys to the
+/// names that the file uses.
 fn locate(root: &DeTable<'_>, path: &mut Path) -> Option<usize> {
     let mut steps = path.0.iter_mut();
     let Some(Step::Key(first)) = steps.next() else {

@@ -1,4 +1,4 @@
-//! Stories of reading and writing schedules.
+//! Tests of reading and writing schedules.
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
 use super::{read, rules_mismatch, write};
@@ -6,9 +6,9 @@ use crate::schedule::coverage_point::CoveragePoint;
 use crate::schedule::model::{RULES, Schedule, Server};
 use crate::schedule::names::FAULTS;
 
-/// One of every kind of fault and ask, with every field set.
+/// One of every kind of fault and request, with every field set.
 const EVERYTHING: &str = include_str!("../../../tests/golden/format-1-everything.toml");
-/// What came after it: a golden file is never changed.
+/// Kinds that were added later have their own files, because a golden file is never changed.
 const LATER: [&str; 12] = [
     include_str!("../../../tests/golden/format-1-broken-hosts.toml"),
     include_str!("../../../tests/golden/format-1-store-rollback.toml"),
@@ -28,7 +28,7 @@ fn everything() -> Schedule {
     read("everything.toml", EVERYTHING).unwrap()
 }
 
-/// What a wrong word's error says can stand there.
+/// The words that an error lists as expected.
 fn known(text: &str) -> Vec<String> {
     let words = text.split("expected one of ").nth(1).unwrap();
     words
@@ -122,7 +122,7 @@ fn unknown_fields_survive_at_every_level() {
     assert_eq!(lines(&written), lines(&text));
 }
 
-/// What to put in place of what, where the error is, and what it says.
+/// The text to replace, its replacement, the path of the error, and a part of its message.
 const WRONG: &[(&str, &str, &str, &str)] = &[
     (
         "\"crash-loop\"",

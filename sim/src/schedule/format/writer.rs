@@ -1,10 +1,10 @@
-//! How a schedule is written: `format` first, what has many elements one a line, so that people can
-//! edit and diff it.
+//! Writes a schedule with `format` first and one list element per line, so that people can edit and
+//! diff it.
 
 use crate::schedule::model::Schedule;
 use toml::Value;
 
-/// The order of the keys that have one; others follow by name.
+/// The order of keys. Other keys follow in alphabetical order.
 const ORDER: &[&str] = &[
     "format",
     "rules",
@@ -75,9 +75,9 @@ const ORDER: &[&str] = &[
     "max",
 ];
 
-/// Elements of these stand one a line.
+/// The lists that are written with one element per line.
 const LISTS: &[&str] = &["store-distance", "servers", "workload", "load", "faults"];
-/// Fields of these are written as `phases.heal = …`.
+/// The tables that are written with dotted keys, as in `phases.heal = …`.
 const DOTTED: &[&str] = &["phases", "settings", "seeds", "measures"];
 
 /// The text of a schedule.
@@ -158,7 +158,7 @@ fn inline(text: &mut String, value: &Value) {
         }
         Value::Table(table) => {
             let mut before = "{ ";
-            // The name of a server leads its line.
+            // A server's name comes first on its line.
             let (name, others): (Vec<_>, Vec<_>) = ordered(table)
                 .into_iter()
                 .partition(|(key, _)| *key == "name");
@@ -212,7 +212,7 @@ fn multi_line(string: &str) -> String {
         quotes = if c == '"' { quotes + 1 } else { 0 };
         match c {
             '\n' => text.push('\n'),
-            // Three in a row would end it.
+            // Three quotes in a row would end the string.
             '"' if quotes == 3 => {
                 text.push_str("\\\"");
                 quotes = 0;

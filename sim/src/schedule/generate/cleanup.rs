@@ -21,8 +21,8 @@ pub(super) fn draw(schedule: &mut Schedule, run: Selection<'_>, stream: &mut Str
     }
 }
 
-/// The store's clock jumps beyond the retention, and mostly beyond the day for which idempotency
-/// keys are kept. Returns when.
+/// Makes the store's clock jump beyond the retention, and usually beyond the day for which
+/// idempotency keys are kept. Returns the time of the jump.
 fn add_days(schedule: &mut Schedule, stream: &mut Stream) -> At {
     let heal = schedule.phases.heal;
     let millis = match stream.between_u32(26, 34) {

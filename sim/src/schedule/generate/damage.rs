@@ -10,7 +10,7 @@ use crate::schedule::model::{
 };
 use std::time::Duration;
 
-/// More than the repair of a generated site has.
+/// More commits than the repair of a generated site needs.
 const REPAIR_COMMITS_MAX: u32 = 24;
 
 /// Postpones the heal until after the repair.

@@ -1,5 +1,5 @@
-//! Gives a run a distant store and a load, before its other requests and its faults. Most such
-//! stores have room; the others are small and flooded.
+//! Gives a run a distant store and a load, before its other requests and its faults. Most of these
+//! stores have spare capacity; the others are small and flooded.
 
 use super::overload::{load, make_room, reset_limits, set_section};
 use super::profile::Profile;
@@ -17,7 +17,7 @@ const LOAD_ENDS: At = At::from_secs(78);
 const CLIENT_TIMEOUT: At = At::from_secs(30);
 /// Longer round trips would need more than the times above.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(700);
-/// More requests in a second only cost more to simulate.
+/// A higher rate would only make the simulation slower.
 const RATE_MAX: u64 = 60;
 
 pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Stream) {

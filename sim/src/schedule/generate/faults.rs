@@ -31,10 +31,10 @@ const BLINK: At = At::from_millis(10);
 const SHORTEST: At = At::from_millis(100);
 const LONGEST: At = At::from_secs(120);
 
-/// What faults are drawn from.
+/// The inputs from which faults are drawn.
 pub(super) struct Draw<'a> {
     pub(super) cast: Cast,
-    /// When each server of the cast is started first.
+    /// The first start of each server of `cast`.
     pub(super) starts: Vec<At>,
     pub(super) swarm: &'a Swarm,
     pub(super) heal: At,
@@ -43,19 +43,19 @@ pub(super) struct Draw<'a> {
 }
 
 impl Draw<'_> {
-    /// An end for a fault that begins then: `None` for the heal.
+    /// Draws the end of a fault that begins at `at`; `None` if it lasts until the heal.
     pub(super) fn until(&mut self, at: At) -> Option<At> {
         let span = self.edges.span(SHORTEST, LONGEST, &mut self.stream);
         self.end(at, span)
     }
 
-    /// The end of a fault of this length; `None` for the heal.
+    /// The end of a fault of this length; `None` if it lasts until the heal.
     pub(super) fn end(&self, at: At, span: At) -> Option<At> {
         let until = At(at.0.saturating_add(span.0));
         (until < self.heal).then_some(until)
     }
 
-    /// A time a little before or after another, not before `least` nor after the heal.
+    /// A time from `least` to `most` after `at`, but before the heal.
     pub(super) fn near(&mut self, at: At, least: At, most: At) -> At {
         let offset = self.stream.span(least, most);
         let last = At(self.heal.0.saturating_sub(1_000));
@@ -91,7 +91,7 @@ impl Draw<'_> {
             .unwrap_or(Accident::KillAfter)
     }
 
-    /// An accident at an act of this kind; half of those at commits wait for a certain record.
+    /// A crash point. Half of those at commits count only writes of one kind of record.
     pub(super) fn at_act(
         &mut self,
         target: Target,
@@ -109,7 +109,7 @@ impl Draw<'_> {
             self.stream.pick(written).copied()
         });
         let writes = writes.flatten();
-        // Only what goes to the store can be lost on its way there, and only what it writes has its time.
+        // Only store operations can be lost on their way, and only commits get a timestamp.
         let stays = matches!(act, Act::Effect | Act::Send);
         let what = match what {
             Accident::Never if stays => Accident::LoseAnswer,
@@ -119,20 +119,20 @@ impl Draw<'_> {
         FaultKind::AtAct {
             target,
             act,
-            // There are few of them.
+            // Writes of one kind of record are rare.
             nth: if writes.is_some() { nth.min(2) } else { nth },
             what,
             writes,
         }
     }
 
-    /// A small number mostly.
+    /// Draws the `nth` of a crash point, which is usually small.
     pub(super) fn nth(&mut self) -> u32 {
         let most = if self.stream.percent(70) { 3 } else { 40 };
         self.stream.between_u32(1, most)
     }
 
-    /// A fault of this kind; `None` when nobody is there whom it could hit.
+    /// A fault of this kind; `None` if it has no possible target.
     pub(super) fn one(&mut self, name: &str, at: At) -> Option<Fault> {
         let until = self.until(at);
         let kind = self.kind(name)?;
@@ -156,8 +156,8 @@ impl Draw<'_> {
         })
     }
 
-    /// A clock that leaps and is back with the next answers; half of the times just while something is
-    /// written that a client asked for.
+    /// A jump of the store's clock that lasts only a moment. Half of them coincide with a write
+    /// that a request causes.
     fn leap(&mut self, at: At, kind: FaultKind) -> Fault {
         let asked = self.edges.due(self.heal, &mut self.stream);
         let asked = asked.filter(|due| due.at < self.heal && self.stream.percent(50));
@@ -206,7 +206,8 @@ impl Draw<'_> {
             "flap" => {
                 let name = stream.weighted(&self.swarm.topologies)?;
                 let (period, cut) = if stream.percent(30) {
-                    // Gone just when something is decided about it, and there again soon.
+                    // The partition lasts just until a timeout fires, and returns soon after each
+                    // repair.
                     let cut = self.edges.span(At::from_secs(1), At::from_secs(30), stream);
                     let pause = stream.span(SHORTEST, At::from_secs(4));
                     (At(cut.0.saturating_add(pause.0)), cut)

@@ -15,8 +15,8 @@ const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
 const OWN_BINARY: &str = "b4";
 const FILE: &str = "f1";
 
-/// `loses_soon`: a driver without proof of death is declared lost soon. Otherwise runs with a manager
-/// or containers are long, and so rare.
+/// `loses_soon` is true if a driver without proof of death is declared lost soon. Otherwise runs
+/// with a manager or containers are long, so fewer are generated.
 pub(super) fn draw(schedule: &mut Schedule, run: Selection<'_>, loses_soon: bool) {
     let stream = |purpose| Stream::of(run.seed, purpose);
     let has_contexts = schedule.workload.iter().any(|ask| creates(ask).is_some());
@@ -105,7 +105,7 @@ fn creates(ask: &Ask) -> Option<&str> {
     }
 }
 
-/// A time shortly before or after `near`, while faults may begin.
+/// A time within `spread` of `near`, and before the heal.
 pub(super) fn around(near: At, spread: At, heal: At, stream: &mut Stream) -> At {
     let (min, max) = (near.0.saturating_sub(spread.0), near.0 + spread.0);
     stream
@@ -134,7 +134,7 @@ fn add_manager(schedule: &mut Schedule, stream: &mut Stream) {
         let how = stream.pick(&ManagerFault::ALL).copied();
         let fault = how.map(|how| Fault::new(at, FaultKind::Manager { how }).until(until));
         schedule.faults.extend(fault);
-        // The servers mostly lose the driver on such a worker too.
+        // The servers usually cannot reach the driver on such a worker either.
         if how == Some(ManagerFault::WorkerUnreachable)
             && let Some(driver) = some_driver(schedule, stream).filter(|_| stream.percent(70))
         {
@@ -157,7 +157,7 @@ fn some_driver(schedule: &Schedule, stream: &mut Stream) -> Option<Target> {
     stream.pick(&drivers.collect::<Vec<_>>()).cloned()
 }
 
-/// Proofs of death and restarts need that.
+/// Proofs of death and restarts need a crashed driver.
 fn crash_a_driver(schedule: &mut Schedule, stream: &mut Stream) {
     if let Some(target) = some_driver(schedule, stream).filter(|_| stream.percent(60)) {
         let at = stream.time(FORMED, At(schedule.phases.heal.0 - 1_000));
@@ -270,7 +270,7 @@ fn delete_under_a_long_job(schedule: &mut Schedule, stream: &mut Stream) {
     );
 }
 
-/// Commits lose their responses for five seconds, in which data files come and go.
+/// Commits lose their responses for five seconds, during which data files are uploaded and deleted.
 pub(super) fn lose_responses(schedule: &mut Schedule, from: At, stream: &mut Stream) {
     let until = At(from.0 + 5_000_000).min(schedule.phases.heal);
     let kind = FaultKind::AnswersLost {
@@ -330,7 +330,7 @@ fn interrupt_a_job(schedule: &mut Schedule, stream: &mut Stream) {
     }
 }
 
-/// Most runs use more than half of it.
+/// Adds a budget, of which most runs use more than half.
 fn add_budget(schedule: &mut Schedule, stream: &mut Stream) {
     let bytes = stream.between_u32(20_000, 80_000);
     for server in &mut schedule.servers {

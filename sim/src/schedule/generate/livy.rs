@@ -91,7 +91,7 @@ fn add_batch(schedule: &mut Schedule, at: At, batch: &str, stream: &mut Stream) 
     }
 }
 
-/// Returns when it is created.
+/// Returns the time at which the session is created.
 fn add_session(schedule: &mut Schedule, at: At, session: &str, stream: &mut Stream) -> At {
     let contexts = schedule.workload.iter().filter_map(|ask| match &ask.what {
         Request::CreateContext { context } => Some((plus(ask.at, millis(500)), context.clone())),
@@ -121,7 +121,7 @@ fn add_session(schedule: &mut Schedule, at: At, session: &str, stream: &mut Stre
     at.max(exists)
 }
 
-/// Mostly in a burst, at any servers.
+/// Most statements come in a burst, at random servers.
 fn add_statements(schedule: &mut Schedule, mut at: At, session: &str, stream: &mut Stream) {
     let session = || session.to_owned();
     for number in 1..=stream.between(1, 8) {

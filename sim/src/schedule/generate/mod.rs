@@ -1,4 +1,10 @@
-//! From a seed to a schedule: the same seed and profile, the same schedule, on every machine.
+//! Generates a schedule from a seed. The same seed and profile give the same schedule on every
+//! machine.
+//!
+//! The search is not coverage-guided. Mutating the schedules that reach rare states costs about a
+//! third more for each schedule, and in short searches finds planted bugs no sooner. A bug is more
+//! often missed because no oracle states its property than because its state is rare. The
+//! `combinations` aim at the rare states instead.
 
 mod broken_hosts;
 mod cleanup;
@@ -53,16 +59,16 @@ use topology::Cast;
 use validation_window::aim;
 use warm_up::{FORMED, hasten};
 
-/// Where a driver is lost within this, faults last for longer than that: in a quarter of the runs. For
-/// all it would cost too much.
+/// If a driver is declared lost within this time, as in a quarter of the runs, the faults outlast
+/// that timeout. Doing so in all runs would cost too much.
 const LOST_SOON: Duration = Duration::from_secs(24);
-/// How likely each number of servers is, where a profile allows it.
+/// The weight of each number of servers, within the profile's range.
 const SERVERS: [(u32, u32); 5] = [(1, 5), (2, 12), (3, 60), (4, 10), (5, 13)];
 const CONTEXTS: [(u32, u32); 5] = [(0, 5), (1, 20), (2, 50), (3, 15), (4, 10)];
-/// How likely each larger number is.
+/// The weight of each larger number.
 const MORE: u32 = 10;
 
-/// Draws the schedule of a seed.
+/// Generates the schedule of a seed.
 #[must_use]
 pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
     let profile = profile.get();
@@ -159,7 +165,7 @@ fn store(stream: &mut Stream) -> StoreProfile {
     }
 }
 
-/// Drivers that the workload never asks for are no targets.
+/// Removes the drivers of contexts that the workload never creates.
 fn known(mut cast: Cast, workload: &[super::model::Ask]) -> Cast {
     let created = |context: &str| {
         workload.iter().any(|ask| {
@@ -206,7 +212,7 @@ fn servers(profile: &Profile, count: u32, stream: &mut Stream) -> Vec<Server> {
         .collect()
 }
 
-/// A seed list that need not be that of the others.
+/// A seed list that may differ from those of the other servers.
 fn seed_list(own: &str, names: &[String], stream: &mut Stream) -> Vec<String> {
     let mut list = names.to_vec();
     match stream.below(4) {
@@ -229,8 +235,8 @@ fn times(common: &BTreeMap<String, Setting>) -> Times {
     config.times
 }
 
-/// Faults last long enough for a split in the middle of them to be decided, and for a driver to be lost
-/// where that takes not long.
+/// The time of the heal. The faults last long enough for a partition to be resolved, and for a
+/// driver to be declared lost if that timeout is short.
 fn heal(common: &BTreeMap<String, Setting>, stream: &mut Stream) -> At {
     let times = times(common);
     let decided = times
@@ -252,7 +258,7 @@ fn heal(common: &BTreeMap<String, Setting>, stream: &mut Stream) -> At {
     At(decided.0.saturating_add(more.0))
 }
 
-/// Any time, or while somebody is at work.
+/// A random time, or one at which a request is being handled.
 fn moment(stream: &mut Stream, draw: &Draw<'_>, last: At) -> At {
     let asked = if stream.percent(25) {
         draw.edges.ask(last, stream)
@@ -287,7 +293,7 @@ fn faults(
         profile.faults.most
     };
     let count = stream.between_u32(profile.faults.least, most);
-    // At times everything happens at once.
+    // In some runs all faults begin close together.
     let last = At(heal.0.saturating_sub(500_000));
     let clustered = stream.percent(30);
     let pivot = stream.time(FORMED, last);
@@ -306,19 +312,20 @@ fn faults(
         } else {
             draw.combo(name, at)
         };
-        // What a process remembers of the first time shows at the second.
+        // A repeated fault reveals stale state from its first occurrence.
         if profile.swarm && stream.percent(10) {
             faults.extend(draw.again(&drawn));
         }
         faults.extend(drawn);
     }
-    // Combinations hold single kinds, too: what never comes does not come with them either.
+    // Combinations consist of single faults, so excluded kinds must be removed from them too.
     faults.retain(|fault| !is_unwanted(&fault.kind, profile));
     faults.sort_by_key(|fault| fault.at);
     faults
 }
 
-/// Whether the profile gives it no weight. A leap at one commit is a step of the store's clock, too.
+/// Whether the profile excludes this fault. A clock jump at one commit counts as a step of the
+/// store's clock too.
 fn is_unwanted(kind: &FaultKind, profile: &Profile) -> bool {
     let leaps = matches!(kind, FaultKind::AtAct { what, .. } if *what == Accident::StampLeaps);
     profile.excludes(kind.name()) || (leaps && profile.excludes("stamp-step"))

@@ -71,8 +71,8 @@ fn draw_pins(workload: &mut [Ask], seed: u64) {
     }
 }
 
-/// In half of the runs, drivers are placed and some contexts get a time limit or end with a job's error.
-/// The other runs are as with gateways of release 0.1.
+/// In half of the runs, drivers get a placement, and some contexts get a time limit or end with a
+/// job's error. The other runs send no settings, like gateways of release 0.1.
 fn draw_settings(workload: &mut [Ask], seed: u64) {
     if !Stream::of(seed, "placement").percent(50) {
         return;
@@ -111,7 +111,7 @@ fn give_policy(ask: &mut Ask, stream: &mut Stream) {
         RestartWhen::Always
     };
     ask.set_options(|options| options.restart = Some(when));
-    // Mostly a lease that the faults of a run can outlast.
+    // Most leases are short enough for the run's faults to outlast them.
     if let Some(lease) = stream.weighted(&[(10, 7), (20, 2), (60, 1)]) {
         ask.set_options(|options| options.lease = Some(StatedLease::from_secs(lease)));
     }

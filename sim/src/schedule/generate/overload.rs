@@ -30,14 +30,14 @@ const REQUESTS: [(LoadRequest, u32); 4] = [
 
 /// How long and how heavy the load is.
 struct Extent {
-    /// The other requests and the faults of the run come later by so much.
+    /// The delay of the run's other requests and of its faults.
     undisturbed: At,
     outage_max: At,
-    /// How long the load goes on after an outage of the store.
+    /// How long the load continues after an outage of the store.
     after_outage: At,
-    /// The same after other faults; `None` if it ends among them.
+    /// The same after other faults; `None` if the load ends during them.
     after_faults: Option<At>,
-    /// A slower store serves fewer requests.
+    /// The minimum cost of a store operation. A slower store serves fewer requests.
     request_min: At,
     /// The flood's rate, in multiples of the promised one.
     factors: &'static [u64],
@@ -125,13 +125,14 @@ pub(super) fn set_section(schedule: &mut Schedule, key: &str, value: impl serde:
         .extend(value.map(|value| (key.to_owned(), value)));
 }
 
-/// Gives the [`LIMITS`] that were drawn their defaults.
+/// Resets the randomly drawn [`LIMITS`] to their defaults.
 pub(super) fn reset_limits(schedule: &mut Schedule, profile: &Profile) {
     let is_drawn_limit = |name: &str| LIMITS.contains(&name) && profile.leaves_open(name);
     schedule.settings.retain(|name, _| !is_drawn_limit(name));
 }
 
-/// The cluster forms at once, and all else waits until the load has run alone for a while.
+/// Makes the cluster form at once, and delays all requests and faults so that the load runs alone
+/// first.
 pub(super) fn make_room(schedule: &mut Schedule, by: At) {
     for server in &mut schedule.servers {
         server.start = server.start.min(At::from_millis(300));

@@ -1,5 +1,5 @@
-//! What a suite may say about the schedules that are drawn for it: who takes part, which settings
-//! are fixed, how often each kind of fault comes, how long runs are.
+//! A profile controls the generator: the servers of a run, its fixed settings, the frequency of
+//! each kind of fault, and its length.
 
 use super::only::{RECORD_LOST, STORE_ROLLBACK};
 use super::selection::FEATURES;
@@ -11,11 +11,12 @@ use doyen_core::config::Config;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most contexts and asks that are drawn for a run.
+/// The maximum number of generated requests in a run. A tenth of it is the maximum number of
+/// contexts.
 pub const DRAWN_MAX: u32 = 500;
-/// The shortest time of faults.
+/// The earliest heal that a profile may set.
 pub const HEAL_MIN: At = At::from_secs(10);
-/// The largest weight.
+/// The maximum weight.
 pub const WEIGHT_MAX: u32 = 10_000;
 
 /// An inclusive range.
@@ -42,34 +43,38 @@ impl Between {
     }
 }
 
-/// How schedules are drawn. Everything has a default.
+/// Controls how schedules are generated. Every field has a default.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "ProfileFile", rename_all = "kebab-case")]
 pub struct Profile {
-    /// How many servers; three mostly, where it is left open.
+    /// The number of servers. Default: `{ min = 1, max = 5 }`, usually 3. More than 16 need the
+    /// setting `members-max`.
     pub servers: Between,
-    /// How many contexts, and so drivers; two mostly.
+    /// The number of contexts, each with a driver. Default: 0 to 4, usually 2.
     pub contexts: Between,
-    /// How many asks of clients beside the creation of the contexts.
+    /// The number of client requests, besides those that create the contexts. Default: 4 to 20.
     pub asks: Between,
-    /// How many faults; a combination counts as one.
+    /// The number of faults; a combination counts as one. Default: 0 to 9.
     pub faults: Between,
-    /// Names of the servers in the order of the seed list; `s1`, `s2`, … where it is too short.
+    /// The servers' names, in the order of the seed list. Further servers are named `s1`, `s2` and
+    /// so on.
     pub names: Vec<String>,
-    /// The seed list of every server; empty for all servers, and for lists that differ at times.
+    /// The seed nodes of every server. By default all servers, and in some runs lists that differ.
     pub seed_list: Vec<String>,
-    /// Settings of every run; `strategy = "random"` draws a strategy for each.
+    /// Settings that every run has. `strategy = "random"` draws a strategy for each run, and in
+    /// some runs for single servers; the faults of a seed stay the same.
     pub settings: BTreeMap<String, Setting>,
-    /// Whether other settings than the defaults are drawn for what `settings` leaves open.
+    /// Whether the other settings are randomised. Drivers are then declared lost after 8 to 60 s.
+    /// Default: `true`.
     pub vary_settings: bool,
-    /// The store's profile; without, both come.
+    /// The model of the store: `local` or `zookeeper`. By default both occur.
     pub store: Option<StoreProfile>,
-    /// Weights that differ from the generator's, by the name of a kind of fault, of a combination
-    /// or of a topology; 0 for never.
+    /// The relative frequencies of faults, combinations and topologies, by name. 0 disables a
+    /// fault, also within combinations. For a feature, the percentage of runs.
     pub weights: BTreeMap<String, u32>,
-    /// Whether each run has its own random subset and weights of them.
+    /// Whether each run gets a random subset of the faults, with random weights. Default: `true`.
     pub swarm: bool,
-    /// When faults end; without, derived from the settings.
+    /// When all faults end. By default it is derived from the settings.
     pub heal: Option<At>,
 }
 
@@ -116,6 +121,11 @@ struct ProfileFile {
     weights: BTreeMap<String, u32>,
     swarm: Option<bool>,
     heal: Option<At>,
+    /// The only kinds of fault that runs may have. Combinations then occur only if `weights` names
+    /// them. Combinations and features lose their faults of other kinds; features keep their
+    /// requests, loads, store capacity and abusive drivers. `manager`, `store-rollback` and
+    /// `record-lost` give the feature that generates them the weight 100, unless it has one.
+    /// `crash-point` has all its actions, but `store-clock-jumps` also needs `store-clock-step`.
     only: Option<Vec<String>>,
 }
 
@@ -145,17 +155,17 @@ impl TryFrom<ProfileFile> for Profile {
     }
 }
 
-/// Why a profile cannot be used: the key, and what was expected.
+/// Why a profile is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{key}`: {what}")]
 pub struct ProfileError {
-    /// The key.
+    /// The key with the invalid value.
     pub key: String,
     /// What is wrong and what was expected.
     pub what: String,
 }
 
-/// A profile that schedules can be drawn from.
+/// A validated profile, from which schedules can be generated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ValidProfile(Profile);
 
@@ -168,10 +178,10 @@ impl ValidProfile {
 }
 
 impl Profile {
-    /// Checks it.
+    /// Validates the profile.
     ///
     /// # Errors
-    /// [`ProfileError`] for the first thing that is wrong.
+    /// [`ProfileError`] for the first invalid value.
     pub fn validate(mut self) -> Result<ValidProfile, ProfileError> {
         self = self.with_released_names()?;
         let servers_max = u32::try_from(SERVERS_MAX).unwrap_or(u32::MAX);
@@ -307,7 +317,7 @@ impl Profile {
         self.vary_settings && !self.settings.contains_key(setting)
     }
 
-    /// The names of the first servers.
+    /// The names of the first `count` servers.
     pub(super) fn server_names(&self, count: u32) -> Vec<String> {
         let count = usize::try_from(count).unwrap_or(SERVERS_MAX);
         let mut names: Vec<_> = self.names.iter().take(count).cloned().collect();

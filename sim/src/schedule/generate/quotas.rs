@@ -30,7 +30,7 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
     schedule.workload.extend(rivals);
     let seed = schedule.seed;
     for ask in &mut schedule.workload {
-        // A key belongs to one user.
+        // An idempotency key belongs to one user.
         let user = match &ask.key {
             Some(key) => Stream::of(seed, key).pick(&USERS),
             None => stream.pick(&USERS),

@@ -1,5 +1,5 @@
-//! Settings drawn for a run: the defaults, scaled-down ones so that more happens within a minute, or
-//! ones that differ between servers. What a suite fixes stays.
+//! Draws the settings of a run: the defaults, shorter times so that more happens within a minute,
+//! or settings that differ between servers. Settings that a suite fixes are kept.
 
 use super::profile::Profile;
 use super::stream::Stream;
@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 
 type Settings = BTreeMap<String, Setting>;
 
-/// When a driver is lost where nothing else is drawn. The default is five minutes, and a healed cluster
-/// that waits for nothing else is simulated until then.
+/// The `driver-lost-after` of runs that draw no other. With the default of five minutes, a healed
+/// cluster would be simulated for that long only to wait for it.
 const LOST_AFTER: At = At::from_secs(60);
-/// What [`lost_after`] sets: they fit each other.
+/// The settings that [`lost_after`] sets. They must be consistent with each other.
 const SIGNS: [&str; 3] = ["driver-lost-after", "driver-stamp", "driver-beat"];
 
-/// Settings of all servers; some count only among so many.
+/// The settings that all servers share. Some of them matter only in larger clusters.
 pub(super) fn common(profile: &Profile, cast: &Cast, stream: &mut Stream) -> Settings {
     let mut drawn = Settings::new();
     if profile.vary_settings {
@@ -34,15 +34,15 @@ pub(super) fn common(profile: &Profile, cast: &Cast, stream: &mut Stream) -> Set
         }
         let contexts = u64::try_from(cast.drivers.len()).unwrap_or(u64::MAX);
         if contexts > 1 && stream.percent(15) {
-            // Clients create more than may be.
+            // Clients create more contexts than the limit allows.
             let most = contexts.saturating_sub(1).min(3);
             let number = Setting::Number(stream.between(1, most));
             set(&mut drawn, "contexts-max", number);
         }
-        // Where there are few servers, next to none would exchange beats.
+        // In a small cluster, this would leave almost no heartbeats.
         let crowd = cast.servers.len() >= 4;
         if stream.percent(if crowd { 50 } else { 5 }) {
-            // Some exchange none; of them gossip tells.
+            // Some pairs exchange no heartbeats, and learn of each other by gossip.
             let most = if cast.servers.len() >= 5 { 3 } else { 2 };
             let number = Setting::Number(stream.between(1, most));
             set(&mut drawn, "monitored-by", number);
@@ -54,7 +54,7 @@ pub(super) fn common(profile: &Profile, cast: &Cast, stream: &mut Stream) -> Set
     fixed(profile, drawn)
 }
 
-/// Settings of single servers that differ from the others'.
+/// Gives single servers settings that differ from the others'.
 pub(super) fn mixed(
     profile: &Profile,
     common: &Settings,
@@ -86,9 +86,11 @@ pub(super) fn mixed(
     }
 }
 
-/// What was drawn under what is fixed; what is fixed alone when the two do not fit.
+/// Overrides the drawn settings with the fixed ones. If the result is invalid, only the fixed ones
+/// are used.
 fn fixed(profile: &Profile, mut drawn: Settings) -> Settings {
-    // The defaults fit what a suite says of them; what was drawn need not.
+    // If a suite fixes one of these, it is consistent with the defaults, but perhaps not with drawn
+    // values.
     if SIGNS
         .iter()
         .any(|name| profile.settings.contains_key(*name))
@@ -116,7 +118,8 @@ fn time(drawn: &mut Settings, name: &str, time: At) {
     set(drawn, name, Setting::Time(time));
 }
 
-/// Shorter times of membership and calls, within the constraints that core's configuration checks.
+/// Draws shorter timeouts for membership and context operations, within the constraints of core's
+/// configuration.
 fn scale(drawn: &mut Settings, stream: &mut Stream) {
     let ms = At::from_millis;
     let detection = stream.time(ms(1_200), ms(4_000));
@@ -156,12 +159,12 @@ fn drivers(drawn: &mut Settings, stream: &mut Stream) {
     }
 }
 
-/// When a driver is lost, and signs of life that are frequent enough for it (E8).
+/// Sets `driver-lost-after`, and heartbeats that are frequent enough for it (E8).
 fn lost_after(drawn: &mut Settings, lost: At) {
     let millis = lost.0 / 1_000;
     time(drawn, "driver-lost-after", lost);
     time(drawn, "driver-stamp", At::from_millis(millis / 8));
-    // To simulate more beats than these costs much and shows no more.
+    // More frequent heartbeats are costly to simulate and reveal nothing new.
     let beat = (millis / 10).clamp(1_000, 3_000);
     time(drawn, "driver-beat", At::from_millis(beat));
 }
@@ -193,7 +196,7 @@ mod tests {
         }
     }
 
-    /// What [`SIGNS`] are in some runs, in milliseconds.
+    /// The values of [`SIGNS`] in 200 runs, in milliseconds.
     fn signs(profile: &Profile) -> Vec<[u128; 3]> {
         let one = |seed| {
             let mut config = Config::new(Vec::new());

@@ -44,7 +44,7 @@ fn draw_one(settings: &mut Settings, servers: Option<u64>, stream: &mut Stream) 
     let name = stream.weighted(&weights).unwrap_or("keep-oldest");
     settings.insert(STRATEGY.to_owned(), Setting::Word(name.to_owned()));
     if let Some(servers) = servers.filter(|_| name == "static-quorum") {
-        // The right size, or any from one that every side has to one that no side can have.
+        // A majority, or any size from one that every side reaches to one that no side can.
         let size = if stream.percent(50) {
             servers / 2 + 1
         } else {

@@ -1,18 +1,18 @@
-//! Value-stable streams of random numbers for the generator, one stream per purpose, so that a draw
-//! more in one shifts nothing in another.
+//! The generator's random streams, whose values are the same in every release. Each purpose has its
+//! own stream, so an extra draw for one purpose does not shift the others.
 
 use crate::fnv::fnv;
 use crate::schedule::model::At;
 use doyen_core::splitmix::{SplitMix64, mix};
 
-/// A stream.
+/// A stream of random numbers.
 #[derive(Clone, Debug)]
 pub(super) struct Stream(SplitMix64);
 
 impl Stream {
     /// The stream of a purpose, for a seed.
     pub(super) fn of(seed: u64, purpose: &str) -> Self {
-        // Close seeds lie far apart after one step.
+        // Mixing makes the streams of adjacent seeds unrelated.
         Self(SplitMix64(mix(seed ^ fnv(purpose))))
     }
 
@@ -20,19 +20,19 @@ impl Stream {
         self.0.next()
     }
 
-    /// A number below `bound`; 0 when the bound is 0.
+    /// A number below `bound`; 0 if `bound` is 0.
     pub(super) fn below(&mut self, bound: u64) -> u64 {
         let wide = u128::from(self.next()).wrapping_mul(u128::from(bound)) >> 64;
         u64::try_from(wide).unwrap_or_default()
     }
 
-    /// An index below `len`; 0 when it is 0.
+    /// An index below `len`; 0 if `len` is 0.
     pub(super) fn index(&mut self, len: usize) -> usize {
         let bound = u64::try_from(len).unwrap_or(u64::MAX);
         usize::try_from(self.below(bound)).unwrap_or_default()
     }
 
-    /// A number from `least` to `most`.
+    /// A number from `least` to `most`, inclusive.
     pub(super) fn between(&mut self, least: u64, most: u64) -> u64 {
         let span = most.saturating_sub(least).saturating_add(1);
         least.saturating_add(self.below(span))
@@ -44,18 +44,18 @@ impl Stream {
         u32::try_from(number).unwrap_or(most)
     }
 
-    /// True in so many of a hundred cases.
+    /// True with this probability, in percent.
     pub(super) fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// One of these; `None` when there are none.
+    /// A random element; `None` if there is none.
     pub(super) fn pick<'a, T>(&mut self, all: &'a [T]) -> Option<&'a T> {
         let index = self.index(all.len());
         all.get(index)
     }
 
-    /// One of these, by weight; `None` when all weights are 0.
+    /// A random element, chosen by weight; `None` if all weights are 0.
     pub(super) fn weighted<T: Copy>(&mut self, all: &[(T, u32)]) -> Option<T> {
         let total: u64 = all.iter().map(|(_, weight)| u64::from(*weight)).sum();
         let mut left = self.below(total);
@@ -75,8 +75,8 @@ impl Stream {
         At::from_millis(millis)
     }
 
-    /// A span from `least` to about `most`, every power of two as likely as the next: as many of
-    /// 100 to 200 ms as of 10 to 20 s.
+    /// A duration from `least` to `most` with a log-uniform distribution: 100 to 200 ms is as
+    /// likely as 10 to 20 s.
     pub(super) fn span(&mut self, least: At, most: At) -> At {
         let low = (least.0 / 1_000).max(1);
         let high = (most.0 / 1_000).max(low);
@@ -86,7 +86,7 @@ impl Stream {
         At::from_millis(base.saturating_add(self.below(base)).min(high))
     }
 
-    /// Puts these into a random order (Fisher and Yates).
+    /// Shuffles the elements (Fisher–Yates).
     pub(super) fn shuffle<T>(&mut self, all: &mut [T]) {
         for last in (1..all.len()).rev() {
             let other = self.index(last.saturating_add(1));

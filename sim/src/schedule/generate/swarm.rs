@@ -1,5 +1,5 @@
-//! Swarm testing: each run has its own random subset of fault kinds and topologies, with its own
-//! wildly different weights, so that kinds that hide each other's bugs are often alone.
+//! Swarm testing: each run has a random subset of the fault kinds and topologies, with very
+//! different weights. Kinds that hide each other's bugs therefore often occur alone.
 
 use super::combinations::{COMBOS, RARE};
 use super::profile::Profile;
@@ -7,7 +7,7 @@ use super::selection::FEATURES;
 use super::stream::Stream;
 use super::topology::TOPOLOGIES;
 
-/// Every single kind of fault, with its weight in a run that has them all.
+/// Every kind of single fault, with its default weight.
 pub const KINDS: [(&str, u32); 26] = [
     ("cut", 30),
     ("flap", 8),
@@ -37,7 +37,7 @@ pub const KINDS: [(&str, u32); 26] = [
     ("data-lost", 3),
 ];
 
-/// The names that weights of a suite may have: kinds of faults, combinations, topologies, features.
+/// The names that a suite can weight: fault kinds, combinations, topologies and features.
 #[must_use]
 pub fn names() -> Vec<&'static str> {
     let kinds = KINDS.iter().map(|(name, _)| *name);
@@ -49,17 +49,17 @@ pub fn names() -> Vec<&'static str> {
         .collect()
 }
 
-/// What goes wrong in one run.
+/// The faults that one run may have.
 #[derive(Clone, Debug)]
 pub(super) struct Swarm {
-    /// Kinds and combinations with their weights; never all of weight 0 unless the profile says so.
+    /// Kinds and combinations with their weights. All weights are 0 only if the profile says so.
     pub(super) kinds: Vec<(&'static str, u32)>,
     /// Topologies with their weights.
     pub(super) topologies: Vec<(&'static str, u32)>,
 }
 
 impl Swarm {
-    /// Draws a run's own.
+    /// Draws the subset and the weights of one run.
     pub(super) fn draw(profile: &Profile, stream: &mut Stream) -> Self {
         let rare = RARE.into_iter().filter(|(name, weight)| {
             (profile.swarm && *weight > 0) || profile.weights.contains_key(*name)

@@ -100,7 +100,7 @@ fn aims(ask: &Ask, schedule: &Schedule) -> Vec<Aim> {
                 ));
             }
         }
-        // The reconciler goes on with these.
+        // The holder's reconciler continues these requests.
         Request::CreateBatch { .. } => {
             aims.extend([Family::LivyBatch, Family::Job].map(|family| aim(&holder, Some(family))));
         }

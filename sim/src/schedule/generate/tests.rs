@@ -1,4 +1,4 @@
-//! What is drawn can be run, is the same everywhere, and leaves nothing out.
+//! Generated schedules are valid, are the same on every machine, and cover every kind of fault.
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
 use super::generate;
@@ -32,8 +32,7 @@ fn what_is_drawn_can_be_run_and_is_drawn_again() {
     }
 }
 
-/// A change of the generator changes these on purpose or not at all: seeds that people noted
-/// stand for other schedules from then on.
+/// Change these hashes only on purpose: seeds that people have noted then give other schedules.
 #[test]
 fn the_texts_of_some_seeds_are_the_known_ones() {
     let profile = ValidProfile::default();

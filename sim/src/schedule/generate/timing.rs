@@ -8,49 +8,49 @@ use doyen_core::config::Config;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A call that is held for longer is decided by somebody before its time is over.
+/// With a longer `gateway-hold`, a context operation is decided before it expires.
 const HELD: At = At::from_secs(8);
-/// Whoever submits a job so soon after the end of another one wants its slot.
+/// A job that is submitted within this time after the end of another needs that job's slot.
 const NEXT: At = At::from_secs(4);
-/// Two calls about one context that come so close to each other may be decided together.
+/// Two operations on one context within this time may be decided together.
 const RIVALS: At = At::from_millis(1_500);
 
-/// A write that an ask leads to.
+/// A write that a request causes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Due {
-    /// When it was asked.
+    /// When the request was sent.
     pub(super) asked: At,
-    /// When it is written, if all goes well.
+    /// When the write happens without faults.
     pub(super) at: At,
-    /// Who writes it.
+    /// The process that writes.
     pub(super) by: Target,
-    /// What is written.
+    /// The kind of record that it writes.
     pub(super) writes: Family,
-    /// A job is to be killed.
+    /// Whether the request kills a job.
     kills: bool,
 }
 
-/// The end of a job that runs at once.
+/// The end of a job, if it starts without waiting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct End {
     at: At,
     driver: Target,
-    /// More jobs come to the same driver then.
+    /// Whether the same driver gets more jobs at that time.
     is_busy: bool,
 }
 
-/// The moments of one run.
+/// The critical moments of one run.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Edges {
-    /// After so long something of the protocol is due; the last is the loss of a driver.
+    /// The protocol's timeouts. The last one is `driver-lost-after`.
     spans: Vec<At>,
-    /// When somebody asks something, and of whom.
+    /// The time and the server of each request.
     asks: Vec<(At, Target)>,
-    /// When somebody asks for a context, and so for a driver.
+    /// The times of the requests that create a context, and thus a driver.
     creations: Vec<At>,
-    /// What is written about the asks.
+    /// The writes that the requests cause.
     dues: Vec<Due>,
-    /// When two calls begin that come close to each other and are about one context.
+    /// The times of context operations that another one on the same context follows closely.
     rivals: Vec<At>,
     ends: Vec<End>,
 }
@@ -99,8 +99,8 @@ impl Edges {
         }
     }
 
-    /// How long something lasts: anything in these bounds, or a little longer than something of the
-    /// protocol takes.
+    /// The duration of a fault: random within the limits, or slightly longer than one of the
+    /// protocol's timeouts.
     pub(super) fn span(&self, least: At, most: At, stream: &mut Stream) -> At {
         let within: Vec<At> = self
             .spans
@@ -116,7 +116,8 @@ impl Edges {
         stream.span(least, most)
     }
 
-    /// How long a driver is unheard: anything, or until it gives up, or is given up.
+    /// How long a driver is unreachable: a random time, or until it fences itself or is declared
+    /// lost.
     pub(super) fn unheard(&self, least: At, most: At, stream: &mut Stream) -> At {
         let given_up = self.spans.last().copied().filter(|span| *span <= most);
         match given_up {
@@ -126,7 +127,7 @@ impl Edges {
                 } else {
                     span
                 };
-                // At times long enough for what should have ended by then to be seen.
+                // Sometimes long enough to reveal a process that should have ended by then.
                 let longest = At::from_secs(if stream.percent(30) { 15 } else { 4 });
                 let more = stream.span(At::from_millis(100), longest);
                 At(span.0.saturating_add(more.0))
@@ -135,16 +136,17 @@ impl Edges {
         }
     }
 
-    /// When somebody asks for a context, mostly, before that time.
+    /// The time of a random context creation before `last`. Sometimes `None` even if there is one.
     pub(super) fn creation(&self, last: At, stream: &mut Stream) -> Option<At> {
         let at = stream.pick(&self.creations).copied()?;
         (at < last && stream.percent(70)).then_some(at)
     }
 
-    /// One of the asks before that time: a moment while it is worked on, and of whom it is.
+    /// A moment before `last` at which a random request is being handled, and that request's
+    /// server.
     pub(super) fn ask(&self, last: At, stream: &mut Stream) -> Option<(At, Target)> {
         let (at, of) = stream.pick(&self.asks)?.clone();
-        // What begins with an ask is there for the first thing that is done about it.
+        // A fault that begins together with the request hits its first operation.
         let after = if stream.percent(50) {
             At(0)
         } else {
@@ -154,10 +156,10 @@ impl Edges {
         (at < last).then_some((at, of))
     }
 
-    /// One of the writes that are asked for before that time.
+    /// A random write of the requests before `last`.
     pub(super) fn due(&self, last: At, stream: &mut Stream) -> Option<Due> {
         let mut dues: Vec<&Due> = self.dues.iter().filter(|due| due.asked < last).collect();
-        // There are few of these, and much can go wrong with them.
+        // Kills and expiries are rare and error-prone, so they are preferred.
         let seldom: fn(&Due) -> bool = if stream.percent(50) {
             |due| due.kills
         } else {
@@ -169,13 +171,14 @@ impl Edges {
         stream.pick(&dues).map(|due| (*due).clone())
     }
 
-    /// When two calls about one context come together before that time.
+    /// A time before `last` at which two operations on one context compete.
     pub(super) fn rivals(&self, last: At, stream: &mut Stream) -> Option<At> {
         let at = stream.pick(&self.rivals).copied()?;
         (FORMED..last).contains(&at).then_some(at)
     }
 
-    /// When a job ends before that time, and at which driver; mostly one that gets more jobs then.
+    /// The end of a random job before `last`, and its driver. Drivers that get more jobs then are
+    /// preferred.
     pub(super) fn end(&self, last: At, stream: &mut Stream) -> Option<(At, Target)> {
         let in_time = |end: &&End| (FORMED..last).contains(&end.at);
         let mut ends: Vec<&End> = self.ends.iter().filter(in_time).collect();
@@ -187,8 +190,8 @@ impl Edges {
     }
 }
 
-/// What is written about an ask: first by whom it is asked of, then by the holder; and at the end of
-/// its time, if nobody has decided by then.
+/// The writes that a request causes: first by the server that receives it, then by the holder, and
+/// at its expiry if it is still undecided.
 fn dues(ask: &Ask, hold: At) -> Vec<Due> {
     let due = |by: &Target, writes| Due {
         asked: ask.at,
@@ -220,7 +223,8 @@ fn dues(ask: &Ask, hold: At) -> Vec<Due> {
     }
 }
 
-/// When a call is made that another one about the same context follows soon. The asks are in order of time.
+/// The times of context operations that another one on the same context follows closely. `workload`
+/// must be sorted by time.
 fn rivals(workload: &[Ask]) -> Vec<At> {
     let call = |ask: &Ask| match &ask.what {
         Request::CreateContext { context } | Request::DeleteContext { context } => {
@@ -255,7 +259,7 @@ fn ends(workload: &[Ask]) -> Vec<End> {
     jobs.iter().map(end).collect()
 }
 
-/// When a job is submitted, to which context, and how long it runs.
+/// The time, context and duration of a submission to a named context.
 fn submitted(ask: &Ask) -> Option<(At, &str, At)> {
     match &ask.what {
         Request::Submit {
@@ -268,7 +272,7 @@ fn submitted(ask: &Ask) -> Option<(At, &str, At)> {
     }
 }
 
-/// Whether a context is made for a request, if all goes well.
+/// Whether the request creates a context if it succeeds.
 const fn creates(what: &Request) -> bool {
     matches!(
         what,

@@ -3,20 +3,29 @@
 use super::stream::Stream;
 use crate::schedule::model::{Target, Topology};
 
-/// The named topologies, as weights of a suite call them.
+/// The generator's topologies, by their names in a suite's weights.
 pub const TOPOLOGIES: [&str; 9] = [
+    // Two sides of about equal size.
     "halves",
+    // A bare majority, and the rest.
     "majority",
+    // One server or driver is isolated.
     "isolate-one",
+    // The holder, the oldest member, the first seed node or the leader is isolated.
     "role-alone",
+    // Two sides that share one server. Needs three servers.
     "bridge",
+    // Each server reaches only a majority around itself. Needs four servers.
     "majorities-ring",
+    // One group cannot reach another; the other direction works.
     "one-way",
+    // Three sides.
     "three-parts",
+    // Some drivers on one side, and all servers on the other.
     "drivers-apart",
 ];
 
-/// Who can be cut.
+/// The processes that a fault can target.
 #[derive(Clone, Debug)]
 pub(super) struct Cast {
     /// The servers.
@@ -43,7 +52,7 @@ impl Cast {
         stream.pick(from).cloned().unwrap_or(Target::Oldest)
     }
 
-    /// A driver, when there is any.
+    /// A random driver, if there is one.
     pub(super) fn driver(&self, stream: &mut Stream) -> Option<Target> {
         stream.pick(&self.drivers).cloned()
     }
@@ -58,7 +67,7 @@ impl Cast {
         driver.unwrap_or_else(|| self.server(stream))
     }
 
-    /// Some of the servers by name and perhaps drivers; empty, for everybody, at times.
+    /// Some of the servers and drivers. Sometimes empty, which means all.
     pub(super) fn some(&self, stream: &mut Stream) -> Vec<Target> {
         if stream.percent(25) {
             return Vec::new();
@@ -74,7 +83,7 @@ impl Cast {
     }
 }
 
-/// The topology of this name over a cast, at random where the name leaves it open.
+/// Builds the topology of this name, choosing its members at random.
 pub(super) fn build(name: &str, cast: &Cast, stream: &mut Stream) -> Topology {
     let mut servers = cast.servers.clone();
     stream.shuffle(&mut servers);
@@ -127,12 +136,12 @@ pub(super) fn build(name: &str, cast: &Cast, stream: &mut Stream) -> Topology {
             ];
             Topology::Isolate(stream.pick(&role).cloned().into_iter().collect())
         }
-        // What is too small for its name, too.
+        // Also the fallback for a cluster that is too small for the named topology.
         _ => Topology::Isolate(vec![cast.anybody(stream)]),
     }
 }
 
-/// Sides with the drivers and the store among them, at random.
+/// Distributes the drivers and the store over the sides at random.
 fn split(mut sides: Vec<Vec<Target>>, cast: &Cast, stream: &mut Stream) -> Topology {
     sides.retain(|side| !side.is_empty());
     let together = stream.percent(30);
@@ -150,7 +159,7 @@ fn split(mut sides: Vec<Vec<Target>>, cast: &Cast, stream: &mut Stream) -> Topol
     Topology::Sides(sides)
 }
 
-/// Reached by all, mostly; else on some of the sides.
+/// In half of the cases all sides reach the store; otherwise only some do.
 fn place_store(sides: &mut [Vec<Target>], stream: &mut Stream) {
     if stream.percent(50) {
         return;

@@ -1,14 +1,14 @@
-//! Moves faults to moments that chance hardly ever meets: an engine validates a job for some
-//! milliseconds of a run.
+//! Moves faults into the few milliseconds in which an engine validates a job. A random time would
+//! almost never hit them.
 
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{Ask, At, Fault, FaultKind, Request, Target};
 
-/// From the submission of a job until its code runs, if all goes well.
+/// The time from a job's submission to the start of its code, without faults.
 const VALIDATED: At = At::from_millis(25);
 
-/// Lets half of the engines that die do so just after a job was submitted to them, before `heal`.
+/// Moves half of the engine deaths to just after a submission to that engine, before `heal`.
 pub(super) fn aim(faults: &mut [Fault], workload: &[Ask], heal: At, stream: &mut Stream) {
     for fault in faults.iter_mut().filter(|fault| fault.until.is_none()) {
         let FaultKind::EngineDeath {

@@ -3,13 +3,13 @@
 use super::stream::Stream;
 use crate::schedule::model::{At, Schedule};
 
-/// Until then the cluster forms, and only faults drawn for that come.
+/// The cluster has formed by this time. Only faults that aim at the bootstrap come earlier.
 pub(super) const FORMED: At = At::from_secs(3);
-/// The first fault comes before this.
+/// The latest time of the first fault.
 const SOON: At = At::from_secs(10);
 
-/// Brings the first fault forward, or the heal if there is none, and all behind it by as much. What
-/// comes before it moves closer together and keeps its order.
+/// Moves the first fault earlier, or the heal if there is no fault, and shifts all later events
+/// with it. Earlier events are compressed and keep their order.
 pub(super) fn hasten(schedule: &mut Schedule, stream: &mut Stream) {
     let heal = schedule.phases.heal;
     let first = schedule.faults.iter().map(|fault| fault.at).min();
@@ -39,7 +39,8 @@ pub(super) fn hasten(schedule: &mut Schedule, stream: &mut Stream) {
     schedule.phases.heal = moved(heal);
 }
 
-/// A time between [`FORMED`] and `first` as one between [`FORMED`] and `soon`, in whole milliseconds.
+/// Maps a time between [`FORMED`] and `first` to one between [`FORMED`] and `soon`, in whole
+/// milliseconds.
 fn closer(at: At, first: At, soon: At) -> At {
     let since = |at: At| at.0.saturating_sub(FORMED.0) / 1_000;
     let part = since(at).saturating_mul(since(soon));

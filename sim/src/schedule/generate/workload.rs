@@ -1,16 +1,16 @@
-//! What clients ask in a drawn run: contexts come and go, jobs short and long, kills, reads, keys
-//! repeated at other servers, names taken twice, pauses.
+//! Generates the client requests of a run: creations and deletions of contexts, short and long
+//! jobs, kills, reads, idempotency keys that are repeated at other servers, and competing names.
 
 use super::stream::Stream;
 use super::topology::Cast;
 use crate::schedule::model::{Ask, At, Request, Target};
 use std::collections::BTreeMap;
 
-/// The first ask: a cluster stands then, when nothing goes wrong.
+/// The time of the earliest request. Without faults, the cluster has formed by then.
 const FIRST: At = At::from_millis(1_500);
-/// After the heal clients go on asking for so long.
+/// How long clients keep sending requests after the heal.
 const AFTER_HEAL: At = At::from_secs(4);
-/// A job may run for so long whenever it is submitted.
+/// [`end_soon`] does not shorten a job to less than this.
 const JOB_MIN: At = At::from_secs(1);
 
 struct Client<'a> {
@@ -22,7 +22,7 @@ struct Client<'a> {
     keys: u32,
 }
 
-/// Draws the asks of a run, in order of time.
+/// Draws the requests of a run, sorted by time.
 pub(super) fn draw(
     cast: &Cast,
     contexts: &[String],
@@ -47,7 +47,7 @@ pub(super) fn draw(
         if let Some(context) = client.stream.pick(contexts).cloned() {
             client.one(at, &context);
         } else {
-            // Without contexts: what is not there is deleted, read and used.
+            // In a run without contexts, clients delete one that does not exist.
             let what = Request::DeleteContext {
                 context: "c1".to_owned(),
             };
@@ -59,13 +59,13 @@ pub(super) fn draw(
     asks
 }
 
-/// When clients may ask for the last time.
+/// The time of the latest request.
 const fn last(heal: At) -> At {
     At(heal.0.saturating_add(AFTER_HEAL.0))
 }
 
-/// Makes a third of the jobs invalid, in a tenth of the runs. By their names: a job that is submitted
-/// again is the same job.
+/// Makes a third of the jobs invalid, in a tenth of the runs. It draws by name, so that a repeated
+/// submission stays the same.
 pub(super) fn spoil(workload: &mut [Ask], seed: u64) {
     if !Stream::of(seed, "invalid").percent(10) {
         return;
@@ -77,9 +77,9 @@ pub(super) fn spoil(workload: &mut [Ask], seed: u64) {
     }
 }
 
-/// Lets the work end soon after the heal, once that is known: to simulate a healed cluster that waits
-/// for a last ask or a long job costs as much as the rest, and finds nothing. The asks are in order of
-/// time, and stay so.
+/// Makes all work end soon after the heal. A healed cluster that waits for a late request or a long
+/// job is as costly to simulate as the rest of the run, and reveals nothing. The requests stay
+/// sorted by time.
 pub(super) fn end_soon(asks: &mut [Ask], heal: At) {
     let last = last(heal);
     let mut lengths: BTreeMap<String, At> = BTreeMap::new();
@@ -88,14 +88,14 @@ pub(super) fn end_soon(asks: &mut [Ask], heal: At) {
         if let Request::Submit { job, lasts, .. } = &mut ask.what {
             let left = At(last.0.saturating_sub(ask.at.0)).max(JOB_MIN);
             let length = (*lasts).min(left);
-            // Who asks again with the same key asks for the same job.
+            // A retry with the same idempotency key must submit the same job.
             *lasts = *lengths.entry(job.clone()).or_insert(length);
         }
     }
 }
 
 impl Client<'_> {
-    /// Mostly among the faults; at times after the heal.
+    /// The time of a request: usually during the faults, sometimes after the heal.
     fn moment(&mut self) -> At {
         let last = last(self.heal);
         if self.stream.percent(12) {
@@ -114,7 +114,7 @@ impl Client<'_> {
 
     fn ask(&mut self, at: At, what: Request) {
         let of = self.server();
-        // Only what creates a record has a key (C5).
+        // Only requests that create a record have an idempotency key (C5).
         let keyed = matches!(
             what,
             Request::CreateContext { .. } | Request::DeleteContext { .. } | Request::Submit { .. }
@@ -129,7 +129,7 @@ impl Client<'_> {
             key,
             ..Ask::new(at, of, what)
         };
-        // A client that got no answer asks again elsewhere, with the same key.
+        // A client without a response retries at any server, with the same key.
         if ask.key.is_some() && self.stream.percent(50) {
             let again = self.stream.span(At::from_millis(5), At::from_secs(20));
             let mut again = Ask {
@@ -149,7 +149,7 @@ impl Client<'_> {
         let what = Request::CreateContext {
             context: context.to_owned(),
         };
-        // A name can be had once.
+        // Two creations compete for the name, and only one may succeed.
         if self.stream.percent(15) {
             let later = self.stream.span(At::from_millis(1), At::from_secs(2));
             self.ask(At(at.0.saturating_add(later.0)), what.clone());
@@ -177,7 +177,7 @@ impl Client<'_> {
         }
     }
 
-    /// More than there are slots for, at once; some are killed before their turn comes.
+    /// Submits more jobs at once than there are slots. Some are killed while they are queued.
     fn crowd(&mut self, at: At, context: &str) {
         for _ in 0..self.stream.between_u32(2, 6) {
             let later = self.stream.span(At::from_millis(1), At::from_millis(100));
@@ -185,7 +185,7 @@ impl Client<'_> {
         }
     }
 
-    /// When a job ends, others come.
+    /// Submits a job, and more jobs just after its end.
     fn relay(&mut self, at: At, context: &str) {
         let end = self.submit(at, context.to_owned());
         for _ in 0..self.stream.between_u32(1, 3) {
@@ -194,12 +194,12 @@ impl Client<'_> {
         }
     }
 
-    /// Submits a job; when it ends, if it runs at once.
+    /// Submits a job. Returns the time at which it ends if it starts at once.
     fn submit(&mut self, at: At, context: String) -> At {
         self.jobs = self.jobs.saturating_add(1);
         let job = format!("j{}", self.jobs);
         let asks = self.stream.below(100);
-        // Who kills a job means a long one that runs, mostly.
+        // A job that will be killed is usually long, so that it still runs then.
         let kills = asks < 15;
         let longest = if !kills && self.stream.percent(75) {
             At::from_secs(1)
@@ -233,7 +233,7 @@ impl Client<'_> {
     }
 }
 
-/// A client that takes a key again for something else.
+/// Changes a request, so that its client reuses an idempotency key for another request.
 fn mistake(what: &mut Request) {
     match what {
         Request::CreateContext { context: name }

@@ -30,17 +30,17 @@ macro_rules! options {
         }
 
         impl $owner {
-            /// Whether it takes the option with this key.
+            /// Whether the option with this key applies to it.
             pub(crate) fn takes(&self, key: &str) -> bool {
                 matches!((key, &self$(.$kind)?), $(($key, $takes))|+)
             }
 
-            /// Its options, without those of a wrong type, which `check_options` reports.
+            /// Its options. Those of a wrong type are omitted; `check_options` reports them.
             pub(crate) fn options(&self) -> $name {
                 $name { $($field: self.option($key).unwrap_or_default(),)+ }
             }
 
-            /// Adds or replaces options, as far as it takes them.
+            /// Adds or replaces options. Those that do not apply to it are ignored.
             pub(crate) fn set_options(&mut self, set: impl FnOnce(&mut $name)) {
                 let mut options = $name::default();
                 set(&mut options);
@@ -68,9 +68,12 @@ macro_rules! options {
 use options;
 
 options!(FaultOptions of Fault by kind {
-    /// The crash point counts the operations of background tasks.
+    /// Count the operations of the process's background tasks instead of those of its state
+    /// machine. `run --sweep` does not try these.
     background: bool = "background" for FaultKind::AtAct { .. },
-    /// The store's clients detect the loss, as PostgreSQL's do, and the servers repair the site.
+    /// The store is like PostgreSQL: each process detects the loss when it next reaches the store,
+    /// and exits. The restarted servers repair the site without the operator; a crash point with
+    /// `background` hits the steps of that repair.
     detected: bool = "detected" for FaultKind::StoreRollback { .. },
 });
 
@@ -164,7 +167,7 @@ impl Deref for TypedSchedule {
     }
 }
 
-/// A fit has the length of a digest, so that recordings keep its size.
+/// Pads a fit to the length of a digest, so that recordings keep its size.
 fn fit_digest(word: &str) -> String {
     format!("{word:-<32}")
 }

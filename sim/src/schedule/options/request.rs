@@ -11,35 +11,50 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::time::Duration;
 
-/// A part of the format: it does not follow the default of servers.
+/// The default lease. It is part of the format, and does not follow the default of servers.
 const UNSTATED_LEASE_MS: u64 = 60_000;
-/// Simulated servers give a callback up after this many attempts.
+/// The maximum number of attempts that a simulated server makes for a callback.
 pub(crate) const CALLBACK_ATTEMPTS: u32 = 3;
 
 options!(AskOptions of Ask by what {
-    /// The settings of the context that it creates.
+    /// Context settings. With `"spark.master" = "spark://m"` the context gets executors from a
+    /// cluster manager, and with `"spark.submit.deployMode" = "cluster"` its driver runs on a
+    /// worker too. With `compile-seconds = 90`, its drivers compile for that long before their
+    /// engines start.
     settings: toml::Table = "settings" for CreateContext { .. } | Submit { adhoc: true, .. },
+    /// The context's restart policy: `on-failure` or `always`.
     restart: RestartWhen = "restart" for CreateContext { .. } | Submit { adhoc: true, .. },
+    /// The lease of that policy, or `"default"` for a server's default. Default: `60s`.
     lease: StatedLease = "lease" for CreateContext { .. } | Submit { adhoc: true, .. },
+    /// The policy's maximum number of restarts.
     max_restarts: u32 = "max-restarts" for CreateContext { .. } | Submit { adhoc: true, .. },
-    /// Its job is a supervised application with at most so many restarts.
+    /// The job is a supervised application with at most this many restarts.
     supervise: u32 = "supervise" for Submit { .. },
-    /// Which spares its context may take.
+    /// The context may be a warm spare from a pool with the same `fit`.
     fit: String = "fit" for CreateContext { .. }
         | Submit { adhoc: true, .. }
         | Request::CreateBatch { .. }
         | Request::CreateSession { .. },
-    /// It deletes a context without waiting for its driver.
+    /// Delete the context without waiting for its driver.
     force: bool = "force" for DeleteContext { .. },
-    /// Its client may use only the context that has the name when it asks.
+    /// The request may reach only the context that has the name when it is sent, as on a server
+    /// that checks owners.
     pinned: bool = "pinned" for DeleteContext { .. } | Submit { adhoc: false, .. },
-    /// Its job has a callback, whose receiver answers so many requests with an error.
+    /// The job has a callback, whose receiver answers this many requests with an error. Servers try
+    /// three times, with short pauses.
     callback: u32 = "callback" for Submit { .. },
-    /// The binary in the class path of its job or context.
+    /// A binary for the class path, if it exists at that moment. The job's configuration, result
+    /// and log are then objects of the binary store.
     binary: String = "binary" for CreateContext { .. } | Submit { .. },
-    /// Its job is an SQL query that stores its rows in so many pieces.
+    /// The job is an SQL query. It stores this many pieces of rows in the binary store when it
+    /// starts, and their index when it finishes.
     rows: u8 = "rows" for Submit { .. },
+    /// The context's code misuses the credentials of its relayed drivers, also of ended attempts,
+    /// until the heal. `trespass` tries other contexts' records and objects, the cluster's secret,
+    /// and forged fields of its own jobs. `flood` reads its own records 400 times a second.
     abuse: Abuse = "abuse" for CreateContext { .. },
+    /// The sender, who owns what the request creates. The user `ann@etl` has the role `etl`, and
+    /// `admin` is an administrator. An upload with a user is protected.
     user: String = "user" for CreateContext { .. }
         | Submit { .. }
         | Request::UploadBinary { .. }
@@ -68,7 +83,7 @@ impl AskOptions {
         Some(policy)
     }
 
-    /// If its job is a supervised application: its policy.
+    /// The restart policy of its job, if that is a supervised application.
     pub(crate) fn supervision(&self) -> Option<RestartPolicy> {
         let mut policy = RestartPolicy::new(RestartWhen::OnFailure);
         policy.lease_ms = UNSTATED_LEASE_MS;
@@ -76,7 +91,7 @@ impl AskOptions {
         Some(policy)
     }
 
-    /// The settings of the context that it creates, as a server hands them to core.
+    /// The settings of the context that it creates, in the form that a server passes to core.
     pub(crate) fn context_settings(&self) -> String {
         let mut settings = json_of(self.settings.clone().unwrap_or_default());
         if let Some(policy) = self.restart_policy() {
@@ -135,7 +150,7 @@ impl Ask {
     }
 }
 
-/// A lease, written as a time, or as `default` for that of a server.
+/// A lease, written as a time, or as `default` for a server's default.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct StatedLease(At);
@@ -162,14 +177,14 @@ impl TryFrom<String> for StatedLease {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Abuse {
-    /// It tries to read and change what is not its own.
+    /// It tries to read and change other contexts' records and objects.
     Trespass,
-    /// It reads its own records without restraint.
+    /// It reads its own records at a high rate.
     Flood,
 }
 
 impl Abuse {
-    /// The ids of forged transactions begin so.
+    /// The prefix of the ids of forged transactions.
     pub(crate) const TRANSACTION_PREFIX: &str = "forged-";
 }
 
@@ -188,7 +203,7 @@ pub(crate) fn compile_time(settings: &str) -> Option<Duration> {
     parsed["compile-seconds"].as_u64().map(Duration::from_secs)
 }
 
-/// The setting of a pool that says how many of its spares refuse to start warm.
+/// The pool setting for the percentage of spares that refuse to start warm.
 pub(crate) const REFUSAL_PERCENT: &str = "refusal-percent";
 
 pub(crate) fn refusal_percent(settings: &str) -> Option<u64> {

@@ -11,17 +11,26 @@ use std::time::Duration;
 pub(crate) const POOL_NAME: &str = "p";
 
 options!(ServerOptions of Server {
-    /// See [`Container`] for these three.
+    /// The server runs in a container on this machine. The containers of one machine share its name
+    /// and kernel, and see only their own processes.
     machine: String = "machine" for _,
+    /// The container shares one data folder with the others of its machine that set this.
     shares_data: bool = "shares-data" for _,
+    /// The container ends with its server, and so do its drivers.
     main_process: bool = "main-process" for _,
+    /// Its pool of warm spares: `{ size = 2, fit = "a" }`.
     spares: PoolOption = "spares" for _,
-    /// The contexts that its configuration names.
+    /// The contexts that its configuration names, with default settings.
     contexts: Vec<String> = "contexts" for _,
-    /// The pause between its searches for lost drivers, if it makes any.
+    /// The interval at which it searches its host for lost drivers, at least `1s`. By default it
+    /// does not search; a real server does once a minute.
     search_interval: At = "lost-driver-search-interval" for _,
-    /// Its budget for the metadata store, in bytes.
+    /// Its budget for the metadata store, in bytes. Results are then large enough to be moved to
+    /// the binary store. A full budget refuses nothing here.
     budget: u64 = "budget" for _,
+    /// How its drivers reach the store: `direct` (the default), or `servers` to relay their
+    /// operations. A store fault that names a relayed driver has no effect; one of its server hits
+    /// it.
     driver_access: DriverAccess = "driver-access" for _,
 });
 
@@ -84,9 +93,9 @@ impl Server {
 pub(crate) struct Container {
     /// The containers of one machine have its kernel and its name, and see only their own processes.
     pub(crate) machine: String,
-    /// It has one data folder with the other containers of its machine that say so.
+    /// Whether it shares a data folder with the other containers of its machine that set this.
     pub(crate) shares_data: bool,
-    /// It ends when its server exits, with all its processes.
+    /// Whether it ends, with all its processes, when its server exits.
     pub(crate) ends_with_server: bool,
 }
 
@@ -98,12 +107,17 @@ pub(crate) enum DriverAccess {
     Servers,
 }
 
-/// A pool of warm spares, as a schedule states it.
+/// A pool of warm spares. Faults name its first spare `driver-of(~spare-p-1)`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct PoolOption {
+    /// The number of spares.
     pub(crate) size: u32,
+    /// A word that a request must give as its `fit` to take a spare.
     pub(crate) fit: String,
+    /// The age at which a spare is replaced. Default: `3600s`.
     pub(crate) max_age: Option<At>,
+    /// The context settings of the spares. With `refusal-percent` among them, that share refuses to
+    /// start warm.
     pub(crate) settings: Option<toml::Table>,
 }

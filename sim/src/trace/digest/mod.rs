@@ -1,10 +1,10 @@
-//! How an observation goes into the trace hash: every field of it. What comes often is taken field
-//! by field, the rest as its `Debug` text.
+//! Feeds every field of an observation into the trace hash. Frequent values are hashed field by
+//! field, and rare ones as their `Debug` text.
 //!
-//! | file | holds |
+//! | file | hashes |
 //! | --- | --- |
-//! | `wire` | beats, messages, states of membership |
-//! | `store` | transactions, queries, outcomes |
+//! | `wire` | heartbeats, messages and gossip |
+//! | `store` | transactions, queries and their outcomes |
 //! | `process` | inputs and outputs |
 
 mod process;
@@ -19,9 +19,9 @@ use crate::schedule::model::Request;
 use doyen_core::identity::{Address, Identity, JobId};
 use doyen_core::process::ClusterView;
 
-/// Something that goes into a hash, whole.
+/// A value that can be hashed into a trace.
 pub trait Digest {
-    /// Tells the hash all of it.
+    /// Feeds all its fields into the hash.
     fn digest(&self, hash: &mut Hash64);
 }
 
@@ -130,7 +130,7 @@ impl Digest for Seen<'_> {
                 hash.word(3);
                 written.digest(hash);
             }
-            // The views themselves are told by the tracker, as the state of all processes.
+            // The tracker hashes the views themselves, as the state of all processes.
             Self::Views { views } => hash.pair(4, views.len() as u64),
             Self::Lost { node, output } => {
                 hash.word(tag(6, *node));
@@ -173,7 +173,7 @@ impl Digest for Seen<'_> {
     }
 }
 
-/// What clients ask and are told.
+/// Hashes a client's request or response.
 fn client(seen: &Seen<'_>, hash: &mut Hash64) {
     match seen {
         Seen::Asked {

@@ -1,4 +1,4 @@
-//! What processes are told and what they want.
+//! Hashes the inputs and outputs of processes.
 
 use super::{Digest, bits, many};
 use crate::trace::hash::Hash64;

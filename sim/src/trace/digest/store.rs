@@ -1,4 +1,4 @@
-//! What goes to the store, and what comes from it.
+//! Hashes store operations and their outcomes.
 
 use super::Digest;
 use crate::trace::hash::Hash64;

@@ -1,4 +1,4 @@
-//! Beats, messages and states of membership.
+//! Hashes heartbeats, messages and gossip.
 
 use super::{Digest, many};
 use crate::trace::hash::Hash64;
@@ -34,9 +34,9 @@ impl Digest for Gossip {
     }
 }
 
-/// Members and reachability of a state of membership: what members must agree on.
+/// The part of a gossip state on which members must agree: members and reachability.
 pub trait Content {
-    /// Tells the hash.
+    /// Feeds that part into the hash.
     fn content(&self, hash: &mut Hash64);
 }
 
@@ -66,7 +66,7 @@ impl Digest for ReachabilityTable {
 impl Digest for Message {
     fn digest(&self, hash: &mut Hash64) {
         match self {
-            // The state itself is told by the tracker, which remembers digests of states.
+            // The tracker hashes the gossip state itself, because it caches those digests.
             Self::Gossip { to, gossip: _ } => {
                 hash.word(1);
                 to.digest(hash);

@@ -9,7 +9,7 @@ const WHILE: At = At::from_secs(4);
 const LONG: At = At::from_secs(40);
 
 impl Draw<'_> {
-    /// Whoever writes what an ask leads to has an accident at that write.
+    /// A crash point at the write that a request causes.
     pub(super) fn write_and_accident(&mut self, at: At) -> Vec<Fault> {
         if self.stream.percent(20)
             && let Some(rivals) = self.edges.rivals(self.heal, &mut self.stream)
@@ -32,8 +32,8 @@ impl Draw<'_> {
         faults
     }
 
-    /// Asks wait for another holder, and for the first decision about them the store's clock leaps: the
-    /// next ones are decided by that answer.
+    /// Requests wait for the next holder, and the store's clock jumps at its first decision. Its
+    /// later decisions use that timestamp.
     fn leap_at_decision(&mut self, at: At) -> Vec<Fault> {
         let target = Target::SingletonHost;
         let mut faults = vec![self.fault(at, FaultKind::Pause { target }, SECOND, WHILE)];
@@ -50,14 +50,14 @@ impl Draw<'_> {
         faults
     }
 
-    /// A job ends, and its driver cannot write that, while more jobs come.
+    /// A driver cannot store a job's end while more jobs arrive.
     pub(super) fn end_not_stored(&mut self, at: At) -> Vec<Fault> {
         let Some((ends, driver)) = self.edges.end(self.heal, &mut self.stream) else {
             return self.driver_loses_store(at);
         };
         let kind = self.at_write(driver.clone(), Family::Done);
         let mut faults = vec![self.fault(ends, kind, WHILE, LONG)];
-        // What the job itself said must not be lost with its engine.
+        // The job's own outcome must survive the death of its engine.
         if self.stream.percent(35) {
             let dies = self.near(ends, MOMENT, At::from_secs(2));
             let kind = FaultKind::EngineDeath { target: driver };
@@ -66,7 +66,7 @@ impl Draw<'_> {
         faults
     }
 
-    /// The next write of such a record is lost mostly, or its answer is.
+    /// A crash point at the next write of such a record. Usually the write or its response is lost.
     fn at_write(&mut self, target: Target, writes: Family) -> FaultKind {
         let all = [
             (Accident::CommitsFail, 6),
@@ -86,8 +86,8 @@ impl Draw<'_> {
         }
     }
 
-    /// Nobody decides what is asked in this time: the holder stands still, and the store is too slow for
-    /// another one to take its place soon.
+    /// Keeps context operations undecided for this time: the holder is paused, and the store is too
+    /// slow for a quick take-over.
     fn undecided(&mut self, from: At, until: At) -> [Fault; 2] {
         let target = Target::SingletonHost;
         let latency = self.stream.time(At::from_millis(300), At::from_millis(700));

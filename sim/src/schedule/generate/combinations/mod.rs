@@ -10,42 +10,74 @@ use super::faults::Draw;
 use super::topology;
 use crate::schedule::model::{Accident, Act, At, Fault, FaultKind, LaunchFault, Target, Topology};
 
-/// Every combination, with its weight in a run that has them all.
+/// The combinations, with their default weights. The comments go into the book.
 pub(super) const COMBOS: [(&str, u32); 27] = [
+    // A crash point in a leaving server.
     ("leave-and-accident", 12),
+    // The holder or another server is paused and partitioned.
     ("holder-paused-and-cut", 10),
+    // The holder fails, and its successors hit crash points.
     ("take-over-and-accident", 14),
+    // The holder decides, pauses for longer than a take-over, and then acts.
     ("holder-acts-too-late", 14),
+    // A server dies while it leaves.
     ("crash-while-leaving", 8),
+    // A server restarts while the others are partitioned.
     ("join-during-split", 10),
+    // The server that announces or decides a downing pauses before its commit.
     ("losing-side-acts-too-late", 12),
+    // The holder loses the store, and perhaps some links.
     ("holder-loses-store", 8),
+    // A crash point in a driver. Perhaps it is partitioned, or its engine or the holder dies.
     ("driver-acts-too-late", 10),
+    // A crash point during a launch.
     ("launch-and-accident", 14),
+    // Crash points at the very first operations.
     ("formation-and-accident", 10),
+    // All servers die, and bootstrap the cluster again.
     ("found-again", 8),
+    // Two processes die in quick succession.
     ("two-deaths", 8),
+    // A server can only send, or only receive.
     ("deaf-or-mute", 8),
+    // A crash point in the server that received or decides a request.
     ("request-and-accident", 16),
+    // No server reaches a live driver. Perhaps its timeout runs too fast, or restarts.
     ("driver-unheard", 18),
+    // A driver loses the store, or its responses, during a request.
     ("driver-loses-store", 14),
+    // Servers are isolated one after another.
     ("split-in-steps", 8),
+    // The holder loses the store, and then others do.
     ("store-lost-in-turn", 8),
+    // A crash point at the write that a request causes, or at its expiry.
     ("write-and-accident", 18),
+    // A driver cannot store a job's end while more jobs arrive.
     ("end-not-stored", 12),
+    // A server rejoins while another has no store.
     ("join-without-store", 10),
+    // The holder leaves while another server leaves too, has died or has no store.
     ("successor-unfit", 6),
+    // The holder fails, and each candidate's first take-over or its response is lost or late.
     ("claim-outcome-unknown", 6),
+    // The first server's bootstrap or its response is lost or late. Perhaps that server is then
+    // paused.
     ("bootstrap-outcome-unknown", 4),
+    // A launch is slow, and its holder loses the singleton but stays a member.
     ("launch-outlives-holder", 6),
+    // A server restarts behind a short partition, so connections to its old incarnation linger.
     ("restart-unnoticed", 6),
 ];
 
-/// Combinations that need long runs, with their weights under `swarm`. Otherwise they come only
-/// where a suite names them.
+/// Combinations that need long runs, with their default weights under `swarm`. Without `swarm` they
+/// occur only if a suite gives them a weight.
 pub(super) const RARE: [(&str, u32); 3] = [
+    // A driver is paused, and the store's clock jumps an hour or two before the holder's cleanup.
     ("hours-later", 0),
+    // The store is unavailable while an engine starts.
     ("store-lost-at-a-launch", 4),
+    // A driver and its successors die or outlast their leases. If a suite weights this, most
+    // contexts get a restart policy.
     (RESTARTS, 6),
 ];
 /// A suite that gives this one a weight gets restart policies in every run.
@@ -58,7 +90,7 @@ const WHILE: At = At::from_secs(4);
 const LONG: At = At::from_secs(40);
 
 impl Draw<'_> {
-    /// The faults of this combination, around a time.
+    /// The faults of this combination, beginning near `at`.
     pub(super) fn combo(&mut self, name: &str, at: At) -> Vec<Fault> {
         match name {
             "leave-and-accident" => self.leave_and_accident(at),
@@ -119,7 +151,7 @@ impl Draw<'_> {
         vec![accident, leave]
     }
 
-    /// Who wakes may take its own silence for that of the others, the holder or not.
+    /// A server that resumes may mistake its own pause for the silence of the others.
     fn holder_paused_and_cut(&mut self, at: At) -> Vec<Fault> {
         let target = if self.stream.percent(50) {
             Target::SingletonHost
@@ -147,7 +179,7 @@ impl Draw<'_> {
         ]
     }
 
-    /// The holder dies or stands still, and those who may take the office have accidents at it.
+    /// The holder dies, is paused or is isolated, and its possible successors hit crash points.
     fn take_over_and_accident(&mut self, at: At) -> Vec<Fault> {
         let mut faults = Vec::new();
         for target in self.cast.servers.clone() {
@@ -174,7 +206,8 @@ impl Draw<'_> {
         faults
     }
 
-    /// The holder decides, stops for longer than a claim takes, then acts; or its act comes late.
+    /// The holder decides, pauses for longer than a take-over, and then acts; or its operation is
+    /// delayed.
     fn holder_acts_too_late(&mut self, at: At) -> Vec<Fault> {
         let target = Target::SingletonHost;
         let what = if self.stream.percent(60) {
@@ -200,7 +233,7 @@ impl Draw<'_> {
 
     fn crash_while_leaving(&mut self, at: At) -> Vec<Fault> {
         let target = self.cast.server(&mut self.stream);
-        // By name, so that both hit the same one.
+        // Use a name and not a role, so that both faults hit the same server.
         let target = match target {
             Target::Named(_) => target,
             _ => self
@@ -242,7 +275,8 @@ impl Draw<'_> {
         vec![crash, self.fault(later, kind, WHILE, LONG)]
     }
 
-    /// A split, and whoever announces or decides it stops before a commit of it is sent.
+    /// A partition, during which a server that announces or decides a downing pauses before its
+    /// commit.
     fn losing_side_acts_too_late(&mut self, at: At) -> Vec<Fault> {
         let name = ["halves", "majority", "role-alone", "three-parts", "one-way"];
         let name = self.stream.pick(&name).copied().unwrap_or("halves");
@@ -337,7 +371,7 @@ impl Draw<'_> {
                 faults.push(self.accident_at(at, target, Act::Effect, nth, what));
             }
         }
-        // Who is launched now has no name yet.
+        // A driver that is being launched cannot be named yet, so this targets all processes.
         if self.stream.percent(40) {
             let kind = FaultKind::AnswersLost {
                 targets: Vec::new(),
@@ -351,7 +385,7 @@ impl Draw<'_> {
             let (later, target) = (self.near(at, MOMENT, BLINK), self.named_server());
             faults.push(self.fault(later, FaultKind::Leave { target }, WHILE, LONG));
         }
-        // Another holder may launch again before the first driver comes.
+        // Another holder may launch again before the first driver has started.
         if self.stream.percent(40) {
             let target = Target::SingletonHost;
             let kind = if self.stream.percent(60) {
@@ -365,12 +399,12 @@ impl Draw<'_> {
         faults
     }
 
-    /// Accidents at the very first acts, when nobody has founded the cluster yet.
+    /// Crash points at the very first operations, before the cluster is bootstrapped.
     fn formation_and_accident(&mut self) -> Vec<Fault> {
         let mut faults = Vec::new();
         let starts = self.starts.clone();
         for (target, start) in self.cast.servers.clone().into_iter().zip(starts) {
-            // Who is not there yet cannot be hit.
+            // A fault cannot hit a server that has not started.
             let at = At(start.0.saturating_add(1));
             if at < self.heal && self.stream.percent(60) {
                 let act = if self.stream.percent(70) {
@@ -412,7 +446,7 @@ impl Draw<'_> {
         faults
     }
 
-    /// Two processes die one shortly after the other.
+    /// Two processes die in quick succession.
     fn two_deaths(&mut self, at: At) -> Vec<Fault> {
         let first = FaultKind::Crash {
             target: self.cast.server(&mut self.stream),
@@ -427,7 +461,7 @@ impl Draw<'_> {
         ]
     }
 
-    /// One hears nobody but is heard, or the other way round.
+    /// A server can only send, or only receive.
     fn deaf_or_mute(&mut self, at: At) -> Vec<Fault> {
         let mut servers = self.cast.servers.clone();
         self.stream.shuffle(&mut servers);

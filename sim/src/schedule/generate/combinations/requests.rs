@@ -9,13 +9,13 @@ const SHORT: At = At::from_millis(200);
 const SECOND: At = At::from_secs(1);
 const WHILE: At = At::from_secs(4);
 const LONG: At = At::from_secs(40);
-/// Drivers own their contexts by then.
+/// Drivers own their contexts by this time.
 const OWNED: At = At::from_secs(7);
-/// The first holder begins to remove what is past.
+/// The time of the first holder's first cleanup.
 const CLEANS: At = At::from_secs(120);
 
 impl Draw<'_> {
-    /// Whoever was just asked something, or decides about it, has an accident while it is at it.
+    /// A fault in the server that has just received a request, or that decides it.
     pub(super) fn request_and_accident(&mut self, at: At) -> Vec<Fault> {
         let asked = self.edges.ask(self.heal, &mut self.stream);
         let (at, of) = asked.unwrap_or((at, Target::SingletonHost));
@@ -36,7 +36,7 @@ impl Draw<'_> {
                 self.at_act(target, act, nth, what)
             }
             4..=6 => FaultKind::AnswersLost {
-                // A driver that is launched has no name yet.
+                // A driver that is being launched cannot be named yet.
                 targets: if self.stream.percent(50) {
                     Vec::new()
                 } else {
@@ -49,7 +49,7 @@ impl Draw<'_> {
                 refuses: self.stream.percent(40),
             },
             _ => {
-                // What a driver has not taken up yet may be asked about, or killed.
+                // A job that its driver has not taken yet may be read or killed.
                 let driver = self.cast.driver(&mut self.stream);
                 let driver = driver.filter(|_| self.stream.percent(50));
                 FaultKind::Pause {
@@ -60,14 +60,15 @@ impl Draw<'_> {
         vec![self.fault(at, kind, MOMENT, LONG)]
     }
 
-    /// A driver lives and no server hears it; perhaps whoever counts its silence is another one, or
-    /// counts too fast.
+    /// No server reaches a live driver. Perhaps the holder that times it out changes, or has a
+    /// clock that runs ahead.
     pub(super) fn driver_unheard(&mut self, at: At) -> Vec<Fault> {
         let Some(driver) = self.cast.driver(&mut self.stream) else {
             return Vec::new();
         };
         let span = self.edges.unheard(WHILE, LONG, &mut self.stream);
-        // Early enough for what comes of it to happen before the heal, if there is time for it.
+        // Begin early enough for the consequences to happen before the heal, if the run is long
+        // enough.
         let latest = At(self.heal.0.saturating_sub(span.0 + 2 * SECOND.0));
         let at = if latest < OWNED { at } else { at.min(latest) };
         let mut faults = Vec::new();
@@ -86,9 +87,9 @@ impl Draw<'_> {
             faults.push(self.fault(at, kind, WHILE, LONG));
         }
         let (mut here, mut others) = (vec![driver.clone()], self.cast.servers.clone());
-        // One server is with it at times: that of its own host, or the holder.
+        // Sometimes one server is on the driver's side: that of its host, or the holder.
         if others.len() > 1 && self.stream.percent(35) {
-            // The first one holds the office mostly.
+            // The first server is usually the holder.
             let with = match self.stream.percent(40) {
                 true => 0,
                 false => self.stream.index(others.len()),
@@ -96,7 +97,7 @@ impl Draw<'_> {
             here.push(others.swap_remove(with));
             others.push(Target::Store);
         } else if others.len() > 1 && self.stream.percent(25) {
-            // Or one sees both sides, and speaks for it.
+            // Or one server reaches both sides, and reports the driver as alive.
             others.pop();
             others.push(Target::Store);
         } else if self.stream.percent(40) {
@@ -128,11 +129,11 @@ impl Draw<'_> {
         faults
     }
 
-    /// One server after the other is cut off, while the first cut is not decided yet.
+    /// Servers are isolated one after another, before the first partition is resolved.
     pub(super) fn split_in_steps(&mut self, at: At) -> Vec<Fault> {
         let mut servers = self.cast.servers.clone();
         self.stream.shuffle(&mut servers);
-        // Who keeps the store can announce itself before the others have come to rest.
+        // A server that keeps the store can announce its side before the others are stable.
         let keeps_store = self.stream.percent(60);
         let mut begins = at;
         let mut faults = Vec::new();
@@ -154,7 +155,7 @@ impl Draw<'_> {
         faults
     }
 
-    /// The holder loses the store first, then others; they get it back together, or one by one.
+    /// The holder loses the store first, and then others do. They recover together, or one by one.
     pub(super) fn store_lost_in_turn(&mut self, at: At) -> Vec<Fault> {
         let span = self.edges.span(SECOND, LONG, &mut self.stream);
         let together = self.stream.percent(60);
@@ -186,7 +187,7 @@ impl Draw<'_> {
         faults
     }
 
-    /// A server that left comes back while another one has no store, for as long as there is time.
+    /// A server leaves, and rejoins while another has no store until the heal.
     pub(super) fn join_without_store(&mut self, at: At) -> Vec<Fault> {
         let mut servers = self.cast.servers.clone();
         self.stream.shuffle(&mut servers);
@@ -197,7 +198,7 @@ impl Draw<'_> {
         let lost = self.near(leaves, SECOND, WHILE);
         let back = self.near(lost, SHORT, WHILE);
         let away = if self.stream.percent(40) {
-            // Or who should list it reads the store, and cannot write there.
+            // Or the leader, which must admit it, can read the store but not write.
             FaultKind::AtAct {
                 target: Target::Leader,
                 act: Act::Commit,
@@ -220,7 +221,7 @@ impl Draw<'_> {
         ]
     }
 
-    /// What happened happens again, and once more: to whoever has the role by then.
+    /// Repeats these faults one to three times. A role then means whichever node has it.
     pub(in crate::schedule::generate) fn again(&mut self, faults: &[Fault]) -> Vec<Fault> {
         let begins = faults.iter().map(|fault| fault.at).min();
         let ends = faults.iter().map(|fault| fault.until.unwrap_or(fault.at));
@@ -245,8 +246,8 @@ impl Draw<'_> {
         more
     }
 
-    /// A driver stands still while jobs wait for a slot, and the store's clock leaps by an hour or two: they
-    /// seem to be past when the holder comes to remove what is.
+    /// A driver is paused while jobs wait for a slot, and the store's clock jumps by an hour or
+    /// two. The jobs then look expired at the holder's cleanup.
     pub(super) fn hours_later(&mut self, at: At) -> Vec<Fault> {
         let asked = self.edges.ask(CLEANS, &mut self.stream);
         let at = asked.map_or(at, |(at, _)| at);
@@ -263,7 +264,8 @@ impl Draw<'_> {
         pause.into_iter().chain([leaps]).collect()
     }
 
-    /// The store is gone while an engine starts: its driver cannot say yet that it is ready.
+    /// The store is unavailable while an engine starts, so its driver cannot report that it is
+    /// ready.
     pub(super) fn store_lost_at_a_launch(&mut self, at: At) -> Vec<Fault> {
         let created = self.edges.creation(self.heal, &mut self.stream);
         let at = self.near(created.unwrap_or(at), BLINK, SECOND);
@@ -274,7 +276,7 @@ impl Draw<'_> {
         vec![self.fault(at, kind, SHORT, WHILE)]
     }
 
-    /// An act of the driver's that is decided and never done.
+    /// A driver loses the store, or its responses, during a request.
     pub(super) fn driver_loses_store(&mut self, at: At) -> Vec<Fault> {
         let Some(driver) = self.cast.driver(&mut self.stream) else {
             return Vec::new();

@@ -30,8 +30,9 @@ impl Draw<'_> {
         ]
     }
 
-    /// The holder fails, and the first claim of each candidate has an unknown outcome. The holder stays
-    /// away for so long that its return does not hide a candidate that has given up.
+    /// The holder fails, and each candidate's first take-over has an unknown outcome. The holder
+    /// stays unavailable for long enough that its return does not hide a candidate that has stopped
+    /// trying.
     pub(super) fn claim_outcome_unknown(&mut self, at: At) -> Vec<Fault> {
         let (mut faults, what) = (Vec::new(), self.unknown_outcome());
         for target in self.cast.servers.clone() {
