@@ -12,6 +12,9 @@
 //!
 //! "The oldest" is the oldest server, or the oldest driver if there is no server. "Alone" counts
 //! drivers too.
+//!
+//! spark-jobserver cannot turn `down-if-alone` off. The model can, and then the oldest is never
+//! alone.
 
 use super::gossip::{Member, MemberId, Status};
 use super::log::StopReason;

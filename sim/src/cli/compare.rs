@@ -32,7 +32,7 @@ const EXAMPLES: &str = "Examples:
 Differences are against the first variant.";
 
 #[derive(Args, Debug)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, after_long_help = [EXAMPLES, super::help::COMPARE].join("\n\n"))]
 pub(super) struct Options {
     /// Schedule files, or folders of them. Default: generated scenarios of one to three crashes,
     /// pauses, partitions and store outages.

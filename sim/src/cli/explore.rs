@@ -32,7 +32,7 @@ const EXAMPLES: &str = "Examples:
                                           a seventh of all partitions with a second fault";
 
 #[derive(Args, Debug)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, after_long_help = [EXAMPLES, super::help::EXPLORE].join("\n\n"))]
 pub(super) struct Options {
     #[command(flatten)]
     experiment: experiment::Options,

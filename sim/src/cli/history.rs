@@ -28,7 +28,7 @@ Exit codes:
   3  the file cannot be read, is malformed, or has no request with a known outcome"#;
 
 #[derive(Args, Clone, Debug)]
-#[command(after_help = FORMAT)]
+#[command(after_help = FORMAT, after_long_help = [FORMAT, super::help::HISTORY].join("\n\n"))]
 pub(super) struct Options {
     /// The history, such as the `history.jsonl` of `cargo xtask chaos`.
     file: PathBuf,

@@ -6,6 +6,7 @@ mod corpus;
 mod experiment;
 mod explain;
 mod explore;
+mod help;
 mod history;
 mod manuals;
 mod measured;
@@ -86,6 +87,9 @@ enum Verb {
     /// Find the smallest schedule with the same failure.
     Shrink(shrink::Options),
     /// Draw the run of a schedule, or flight recordings, as an offline HTML page.
+    ///
+    /// A page holds 20,000 items. Beyond that it omits gossip, then events far from the violation,
+    /// and says so. Each recorded server's items are placed by its own clock, in UTC.
     Explain(explain::Options),
     /// Run strategies or settings over the same schedules, and compare the outcomes.
     Compare(compare::Options),
@@ -97,6 +101,9 @@ enum Verb {
     /// `truthful_answers` and `consistent_job_status`. `cargo xtask chaos` records such a history.
     History(history::Options),
     /// Join the reports of shards into one.
+    ///
+    /// `seconds` is the time of the slowest shard. Named schedules run in each shard and count once.
+    /// The merging program needs only the shards' version, not their build.
     Merge(merge::Options),
     #[command(flatten)]
     Manuals(manuals::Verb),

@@ -22,6 +22,7 @@ use serde_json::json;
 use std::io::{self, BufWriter, StdoutLock, Write};
 
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = super::help::REPLAY)]
 pub(super) struct Options {
     #[command(flatten)]
     subject: Subject,

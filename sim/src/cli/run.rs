@@ -40,6 +40,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 const AT_ONCE: Duration = Duration::from_secs(1);
 
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = super::help::RUN)]
 pub(super) struct Options {
     /// Seed range A..B (B excluded). Default: the suite's, or 0..1000.
     #[arg(long, value_name = "A..B", value_parser = parse_seeds)]

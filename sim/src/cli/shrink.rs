@@ -24,6 +24,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = super::help::SHRINK)]
 pub(super) struct Options {
     #[command(flatten)]
     subject: Subject,

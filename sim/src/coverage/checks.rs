@@ -1,4 +1,11 @@
 //! How often each check of the oracles was judged, and how often a fault or a setting excused it.
+//!
+//! The counts depend on neither threads nor shards. Their unit is the check's own occasion: a
+//! commit, an event, or one of the samples that are taken every second. A deadline counts as judged
+//! at each sample while it runs, even if a later fault suspends it.
+//!
+//! A check is not listed if it was never reached, or if it has no `ensure!` or `judged!` in its
+//! code, as in `no_panic`, `valid_records` and most oracles of load.
 
 use crate::oracle::counts_excuses;
 use serde::{Deserialize, Serialize};

@@ -23,6 +23,11 @@
 //! | `load` | clients that keep sending, and the admission of each server |
 //! | `callbacks` | the task of each server that delivers callbacks, and their receivers |
 //! | [`random`], [`clock`] | random streams, and the clock of each process |
+//!
+//! A new fault kind gets its behaviour in `Env::inject`, which matches every kind. If it needs a
+//! new operation of `Executor`, no backend compiles without that.
+//!
+//! Latencies are plausible rather than measured, and jobs return only small results.
 
 mod callbacks;
 pub(crate) mod clients;

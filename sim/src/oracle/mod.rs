@@ -8,6 +8,19 @@
 //! observations, so most observations reach only two or three oracles.
 //!
 //! [`kinds`]: support::kinds
+//!
+//! If one event violates several properties, the cause is reported before its consequences, in the
+//! order of `oracles!`. To add an oracle:
+//!
+//! 1. Add a file to its subject's folder, named after the property. Its top comment gives the
+//!    promise, the assumptions and the rules. Write its checks with the macros of
+//!    `support::report`.
+//! 2. Test it on scripted histories (`support/history`), with at least one failing history for each
+//!    check.
+//! 3. Add it to `oracles!`, before the oracles that would see its consequences, and generate its
+//!    section of the book with `UPDATE_BOOK=1`.
+//! 4. Run `cargo xtask sim run --seeds 0..20000`. Fix a false positive by narrowing that check's
+//!    assumptions, and add its schedule to `tests/corpus`.
 
 mod downing;
 mod drivers;

@@ -1,5 +1,22 @@
 //! Identifies a build of the simulator. The digest of its sources tells builds apart, and the commit
 //! says where to get one.
+//!
+//! `sources` is a digest of the manifests and Rust files of `core`, `sim` and `sim/model`, in a
+//! madsim build also `runtime`, and of the workspace's `Cargo.toml` and `Cargo.lock`. Files of
+//! tests and line ends do not count. It does not cover a user's service, or dependencies that
+//! another lock file chose. Two builds are the same if they have the same digest, or the same
+//! commit without modifications, and the same `invariants`.
+//!
+//! `commit` was checked out when those files were compiled. A commit, or an edit of another file,
+//! does not compile the simulator again, so it may name an earlier commit with the same sources. A
+//! simulator that lies in a working tree, or was built from a modified one, looks at that tree when
+//! it runs: if the current commit has exactly its sources, it names that commit.
+//!
+//! | built from | `commit`, `modified` | `sources` |
+//! | --- | --- | --- |
+//! | a clone, worktree or submodule; `cargo install --git`; a git dependency | yes, if `git` can read it; else the build warns. Another user's clone needs `safe.directory` | yes |
+//! | an archive; a copy inside another repository; the Dockerfile, which omits `.git` | no | yes |
+//! | `cargo vendor` | no | no |
 
 use super::manifest::version;
 use super::sources::{DIRECT, Head, MADSIM, Sources, checked_out};

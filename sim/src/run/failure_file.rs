@@ -2,6 +2,10 @@
 //!
 //! The header is TOML inside comments. Released simulators therefore read the file without a
 //! warning, and no command of any version copies a header onto a schedule that it has changed.
+//!
+//! `run`, `compare`, `explore`, `shrink` and `explain` write a header. `corpus add`, `corpus
+//! minimise` and `replay --print` do not, since their schedules are for any build. `doyen-sim
+//! replay --help` lists its keys.
 
 use super::origin::Origin;
 use super::suite::parse_schedule;

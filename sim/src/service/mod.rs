@@ -2,7 +2,7 @@
 //!
 //! A [`Simulation`] runs it on every member of a cluster, under generated faults. The cluster's
 //! oracles and your own [`Oracle`]s check each run. A failing schedule is shrunk, saved and drawn.
-//! The book's page "Simulating your own service" finds and fixes a bug this way.
+//! The book's page "Your own service" finds and fixes a bug this way.
 //!
 //! ```
 //! use doyen_core::cluster::{Handle, Service};
@@ -39,6 +39,18 @@
 //!     .run(0..2)?;
 //! # Ok::<(), doyen_sim::service::Failure>(())
 //! ```
+//!
+//! Besides the cluster's properties, a run checks these:
+//!
+//! - The service is deterministic. Every failure, every replay and every tenth seed runs twice.
+//! - `no_panic` also fails if the service's deadline stays due, if it has over 1,000 store
+//!   operations in flight, or if it writes a value that cannot be stored. Its records are parsed
+//!   from their JSON at each read, as from a real store.
+//! - `reserved_keys` fails if it writes `cluster`, or below `c/`. A write that looks like one of
+//!   the cluster's own goes to the cluster's oracles instead.
+//!
+//! A service's schedules cannot have requests, `measures`, faults of drivers, or damage of the
+//! store.
 
 pub(crate) mod checks;
 mod compare;

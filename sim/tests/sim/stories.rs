@@ -1,4 +1,9 @@
 //! Stories of whole clusters: what operators would see of their servers, in simulated time.
+//!
+//! These tests, and those of contexts and jobs in `contexts.rs`, drive the direct backend step by
+//! step with the helpers of `common.rs`. Assert what an operator or a client would see, with
+//! several seeds if timing matters. Wait with `run_until` and a timeout wherever a condition
+//! exists, and not for a fixed time.
 
 use crate::common::{
     answer, cluster, deciding_calls, delete, holder, others, secs, serves, taken_by,

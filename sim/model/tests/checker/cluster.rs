@@ -1,4 +1,13 @@
 //! The model for Stateright: any server may take any step at any time.
+//!
+//! The store starts empty.
+//!
+//! | fault | in the model |
+//! | --- | --- |
+//! | stale cache | A server stops reading but still writes. It may refresh single records, since reads need not be atomic. |
+//! | lost response | A transaction commits, and its writer does not learn of it. |
+//! | late commit | A transaction commits at any later time, also after its writer has exited. A `Join` stays in the network for ever. |
+//! | crash, restart | An incarnation may stop acting at any point. A new one may start at its address, even while the old one runs. |
 
 use crate::promises::{Membership, promises, situations};
 use crate::state::{Cache, Kind, Process, Request, State, Status, accepts};

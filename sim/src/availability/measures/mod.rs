@@ -1,5 +1,5 @@
-//! The measures of one run, computed from its [`Timeline`]. The book's page on `compare` defines
-//! them for users.
+//! The measures of one run, computed from its [`Timeline`]. `doyen-sim compare --help` defines them
+//! for users.
 
 use super::timeline::{Change, Exit, ServerIndex, Singleton, Timeline};
 use doyen_core::time::Time;

@@ -34,6 +34,7 @@ struct Checks {
 }
 
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = super::help::SELFCHECK)]
 pub(super) struct Options {
     #[command(flatten)]
     checks: Checks,

@@ -1,5 +1,14 @@
 //! Drivers that reach the store through servers: core's `Route` and `Relay`, and what lies between
 //! them. Both backends use this model of their hosts.
+//!
+//! | fault | effect on a relayed driver |
+//! | --- | --- |
+//! | a partition or a bad link between it and a server; a server's pause or death | hits its connection |
+//! | a store fault of a server | hits the operations that this server relays |
+//! | a store fault that names the driver | none: it has no connection to the store |
+//! | a crash point at one of its commits | the commit is lost, late or unanswered, as with direct access |
+//!
+//! The production hosts, the proof of the credential and the transfer of objects are not simulated.
 
 mod abuse;
 mod drivers;

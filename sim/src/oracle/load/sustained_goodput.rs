@@ -1,6 +1,9 @@
 //! `sustained_goodput`: however much is offered, the site serves what its store can carry.
 //!
 //! Assumes that no fault has begun, and that the loads begin after the cluster has formed. Rules A1, A2.
+//!
+//! It allows twelve store operations for a request, the workload's included. With quotas it expects
+//! half of that goodput while a flood sets in.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;

@@ -8,6 +8,10 @@
 //! | reincarnated | it had not read that it is a member (F2) | nothing |
 //! | driver fenced | it lost the context, did not take it in time, was isolated for 4/5 of `driver-lost-after`, or its lease expired (W1, E2, E7, E8) | accurate clocks |
 //! | driver done | its final status is stored, or its context has ended | nothing |
+//!
+//! During and shortly after a fault on one of its links, a driver may fence itself 10 s early, to
+//! allow for a delayed acknowledgement. With a `driver-lost-after` under 14 s, early fencing then
+//! goes undetected.
 
 use crate::oracle::support::facts::{Facts, Process, percent};
 use crate::oracle::support::records::{Change, Kind};

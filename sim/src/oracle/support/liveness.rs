@@ -2,6 +2,9 @@
 //!
 //! It had to only if a server is alive, all faults have ended, and the protocol's timeouts have
 //! passed since.
+//!
+//! That time counts from the last fault or client request. The reads of the final check, and kills
+//! that hit nothing, do not restart it.
 
 use super::facts::Facts;
 use crate::schedule::fairness::cleanup_bound;

@@ -1,4 +1,9 @@
 //! When a driver that reaches the store through servers can count on it (rule V5).
+//!
+//! A check that needs a relayed driver to reach the store assumes a member that was reachable and
+//! had the store throughout. With the default settings it allows 1 s for moving, 1 s more for each
+//! exit or start of a server, and 4.2 s for each server that hangs, is partitioned or loses the
+//! store.
 
 use super::envelope::{CLOCK, Classes, DEATH, NET, ORDERLY, STOPPED, STORE};
 use super::facts::Facts;

@@ -232,7 +232,13 @@ fn change_header(bytes: &[u8], change: impl FnOnce(&mut Value)) -> Vec<u8> {
     [line, head.as_flattened(), &header, rest].concat()
 }
 
-/// After a change of the rules they may diverge. Then record new ones, as the book describes.
+/// After a change of the rules they may diverge. Then record `sim/tests/lab/recordings` again, but
+/// never `released-recordings` beside it:
+///
+/// ```sh
+/// UPDATE_GOLDEN=1 cargo xtask test --without-spark -- a_recorded_failover
+/// cargo xtask sim replay sim/tests/lab/recordings > sim/tests/lab/recordings/decisions.txt
+/// ```
 #[test]
 fn the_golden_recordings_replay_to_their_decisions() {
     let (code, out, err) = sim(&["replay", GOLDEN, "--any-version"]);

@@ -22,7 +22,46 @@ use serde_json::{Map, Value};
 use std::fs;
 use std::time::{Duration, Instant};
 
+const METHOD: &str = "History:
+  A client submits jobs and reads each accepted one at the end. During the faults another reads
+  recent and older jobs and repeats submissions with their idempotency keys; its requests do not
+  count towards availability. `doyen-sim history` checks target/chaos/seed-N/history.jsonl, and a
+  violation fails the run. With --containers and --cluster-mode, requests may fail while a context
+  restarts or all servers are down.
+
+Floods:
+  After the second fault, and then every fifteenth, context operations and submissions flood the
+  servers directly for 8 s. None is repeated, so a submission that gets `overloaded` must never run.
+  A flood may not move the singleton, restart a context or end a server. Its own requests may be
+  refused or time out. The site has no logins, so other clients may get `overloaded` too, until 5 s
+  after it. Give a debug build --flood-rate 0: floods can fail its requests and move its singleton.
+
+Faults of --infrastructure, what must hold, and the problem that a /readyz must name:
+  silent-commit        the last five bytes of a commit from the holder's host never arrive. Others
+                       write, and the store closes the connection
+  power-off-in-commit  the same, and that host loses power
+  dead-name-server     the first name server is silent, and all connections to the store are closed
+                       once. Three new contexts run a job; slow-lookup
+  full-disk            on a server without drivers. Three new contexts run a job; host-broken
+  drain                of the driver's server, and then its undo. The context moves, and three new
+                       ones run elsewhere; host-drained
+  store-outage         for 65 to 120 s. All servers are ready a minute after it; store-unavailable
+  dead-standby         PostgreSQL's, for 30 to 60 s. The same, and the site holds at most 40
+                       connections; standby-missing
+  outdated-password    PostgreSQL's changes before the password file does; login-refused
+
+  Every second fault is one of these, and each comes once before any comes again. The site has two
+  name servers, small disks, a proxy before the store, and a stream in a context that restarts.
+  Only power-off-in-commit and drain may restart it. Outside a restart, only store-outage and
+  dead-standby may fail requests, until 5 s after all servers are ready; `overloaded` is then
+  allowed for 45 s. On PostgreSQL, `double_holders` rests on the servers' logs alone; ZooKeeper's
+  transaction log is checked too.
+
+Lost commits:
+  --lost-commits sometimes kills all three servers during their repair. The site must serve again.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = METHOD)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

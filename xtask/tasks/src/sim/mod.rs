@@ -1,5 +1,13 @@
 //! `cargo xtask sim`: `doyen-sim` in the flavour that its arguments, or the suite that they name,
 //! need.
+//!
+//! The simulator itself is tested in three ways. `doyen-sim selfcheck` checks its determinism and
+//! that it finds the planted bugs, `mutants` measures it on mechanical bugs, and the runs of `ci`
+//! with fixed seeds (`ci/simulations.rs`) find regressions.
+//!
+//! The book's figure for line coverage is `llvm-cov`'s count for a build with
+//! `-Cinstrument-coverage`, run on one thread. It leaves out tests, planted bugs, recordings, the
+//! wire codec and the restore of backups.
 
 mod mutants;
 mod tuned;

@@ -5,6 +5,9 @@
 //! cache. The writes suggest a step, and the model computes that step's transaction from the cache.
 //!
 //! Assumes that the store loses no write. Rules W2, W3, F2 to F5, R1, R4, R5, R9, S2 to S5, S9.
+//!
+//! An admission also needs its `Join`, and a take-over its committed challenge or its proof of
+//! death. So a new kind of write needs a new step in the model.
 
 mod abstraction;
 #[cfg(test)]

@@ -1,12 +1,18 @@
 //! `store_damage`: a store that went back or lost a record of the cluster is noticed and named, its
 //! fences end for good, and the repaired site serves.
 //!
-//! | check | promise |
-//! | --- | --- |
-//! | `false-alarm` | no process reports damage before there is any, or if it started after the repair |
-//! | `ready`, `member`, `unnamed`, `unsealed`, `hidden` | see `servers` |
-//! | `fence`, `overwritten`, `stuck` | see `site` |
-//! | `rerun`, `ended-rerun`, `overlap` | see `runs` |
+//! | checks | promise | excused |
+//! | --- | --- | --- |
+//! | `false-alarm` | no process reports damage before there is any, or if it started after the repair; this applies to every run | never |
+//! | `ready`, `member`, `unnamed` | a server is not ready, exits if it is a member, and names the cause | it cannot know, is paused, or has a fault of its store or clock |
+//! | `unsealed` | it has deleted the fences of a cluster that went back | likewise |
+//! | `fence` | after that, no holder, leader or driver of that cluster commits a decision | never |
+//! | `hidden` | no server bootstraps a cluster beside the records of one that it remembers | never |
+//! | `overwritten` | only a repair replaces the record of another cluster, or the marker of the repair | never |
+//! | `rerun` | no attempt of a job starts twice; a retry whose idempotency key was lost is a new job | another driver of the damaged cluster starts it |
+//! | `ended-rerun` | no job starts after its end was stored, even if that record was lost | the loss is not `detected`, and the damaged cluster starts it |
+//! | `overlap` | a context that the repair starts again does not run beside its predecessor | a clock fault |
+//! | `stuck` | in the end all servers are ready in a new cluster, no old driver runs, and no operation or job is open | the run is undecided |
 //!
 //! All other oracles but `no_panic` assume one history, so the damage suspends them. `other-oracles`
 //! counts those runs as excused. Rules F9 to F12.

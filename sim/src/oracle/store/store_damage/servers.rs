@@ -4,6 +4,10 @@
 //! [`limit`] it is not ready (`ready`), is no member (`member`), says why (`unnamed`), and has sealed a
 //! cluster that went back (`unsealed`). This assumes that it runs, with the store and an accurate clock.
 //! It never bootstraps a cluster beside the records of one that it remembers (`hidden`).
+//!
+//! A missing `cluster` needs a watermark too, and a starting server forgets the writes that it has
+//! read if `pulse` has passed them. A record with a higher version does not count as lacking a
+//! write. A server has two store timeouts, one `store-probe-interval` and a second to react.
 
 use super::site::{Site, cluster_of};
 use super::{ALARM, NAME};

@@ -1,4 +1,12 @@
 //! `--cluster`: every mutant of the cluster is killed by a unit test or a schedule, or is explained.
+//!
+//! | stage | cases | of those that reach it, a mutant gets |
+//! | --- | --- | --- |
+//! | unit tests | those in `core/src/cluster`, `core/src/tests` (without three slow modules of the job server) and `core/tests/datadriven.rs` | all, fastest first; an explained mutant 500 (`--max-tests`) |
+//! | simulator, for the survivors | the corpus and 190 seeds of six suites, with all oracles | the 40 with the fewest events (`--max-schedules`) |
+//!
+//! The case that found a mutant in the last run goes first, so a first run takes much longer than
+//! later ones. The part `mutants` of `ci --full` runs this.
 
 use super::harmless::{self, Harmless, key};
 use super::mutation::Mutation;

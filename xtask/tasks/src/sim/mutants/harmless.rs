@@ -1,4 +1,8 @@
 //! The checked-in list of surviving mutants, each with the reason why it is harmless.
+//!
+//! Most are shortcuts or second checks. Their reasons come from a language model's reading of the
+//! code; nothing proves them. Lines are keyed by file, function, change and code, so edits
+//! elsewhere do not affect them.
 
 use super::mutation::Mutation;
 use anyhow::{Context, Result};

@@ -1,4 +1,12 @@
 //! `cargo xtask sim mutants`: which small bugs in `core` are found.
+//!
+//! Planted bugs are chosen with the oracles in mind. A mutant is a mechanical change of one place,
+//! so mutants are the fairer measure. They are compiled into a copy of the working tree, behind one
+//! switch. The copy and its build stay in `target/mutants`, which one run uses at a time.
+//!
+//! Every test or schedule first runs without a mutant. It *reaches* a mutant if that would have
+//! changed a value or skipped a statement. Each mutant repeats such runs until one fails. A changed
+//! trace or recording does not count as a failure.
 
 mod child;
 mod cluster;
@@ -32,6 +40,7 @@ use std::path::Path;
 /// it. A survivor takes up to a minute of one core.
 #[derive(Parser, Debug)]
 #[command(bin_name = "cargo xtask sim mutants", after_help = EXIT_CODES)]
+#[command(after_long_help = [SURVIVORS, EXIT_CODES].join("\n\n"))]
 pub(super) struct Options {
     /// How many mutants to draw.
     #[arg(long, value_name = "N", default_value = "200")]
@@ -54,6 +63,30 @@ pub(super) struct Options {
     #[command(flatten)]
     cluster: cluster::Options,
 }
+
+const SURVIVORS: &str = "A survivor that:
+  is never reached  needs a state that no schedule has: extend the generator, or test it in core
+  changes no trace  is a shortcut, a second check, or a limit beyond a run's sizes: test it in core.
+                    The trace omits most of what background tasks do
+  changes traces    breaks a promise that nothing states, or a second mechanism repairs it: add an
+                    invariant, or else an oracle
+
+  With --cluster, write a test of the behaviour that a survivor breaks, and check it with
+  `--survivors --max-schedules 0`. If there is no such behaviour, add the printed line to
+  core/tests/harmless-mutants.toml, with a reason. A sample has no target: many survivors are
+  harmless. For a figure, use a --seed whose survivors nobody has worked on.
+
+Fields of --json:
+  possible, sampled, found  numbers of mutants
+  seed, max_seeds           the options
+  finds          each with file, line, function, change, code, the failing `seed`, its `message`,
+                 and what it was found `by`: a `test`, an oracle (`no_panic` for an invariant),
+                 `undecided`, `error`, or `crash` (a limit of processor time, memory or stack)
+  survivors      the same places, with the seeds that `reached` them and whose trace they `changed`
+  failing_seeds  seeds that fail without a mutant
+
+  With --cluster: the three numbers, found_by_tests, unexplained, finds (with `case` and `by`),
+  survivors (with `reached` and `reason`), stale and failing_cases.";
 
 const EXIT_CODES: &str = "Exit codes:
   0  the sample was measured, however many survived; with --cluster, each survivor is explained

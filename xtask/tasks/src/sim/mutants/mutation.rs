@@ -1,4 +1,14 @@
 //! Finds the mutations of one source file, and writes them into its text.
+//!
+//! | change | made to |
+//! | --- | --- |
+//! | `negated` | a condition of `if`, `while` or a match arm, an operand of a logical operator, or any comparison |
+//! | `always-true` | an operand of a logical and, or the condition of a match arm |
+//! | `always-false` | an operand of a logical or, or the condition of `if` or `while` |
+//! | `deleted` | a statement that is a call or an assignment |
+//!
+//! Constants, arithmetic, patterns (`if let`, `let … else`), tests, assertions, macro statements
+//! and arguments, `const fn` and `fmt` are not mutated.
 
 use doyen_core::splitmix::mix;
 use serde::Serialize;
