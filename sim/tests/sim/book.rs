@@ -27,15 +27,12 @@ pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_fault_and_combination_and_topology_is_on_the_page_of_the_schedule() {
-    let page = page("schedule.md");
+fn every_fault_and_combination_and_topology_has_a_row_in_the_book() {
+    let pages = page("schedule.md") + &page("suite.md");
     for name in swarm::names() {
-        let (row, word) = (format!("| `{name}` |"), format!("`{name}`"));
-        let is_topology = doyen_sim::schedule::generate::topology::TOPOLOGIES.contains(&name);
-        let told = page.contains(&row) || (is_topology && page.contains(&word));
         assert!(
-            told,
-            "docs/src/simulation/schedule.md does not tell `{name}`"
+            pages.contains(&format!("| `{name}` |")) || pages.contains(&format!(" (`{name}`) |")),
+            "neither schedule.md nor suite.md in docs/src/simulation has a row for `{name}`"
         );
     }
 }
@@ -110,9 +107,9 @@ fn every_suite_that_ships_can_be_run_and_the_book_shows_the_example_as_it_is() {
     }
     assert_eq!(seen, 26, "suites in {}", folder.display());
     let own = fs::read_to_string(folder.join("own.toml")).unwrap();
-    let shown = blocks(&page("ci.md"), "toml");
+    let shown = blocks(&page("index.md"), "toml");
     assert!(
         shown.iter().any(|block| own.ends_with(block.as_str())),
-        "docs/src/simulation/ci.md shows another suite than sim/suites/own.toml"
+        "docs/src/simulation/index.md shows another suite than sim/suites/own.toml"
     );
 }

@@ -172,3 +172,35 @@ start_server
 ## operations/troubleshooting.md: Processes remain after the servers stop
 until [ "$(curl -fsS localhost:8090/spares)" = '[]' ]; do sleep 0.2; done
 for lock in data/drivers/*/*lock; do flock -w 10 $lock true; done
+
+## before simulation/index.md
+# A debug build is slow, so each range is cut to its first two seeds. The pages show what a terminal does: both streams.
+EXIT_CODE=0
+doyen-sim() {
+  local words=() word code=0
+  for word; do
+    if [[ $word =~ ^([0-9]+)\.\.[0-9]+00$ ]]; then word=${BASH_REMATCH[1]}..$((BASH_REMATCH[1] + 2)); fi
+    words+=("$word")
+  done
+  command doyen-sim "${words[@]}" 2>&1 || code=$?
+  [ $code = $EXIT_CODE ]
+}
+ln -s "$CHECKOUT/tests" tests
+
+## simulation/index.md: Test your configuration
+grep -q 'stable-after' out/summary.json
+grep -q '<testsuite' out/junit.xml
+
+## simulation/index.md: Split a long run
+grep -q '"seeds": *2,' merged/summary.json
+
+## before simulation/debugging.md
+EXIT_CODE=1
+
+## simulation/debugging.md: Draw it
+grep -q left-out small.html
+EXIT_CODE=0
+
+## simulation/suite.md
+doyen-sim replay 1 --suite livy.toml --print >livy-1.toml
+grep -q create-batch livy-1.toml

@@ -1,8 +1,9 @@
-//! Runs the commands of the book's parts Start, Use and Operate, and compares the shown outputs.
-//! `pages.py` reads the chapters, and says how their blocks are marked.
+//! Runs the commands of the book's parts Start, Use, Operate and Simulator, and compares the shown
+//! outputs. `pages.py` reads the chapters, and says how their blocks are marked.
 
 mod site;
 
+use doyen_tests::built::built;
 use doyen_tests::hosts::Network;
 use doyen_tests::jvm;
 use doyen_tests::needs::Need;
@@ -87,4 +88,22 @@ async fn a_job_survives_its_server() {
 #[tokio::test]
 async fn the_examples_for_operators_work() {
     follow("operate", None, &[]).await;
+}
+
+/// The simulator opens no port, so it needs no host of its own.
+#[test]
+fn the_examples_of_the_simulator_work() {
+    let home = tempfile::tempdir().unwrap();
+    let first = built("doyen-sim").parent().unwrap().to_owned();
+    let inherited = env::var_os("PATH").unwrap();
+    let path = env::join_paths([first].into_iter().chain(env::split_paths(&inherited))).unwrap();
+    let mut shell = Command::new("bash");
+    shell
+        .arg("-c")
+        .arg(pages(&["script", "simulator"]))
+        .env("PATH", path)
+        .env("DOYEN_BIN", find_doyen())
+        .env("CHECKOUT", root())
+        .env("LAB", home.path());
+    run(&mut shell).unwrap();
 }

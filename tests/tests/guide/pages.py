@@ -1,7 +1,7 @@
 """Turns pages of the book into a Bash script that checks the outputs which they show.
 
     script PART       print the script of one of `PARTS`
-    audit             fail if a page of Start, Use or Operate is in no part,
+    audit             fail if a page of Start, Use, Operate or Simulator is in no part,
                       or a block is neither run nor excused
     commands TITLE    print the commands of the section `PAGE: HEADING`
     cell PAGE         run a page's cells in IPython
@@ -42,12 +42,14 @@ USE = """
     jobs/supervision jobs/shared-applications jobs/sql jobs/tables notebooks connect jobs/observing
     clients jobs/classes livy operations/migration operations/spark-ui
 """
+SIMULATOR = "index debugging compare coverage schedule suite"
 # The pages that share a shell. `mod.rs` has a test for each part.
 PARTS = {
     "user": [f"{name}.md" for name in USE.split()],
     "failover": ["guide/failover.md"],
     "site": ["operations/secured-site.md", "guide/monitor.md", "operations/backup.md"],
     "operate": [f"operations/{name}.md" for name in OPERATIONS.split()],
+    "simulator": [f"simulation/{name}.md" for name in SIMULATOR.split()],
 }
 SETTINGS = ("hocon", "continued", "applied")
 # What runs the blocks of each kind.
@@ -192,11 +194,15 @@ def audit() -> None:
     pages = {page for part in PARTS.values() for page in part}
     chapters = {str(path.relative_to(BOOK)) for path in (BOOK / "guide").rglob("*.md")}
     summary = (BOOK / "SUMMARY.md").read_text(encoding="utf-8")
-    for title in ["Start", "Use", "Operate"]:
+    for title in ["Start", "Use", "Operate", "Simulator"]:
         listed = summary.split(f"\n# {title}\n")[1].split("\n# ")[0]
         chapters.update(re.findall(r"\]\((.+)\)", listed))
     # Its commands install packages as root; the tests `packages::` do that.
     chapters.remove("operations/install.md")
+    # These two are generated, and have no examples.
+    chapters -= {"simulation/commands.md", "simulation/properties.md"}
+    # `sim/tests/sim/service/page.rs` builds its crate.
+    chapters.remove("simulation/own-service.md")
     assert chapters <= pages, f"no test runs {chapters - pages}"
     titles = {title for page in pages for title in sections(page)}
     titles.update(f"before {page}" for page in pages)

@@ -7,6 +7,7 @@ mod errors;
 mod keys;
 mod limits;
 mod routes;
+mod schedule;
 mod simulator;
 
 use doyen_tests::program::root;

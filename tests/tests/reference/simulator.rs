@@ -50,5 +50,5 @@ fn counters() {
     let points = CoveragePoint::ALL.iter();
     let rows = points.map(|point| [code(point.word()), point.sentence().to_owned()]);
     let text = table(["counter", "what happened"], rows);
-    check("simulation/coverage.md", "counters", &text);
+    check("simulation/properties.md", "counters", &text);
 }

@@ -1,4 +1,7 @@
 //! Checks the model with Stateright, and shows what each guard is for.
+//!
+//! A check also fails if a step never commits, or if one of ten situations never arises, such as
+//! two servers that both act as the holder. `cargo xtask ci --part model` runs the larger bounds.
 
 mod cluster;
 mod promises;
@@ -90,7 +93,7 @@ fn verify_as_documented(servers: usize, restarts: usize, delays: usize) {
     let row = format!("| {servers} | {restarts} | {delays} | {states} |");
     let page = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/src/simulation/model.md"
+        "/../../docs/src/simulation/coverage.md"
     );
     let text = std::fs::read_to_string(page).expect("the book's page");
     assert!(

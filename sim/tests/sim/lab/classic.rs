@@ -179,9 +179,10 @@ fn generated_schedules_run_and_repeat() {
 fn replay_prints_what_happened_to_whom_as_the_book_shows() {
     let (code, printed, said) = call("replay a.toml", &named("limit-oldest-dies-classic"));
     assert_eq!(code, 0, "{said}");
-    let page = include_str!("../../../../docs/src/simulation/classic.md");
-    let shown = page.split("```text\n").nth(1).unwrap().split("```").next();
-    let parts = shown.unwrap().split("...\n");
+    let page = include_str!("../../../../docs/src/simulation/compare.md");
+    let (_, section) = page.split_once("limit-oldest-dies-classic.toml").unwrap();
+    let shown = crate::book::blocks(section, "text").remove(0);
+    let parts = shown.split("…\n");
     for part in parts {
         assert!(printed.contains(part), "{part}\nis not in\n{printed}");
     }

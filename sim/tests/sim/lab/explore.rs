@@ -16,7 +16,7 @@ fn rows_of_two(text: &str) -> Vec<Vec<&str>> {
 fn two_servers_end_as_the_book_says_and_the_smallest_graphs_run_again() {
     let folder = tempfile::tempdir().unwrap();
     let called = succeed(folder.path(), "explore --servers 2");
-    let page = include_str!("../../../../docs/src/simulation/explore.md");
+    let page = include_str!("../../../../docs/src/simulation/compare.md");
     assert_eq!(rows_of_two(&called.out), rows_of_two(page));
     assert!(
         called.err.contains("4 graphs, each held for 81s; 16 runs"),

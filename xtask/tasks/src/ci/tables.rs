@@ -6,7 +6,9 @@ use doyen_tests::program;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Verbs whose default output is a table in the page of the same name.
+const PAGE: &str = "docs/src/simulation/compare.md";
+
+/// Verbs whose default output is a table in that page.
 const VERBS: [&str; 2] = ["compare", "explore"];
 
 pub(super) fn check(steps: &mut Steps, simulator: &Path) -> Result<()> {
@@ -26,11 +28,10 @@ fn check_table(simulator: &Path, verb: &str) -> Result<()> {
         output.status
     );
     let table = String::from_utf8_lossy(&output.stdout);
-    let page = format!("docs/src/simulation/{verb}.md");
-    if std::fs::read_to_string(program::root().join(&page))?.contains(&*table) {
+    if std::fs::read_to_string(program::root().join(PAGE))?.contains(&*table) {
         return Ok(());
     }
     bail!(
-        "{page} is out of date: put in this table, and update the text and chart beside it\n{table}"
+        "{PAGE} is out of date: put in this table, and update the text and chart beside it\n{table}"
     )
 }
