@@ -14,6 +14,9 @@ Options:
       --keep             Leave the servers running at the end, and say how to use them
       --json             End with one JSON object on one line
   -h, --help             Print this text
+
+Fields of --json: ok, seconds, failover_ms, longest_call_ms, calls, failed_calls, driver_survived,
+and leftovers, the number of processes that remained.
 ";
 
 /// The options that [`HELP`] describes.

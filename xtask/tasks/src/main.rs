@@ -47,7 +47,7 @@ enum Verb {
         arguments: Vec<String>,
     },
     /// Measure failover, throughput and idle cost.
-    #[command(subcommand)]
+    #[command(subcommand, after_help = bench::HELP)]
     Bench(Bench),
     /// Start or stop real ZooKeeper, HDFS and other servers on loopback.
     #[command(subcommand)]
@@ -90,13 +90,6 @@ enum Bench {
     /// half an hour on a quiet machine.
     All(bench::all::Options),
     /// How long requests wait when the singleton holder fails, and whether any fails.
-    ///
-    /// Each surviving server gets a request that needs the singleton (DELETE of an absent context)
-    /// every 10 ms, while `process` contexts are created and deleted. The gap runs from the fault to
-    /// the first success of a request sent after it, at the slowest survivor. For `graceful`, the gap
-    /// is the longest time without a success from the hand-over until just after the holder exits;
-    /// `drain` is the same while it drains, and `calm` before the shutdown. Any transport error or
-    /// unexpected response, including 503, counts as a failure.
     Failover(bench::failover::Options),
     /// Goodput at up to ten times the capacity of a small store, recovery after a pause of the store,
     /// and what a modest user gets beside another's flood.
@@ -109,7 +102,6 @@ enum Bench {
     /// Memory and CPU of idle servers, drivers and the store.
     Idle(bench::idle::Options),
     /// Idle cost of a large cluster, and how soon all members learn of a join, leave or crash.
-    /// Traffic is the machine's loopback traffic divided by the number of members.
     Scale(bench::scale::Options),
     /// Speed and server memory when uploading one large binary.
     Upload(bench::upload::Options),

@@ -54,7 +54,8 @@ pub(crate) struct Options {
         default_value = "all"
     )]
     service: String,
-    /// End with one JSON object on one line.
+    /// End with one JSON object on one line: `services`, each with `name`, `address`, `pid` and
+    /// `state`.
     #[arg(long)]
     json: bool,
 }

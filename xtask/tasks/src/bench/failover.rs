@@ -41,7 +41,32 @@ const BARE_ROUNDS_MAX: usize = 100;
 /// So many rounds are told one by one.
 const SLOWEST: usize = 5;
 
+const HELP: &str = "\
+Method:
+Each surviving server gets a request that needs the singleton (DELETE of an absent context) \
+every 10 ms, while `process` contexts are created and deleted. ZooKeeper is an ensemble of \
+three. The gap runs from the fault to the first success of a request sent after it, at the \
+slowest survivor. For `graceful`, the gap is the longest time without a success from the \
+hand-over until just after the holder exits. Any transport error or unexpected response, \
+including 503, counts as a failure. A run that fails keeps the servers' logs under target/bench.
+
+A take-over is a commit, so one slow fdatasync lengthens a gap, and a hundred kills need not \
+show the longest. After a pause or in a partition, the survivors wait for up to 0.95 s of \
+silence, and the take-over follows that.
+
+Fields of --json:
+`p50_ms`, `p99_ms`, `max_ms`: the gap.
+`calls`, `failed_calls`: requests.
+`detect_p50_ms`, `claim_p50_ms`: until detection, and until the take-over.
+`limit_p50_ms`: the bare mechanism, which is a broken connection, a refused one and a disk \
+write, without Doyen.
+`disk_max_ms`: the slowest fdatasync of the idle disk; null with --skip-disk.
+`calm_p50_ms`, `calm_max_ms`, `drain_max_ms`: gaps before a graceful shutdown, and while the \
+holder drains.
+`downed`: servers that exited.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

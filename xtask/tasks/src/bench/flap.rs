@@ -20,7 +20,16 @@ const DECIDING_EVERY: Duration = Duration::from_millis(30);
 /// How often the epoch is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
+const HELP: &str = "\
+Method:
+All cores are kept busy and no fault is injected, so every move of the singleton is needless.
+
+Fields of --json:
+`moves`: of the singleton.
+`busy_percent`: how busy the machine was.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

@@ -1,7 +1,4 @@
 //! `bench follow`: the memory that followers of logs and events cost a server.
-//!
-//! Half of the clients follow the logs of jobs that print steadily. The others follow the events of
-//! short jobs that are submitted all the time.
 
 use super::machine::Machine;
 use super::stats::rounded;
@@ -26,7 +23,18 @@ const CHATTY_JOB: &str = "#!/bin/sh\nwhile :; do seq 1000000 1000500; sleep 0.2;
 const CONTEXT: &str = "followed";
 const SUBMIT_INTERVAL: Duration = Duration::from_millis(50);
 
+const HELP: &str = "\
+Method:
+Half of the clients follow the logs of jobs that print steadily. The others follow the events of \
+short jobs that are submitted all the time.
+
+Fields of --json:
+`rss_before_mib`, `rss_growth_mib`, `cpu_percent`: of the server.
+`followers`, `logs`: the options.
+`received_mib`: by all followers.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

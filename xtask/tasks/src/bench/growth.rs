@@ -31,7 +31,27 @@ const KEPT_FREE: u32 = 2;
 /// Idle drivers dial a server that is back with their next heartbeat.
 const RECONNECT_MAX: Duration = Duration::from_secs(60);
 
+const HELP: &str = "\
+Method:
+Three servers are measured, and again with ten times the contexts (of the `process` engine) or \
+ten times the stored jobs. All contexts but one are idle, and two of them are those that come \
+and go during a failover. Times are medians of 200 requests, or of --rounds failovers and \
+starts. On PostgreSQL, max_connections is raised only for direct access.
+
+The failover grows most, because every driver wakes for its broken connection, and here all of \
+them share the servers' cores. A build without full optimisation may not keep up with 998 \
+contexts after a server's restart, and requests then get 503 `overloaded`.
+
+Fields of --json:
+`rows`: each with `grows` (`contexts` or `jobs`), `measure`, `small`, `large` and their `ratio`.
+The measures are `submit_ms` (an empty job, until its result), `list_ms` (GET /jobs), \
+`failover_ms` (the gap after a kill), `start_ms` (until /readyz) and `rss_mib` of the largest \
+server.
+`worst_ratio`: the largest ratio.
+`driver_access`: the option.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

@@ -15,7 +15,17 @@ use std::time::{Duration, Instant};
 /// From the last start to the first look: founding and joining are no rest.
 const SETTLE: Duration = Duration::from_secs(5);
 
+const HELP: &str = "\
+Method:
+Three servers, two drivers and the store run without requests. Most of an idle process's memory \
+is code, which the processes share. Just after a build, the kernel maps several MiB more of it.
+
+Fields of --json:
+`what`, `rss_mib`, `cpu_percent`, `seconds`: of the worst process.
+`rows`: all processes.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

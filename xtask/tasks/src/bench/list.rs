@@ -21,7 +21,23 @@ use tokio::process::Command;
 /// How often a page is asked for.
 const PAGES: usize = 100;
 
+const HELP: &str = "\
+Method:
+One server starts on a store with a history of ended jobs, of which 1 % have failed. ZooKeeper \
+is a single server.
+
+Fields of --json:
+`list_p50_ms`, `list_p99_ms`: a page of GET /jobs.
+`filter_p50_ms`, `filter_p99_ms`: with status=ERROR.
+`cursor_p50_ms`, `cursor_p99_ms`: a filtered page in the middle.
+`no_match_p99_ms`: a filter that matches nothing.
+`filter_first_ms`, `no_match_first_ms`: the first such request, which scans.
+`console_p50_ms`, `console_p99_ms`: the console's list of jobs.
+`overview_p50_ms`, `overview_p99_ms`: the console's first page.
+`startup_seconds`: the server's start.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

@@ -36,6 +36,19 @@ use serde_json::{Map, Value};
 pub(crate) use shared::name;
 use shared::{Beside, Ground, StoreKind};
 
+/// What holds for every bench. Each has its own method and fields in its `--help`.
+pub(crate) const HELP: &str = "\
+The --help of each benchmark has its method and its fields. DOYEN_BIN names a program to use \
+instead of building one. On shared virtual cores, rates vary by up to a factor of two between \
+runs.
+
+With --json, the last line of standard output is one object whose field names are stable. It \
+repeats the options, and has:
+`commit`, `profile`: what was measured.
+`load`, `steal_percent`: the load average, and the processor time that the hypervisor took.
+`calibration_ms`: the time of a fixed loop.
+`noisy`: that time changed by over a fifth during the run, so the figures are rough.";
+
 /// Builds the program and starts `servers` servers with the embedded store.
 async fn start_cluster(common: &BenchCommon, servers: usize) -> Result<Cluster> {
     let ground = Ground::Loopback(StoreKind::Embedded);

@@ -27,7 +27,20 @@ const QUEUED: usize = 1_000;
 /// So many of these make the queue.
 const QUEUE_BEGINS: usize = 2;
 
+const HELP: &str = "\
+Method:
+One server gets 16 requests at a time: reads of a running job, and submissions into a queue. \
+Whole jobs are empty, and share 8 slots; each is three commits. ZooKeeper is a single server.
+
+Fields of --json:
+`reads_per_second`, `read_p99_ms`: reads.
+`submits_per_second`, `submit_p99_ms`: accepted jobs.
+`life_per_second`, `life_p99_ms`: whole jobs.
+With --secure, also the same names after `secure_`, and `secure_read_ratio`, \
+`secure_submit_ratio` and `secure_life_ratio`.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

@@ -16,7 +16,17 @@ use doyen_tests::wait;
 use serde_json::Map;
 use std::time::{Duration, Instant};
 
+const HELP: &str = "\
+Method:
+Traffic is the machine's loopback traffic divided by the number of members.
+
+Fields of --json:
+`members`: the option.
+`join_seconds`, `leave_seconds`, `crash_seconds`: until all members know.
+`bytes_per_second`, `rss_kib`: of an idle member.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

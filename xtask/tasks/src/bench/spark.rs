@@ -31,7 +31,20 @@ const FLOOR: Job = (fixtures::CONTEXT, "quick", "quick");
 /// The first start of Spark on a machine reads a third of a gigabyte.
 pub(super) const START_WITHIN: Duration = Duration::from_secs(120);
 
+const CONTEXT_HELP: &str = "\
+Method:
+It uses Spark 3.5.6 with a local master, and one server. Contexts start with class data sharing. \
+Each round starts a context, and Spark alone.
+
+Fields of --json:
+`start_ms`: the creation of a context.
+`bare_submit_ms`: the start of Spark alone.
+With --spare: `first_result_ms` until the rows of the first query, and `bare_first_result_ms` of \
+Spark alone.
+`ratio`: of the context to Spark alone.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = CONTEXT_HELP)]
 pub(crate) struct ContextOptions {
     #[command(flatten)]
     pub(super) common: BenchCommon,
@@ -43,7 +56,18 @@ pub(crate) struct ContextOptions {
     pub(crate) spare: bool,
 }
 
+const JOB_HELP: &str = "\
+Method:
+It uses Spark 3.5.6 with a local master, and one server. Contexts start with class data sharing. \
+The time of a job is that of a synchronous POST /jobs, one after another.
+
+Fields of --json:
+`p50_ms`, `p99_ms`, `per_second`: of empty jobs.
+`floor_p50_ms`: of an empty executable.
+`driver_access`: the option.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = JOB_HELP)]
 pub(crate) struct JobOptions {
     #[command(flatten)]
     common: BenchCommon,
@@ -61,7 +85,18 @@ pub(crate) struct JobOptions {
     driver_access: DriverAccess,
 }
 
+const STATEMENT_HELP: &str = "\
+Method:
+It uses Spark 3.5.6 with a local master, and one server. Contexts start with class data sharing. \
+A statement's time runs from its POST until a GET, repeated without a pause, has the output.
+
+Fields of --json:
+`p50_ms`, `p99_ms`: of empty Python statements in a Livy session.
+`floor_p50_ms`: of an empty executable.
+`ratio`: of the two medians.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = STATEMENT_HELP)]
 pub(crate) struct StatementOptions {
     #[command(flatten)]
     common: BenchCommon,

@@ -45,7 +45,21 @@ times = [seconds(lambda: size(session.sql(large).toLocalIterator())) for _ in ra
 print(json.dumps({"p50_ms": 1000 * statistics.median(small[rounds:]), "seconds": min(times)}))
 "#;
 
+const HELP: &str = "\
+Method:
+It uses Spark 3.5.6 with a local master, and one server. Contexts start with class data sharing. \
+`select 1` can be faster than `collect`, because Doyen needs no Spark job for it. The large \
+result has three columns, and each rate is the best of three.
+
+Fields of --json:
+`p50_ms`: `select 1`, from the request until its row is read.
+`bare_p50_ms`: `collect` in a plain driver.
+`rows_per_second`: a result of `rows` rows, from the request until its last byte of Arrow.
+`bare_rows_per_second`: `toLocalIterator` in the plain driver's JVM.
+`rss_growth_mib`: of the server.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

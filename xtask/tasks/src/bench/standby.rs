@@ -22,7 +22,19 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// The two distances alternate, so that a change in the machine's speed affects both.
 const ROUNDS: u32 = 2;
 
+const HELP: &str = "\
+Method:
+24 clients submit empty synchronous jobs. The standby runs on the same machine, and the delay is \
+added to the replication only.
+
+Fields of --json:
+`near_per_second`, `near_p99_ms`: without the delay.
+`far_per_second`, `far_p99_ms`: with `round_trip_ms` added.
+`ratio`: of the far rate to the near one.
+`clients`, `driver_access`: as they were used.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

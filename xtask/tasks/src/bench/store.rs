@@ -21,7 +21,18 @@ const AWAY_MAX: Duration = Duration::from_secs(45);
 /// An acknowledged quick job that is not over after this is lost.
 const JOB_WITHIN: Duration = Duration::from_secs(60);
 
+const HELP: &str = "\
+Method:
+Clients send every 10 ms while the process `doyen store` is killed or paused. A store that hangs \
+is replaced after 2 s.
+
+Fields of --json:
+`away_p50_ms`, `away_max_ms`: the gap.
+`calls`, `failed_calls`: requests.
+`lost`: accepted jobs that never ended.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

@@ -21,7 +21,18 @@ use std::time::{Duration, Instant};
 const UPLOADED_WITHIN: Duration = Duration::from_secs(600);
 const MIB: u64 = 1024 * 1024;
 
+const HELP: &str = "\
+Method:
+One server takes the binary. It hashes it with SHA-256, so the rate depends on whether the \
+processor has instructions for that.
+
+Fields of --json:
+`size_mib`, `mib_per_second`: of the upload.
+`rss_growth_mib`: of the server.
+`bare_mib_per_second`: the disk or the HDFS client alone.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

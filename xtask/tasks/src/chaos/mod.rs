@@ -22,7 +22,20 @@ use serde_json::{Map, Value};
 use std::fs;
 use std::time::{Duration, Instant};
 
+const HELP: &str = "\
+Fields of --json:
+`faults`, `jobs`, `lost`, `doubled`, `restarts`, `calls`, `failed_calls`, `longest_gap_ms`, \
+`driver_access`.
+`double_holders`: epochs that were taken twice.
+`floods`: they are counted in `faults`.
+`flood_answers`: like `answers` of `bench overload`.
+`overloaded_calls`: other requests that were refused in a flood; they are not in `calls`.
+`history` (`pass`, `violation` or `error`), `history_requests`, `history_unknown`, \
+`history_jobs`, `history_runs`: the check of what the clients were told.
+With --lost-commits: `promotions`, `restores`, `jobs`, `batches`, `doubled`, `longest_gap_ms`.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

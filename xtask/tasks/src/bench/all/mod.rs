@@ -25,7 +25,23 @@ const RUN_FILE: &str = "run.json";
 /// Long enough not to disturb the measurement.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+const HELP: &str = "\
+Method:
+Servers, stores and clients share this machine, on which nothing else should run. The store is \
+the embedded one unless a row names another. Each row's command also runs alone, after `cargo \
+xtask bench`.
+
+Where the column `failures` has no count, one failed request would have ended the benchmark with \
+an error. `overload` is meant to cause refusals and timeouts, so they are part of its result. \
+`noisy` is no failure. `flap` and `scale` are not in the table.
+
+Output:
+There is no --json. After each benchmark it saves target/bench/all/TIME/run.json, with \
+`version`, `hardware` and `outcomes`. An outcome has its `command`, `seconds`, `error` (null if \
+it passed) and `result` (that benchmark's JSON, or null if it printed none).";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     /// Print the table of a saved `run.json`, and measure nothing.
     #[arg(long, value_name = "FILE")]

@@ -1,4 +1,4 @@
-//! The list against the command line and the book, and the table of each kind of outcome.
+//! The list against the command line and its help, and the table of each kind of outcome.
 
 use super::cases::{Case, Row};
 use super::*;
@@ -82,10 +82,10 @@ fn every_benchmark_is_listed_or_left_out_with_a_reason() {
 
 #[test]
 fn every_field_is_documented_for_its_benchmark() {
-    let page = include_str!("../../../../../docs/src/reference/benchmark-output.md");
     for case in CASES {
-        let start = format!("| `{}", subcommand(case));
-        let fields: String = page.lines().filter(|it| it.starts_with(&start)).collect();
+        let asked = Arguments::try_parse_from(["xtask", "bench", subcommand(case), "--help"]);
+        let help = asked.err().unwrap().to_string();
+        let (_, fields) = help.split_once("Fields of --json:").unwrap();
         let cells = case.rows.iter().flat_map(|row| [row.result, row.limit]);
         let cells = cells.chain(case.failures);
         for placeholder in cells.flat_map(|it| it.split(['{', '}']).skip(1).step_by(2)) {
@@ -95,6 +95,16 @@ fn every_field_is_documented_for_its_benchmark() {
                 assert!(fields.contains(&name), "{}: {name}", case.command);
             }
         }
+    }
+}
+
+#[test]
+fn every_benchmark_has_its_method_in_its_help() {
+    let command = Arguments::command();
+    for bench in command.find_subcommand("bench").unwrap().get_subcommands() {
+        let help = bench.get_after_long_help().map(ToString::to_string);
+        let has_method = help.is_some_and(|help| help.starts_with("Method:"));
+        assert!(has_method, "{}", bench.get_name());
     }
 }
 

@@ -22,7 +22,20 @@ const PRINTED: &str = "20 2450000\n";
 const POOL: &str = "spark.master = \"local[4]\"\ndoyen.spares.bench.applications = 1\n";
 const CONTEXT: &str = "bench";
 
+const HELP: &str = "\
+Method:
+It uses Spark 3.5.6 with a local master, and one server. Contexts start with class data sharing. \
+The script writes and aggregates Parquet. Times are medians, from the command to its exit.
+
+Fields of --json:
+`bare_ms`: under spark-submit, without the UI.
+`cold_ms`: under `doyen run`, in a new JVM.
+`warm_ms`: in a spare's JVM.
+`shared_ms`: in a context that has run it before.
+`cold_ratio`, `warm_ratio`, `shared_ratio`: against `bare_ms`.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

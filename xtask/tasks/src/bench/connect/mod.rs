@@ -23,7 +23,18 @@ const ROWS: u32 = 10_000_000;
 /// Small queries for each large one.
 const SMALL_PER_ROUND: u32 = 20;
 
+const HELP: &str = "\
+Method:
+It uses Spark 3.5.6 with a local master, and one server. Contexts start with class data sharing. \
+There is no TLS and no login. The same queries go through the gateway, and to a port of the same \
+JVM.
+
+Fields of --json:
+`p50_ms`, `direct_p50_ms`, `latency_ratio`: a query with one row.
+`rows_per_second`, `direct_rows_per_second`, `throughput_ratio`: a result with ten million rows.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

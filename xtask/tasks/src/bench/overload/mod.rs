@@ -18,7 +18,53 @@ use serde_json::{Map, Value, json};
 use site::{Site, Totals, Workload};
 use std::path::PathBuf;
 
+const HELP: &str = "\
+Method:
+A real store stands behind a proxy with one queue for all servers and drivers, which passes \
+--store-rate requests a second. A store request is a read or commit of the embedded store, a \
+packet to ZooKeeper or a statement of PostgreSQL. Each full 512 bytes of a request take the time \
+of another; responses are free. For the embedded store the proxy takes over the path of the \
+socket, and lets pings overtake the queue as the store itself does.
+
+Logged-in users call the servers in turn. They send on schedule whatever the answers are, never \
+retry, and hang up after --client-timeout. Goodput is the number of expected responses each \
+second. The workload `jobs` submits synchronous jobs that do nothing to a `process` context. \
+`contexts` repeats the creation of a context that exists, which needs the singleton.
+
+Each phase gets new servers and a new store:
+`cost`: 20 requests in sequence; then 48 clients that each wait for their response, for one \
+step. Their goodput is the capacity.
+`goodput`: steps of 0.5, 1, 2, 5, 10 and again 0.5 times the capacity. Each follows an onset at \
+its rate: 1 s, or above the capacity the clients' timeout. Requests of earlier steps do not \
+count.
+`recovery`: 0.7 times the capacity, through a pause of the store of 10 s and for three steps \
+after it. That load leaves little room to catch up.
+`neighbour`: ten times the capacity for three steps, while another user submits jobs at a fifth \
+of the capacity for jobs.
+
+The command fails if a ratio is below 0.5, goodput does not recover, the singleton moves, or a \
+server or driver ends. It then keeps the servers' logs under target/bench.
+
+Fields of --json:
+The first three are of the worse workload, and null if the phase did not run or goodput did not \
+recover.
+`goodput_ratio`: goodput at ten times the capacity, against the best step.
+`recovery_seconds`: from the pause's end to the first success from which goodput is 90 % of the \
+load over the next second, the next two, and so on to the end, at least three.
+`neighbour_ratio`: the share of the other user's jobs that are served.
+`store_requests_per_job`: without the idle traffic.
+`client_timeout`: in seconds.
+`singleton_moves`; `context_restarts`: drivers that ended; `downed`: servers that exited.
+`answers`: counts by status and Doyen-Error (`served` for the expected response), or \
+`timed-out`, `disconnected` and `not-sent` (over 5,000 of a step in flight).
+`workloads`: each `workload` with the first three figures, `capacity`, `store_requests` and \
+`idle_store_requests_per_second`.
+`rows`: each step with `workload`, `load` (a multiple of the capacity), `offered` and `goodput` \
+each second, `p99_ms` of served requests, `answers`, and `store_utilisation`, which is near 1 if \
+the store is the limit.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,

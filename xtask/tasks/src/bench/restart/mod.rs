@@ -41,7 +41,21 @@ class Job:
             time.sleep(0.05)
 ";
 
+const HELP: &str = "\
+Method:
+It uses Spark 3.5.6 and three servers. `--fault host` kills the driver and its server on this \
+machine, and removes the lock file that would prove the death. `--deploy-mode cluster` runs the \
+driver on one of two standalone workers, and `host` then kills that worker.
+
+Fields of --json:
+`p50_ms`: from the fault until a Python job runs again.
+`bare_start_ms`: the start of Spark alone.
+`lease_ms`: the context's lease.
+`lost`: jobs that never finished.
+`doubled`: overlapping attempts, and finished jobs that ran again.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,
