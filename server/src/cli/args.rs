@@ -54,6 +54,18 @@ Examples:
   doyen config check --config site.conf --all
   doyen config check --config site.conf --json | jq .errors
 
+It makes the checks of a starting server, also of files, accounts and folders,
+so run it as the server's user. It changes nothing, and only warns of an IP
+address that the host lacks. With --json, `effective` has the number of servers,
+the kind of store and the cluster's times and limits, with derived values.
+
+The file may be a pipe, as in --config <(decrypt site.conf), but not an empty
+one. So may the token file, shiro.ini, the HTTP port's certificates and the
+secrets of Keycloak and callbacks, which then keep their first content. Drivers
+open the files of the stores, doyen.cluster-tls and doyen.http-client, so those
+must be regular files. Text files may be UTF-8 or UTF-16, with or without a byte
+order mark, and with any line ends.
+
 Exit codes: 0 a server would start with it, 2 it would not, or its peers would
 refuse its certificate.";
 
@@ -64,7 +76,9 @@ Examples:
   doyen members --json | jq '.members[] | select(.reachable | not) | .address'
 
 Age 0 is the oldest server. A * marks the singleton holder: the server that
-creates and stops contexts. Drivers are listed with their context.";
+creates and stops contexts. Drivers are listed with their context.
+
+Exit codes: 0 success, 1 any failure.";
 
 const LEAVE_EXAMPLES: &str = "\
 Examples:
@@ -72,7 +86,9 @@ Examples:
   doyen leave --url http://127.0.0.1:8091
 
 The server leaves the cluster and exits with 0, as after SIGTERM. Contexts and
-jobs keep running. Run this on the server's host, as its user or as root.";
+jobs keep running. Run this on the server's host, as its user or as root.
+
+This command does not wait for the shutdown. It exits with 1 on any failure.";
 
 const DRIVER_EXAMPLES: &str = "\
 Examples:

@@ -86,5 +86,5 @@ fn exit_codes() {
         .into_iter()
         .map(|(number, meaning)| [code(&number.to_string()), meaning]);
     let text = table(["exit code", "meaning"], rows);
-    check("reference/command-line.md", "exit codes", &text);
+    check("reference/commands.md", "exit codes", &text);
 }

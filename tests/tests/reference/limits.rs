@@ -1,18 +1,20 @@
-//! The tables of limits: `limits.txt`, with the values of the constants that it names.
+//! The tables of limits and timeouts: `limits.txt` and `timeouts.txt`, with the values of the
+//! constants that they name.
 
 use super::{check, table};
 use doyen_tests::program::root;
 use std::fs;
 
-/// A product of numbers, shifts and powers of two, perhaps as the seconds of a `Duration`.
-fn evaluate(expression: &str) -> u64 {
+const PAGE: &str = "reference/limits.md";
+
+/// A product of whole numbers, shifts and powers of two.
+fn evaluate(product: &str) -> u64 {
     let number = |text: &str| -> u64 {
-        let digits = text.replace('_', "").parse();
-        digits.unwrap_or_else(|_| panic!("cannot evaluate {expression}"))
+        let digits = text.trim_end_matches(".0").replace('_', "").parse();
+        digits.unwrap_or_else(|_| panic!("cannot evaluate {product}"))
     };
-    let product = expression.trim_start_matches("Duration::from_secs(");
-    let factors = product.trim_end_matches([')', ';']).split(" * ");
-    factors
+    product
+        .split(" * ")
         .map(|factor| match factor.split_once(" << ") {
             Some((base, shift)) => number(base) << number(shift),
             None => match factor.strip_prefix("2**") {
@@ -30,52 +32,105 @@ fn with_commas(number: u64) -> String {
     }
 }
 
-/// The value of a constant in Rust, Scala or Python. Its name or type says what the unit is.
-fn value(file: &str, name: &str) -> String {
-    let source = fs::read_to_string(root().join(file)).unwrap();
-    let expression = source.lines().find_map(|line| {
+fn time(millis: u64) -> String {
+    match millis % 1_000 {
+        0 => format!("{} s", millis / 1_000),
+        _ => format!("{millis} ms"),
+    }
+}
+
+fn size(bytes: u64) -> String {
+    let units = [(30, "GiB"), (20, "MiB"), (10, "KiB"), (0, "bytes")];
+    let fits = |(shift, _): &(u32, &str)| bytes.trailing_zeros() >= *shift;
+    let (shift, unit) = units.into_iter().find(fits).unwrap();
+    format!("{} {unit}", with_commas(bytes >> shift))
+}
+
+/// What a constant in Rust, Scala or Python is set to, or a field in a Rust struct's default.
+fn expression<'a>(source: &'a str, name: &str) -> Option<&'a str> {
+    let constant = source.lines().find_map(|line| {
         let (declaration, expression) = line.split_once(" = ")?;
         let declared = declaration.split(':').next()?.split(' ').next_back()?;
         (declared == name).then_some(expression)
     });
-    let expression = expression.unwrap_or_else(|| panic!("{file} has no constant {name}"));
-    let number = evaluate(expression);
-    if expression.starts_with("Duration") {
-        return format!("{number} s");
-    }
-    if !name.to_uppercase().contains("BYTES") {
-        return with_commas(number);
-    }
-    let units = [(30, "GiB"), (20, "MiB"), (10, "KiB"), (0, "bytes")];
-    let fits = |(shift, _): &(u32, &str)| number.trailing_zeros() >= *shift;
-    let (shift, unit) = units.into_iter().find(fits).unwrap();
-    format!("{} {unit}", with_commas(number >> shift))
+    let field = format!("            {name}: ");
+    let found = constant.or_else(|| source.lines().find_map(|line| line.strip_prefix(&field)));
+    Some(found?.trim_end_matches([';', ',']))
 }
 
-/// Replaces each `{FILE NAME}`.
+/// The value of `FILE NAME`, or of `FILE NAME UNIT` if neither its name nor its type has the unit.
+fn value(placeholder: &str) -> String {
+    let mut words = placeholder.split(' ');
+    let (file, name, unit) = (words.next().unwrap(), words.next().unwrap(), words.next());
+    let source = fs::read_to_string(root().join(file)).unwrap();
+    let expression = expression(&source, name);
+    let expression = expression.unwrap_or_else(|| panic!("{file} has no constant {name}"));
+    if expression.contains("Duration::from_") {
+        // A policy of retries has two.
+        let times = expression.split("Duration::from_").skip(1).map(|call| {
+            let (unit, rest) = call.split_once('(').unwrap();
+            let number = evaluate(rest.split(')').next().unwrap());
+            time(match unit {
+                "secs" => number * 1_000,
+                "millis" => number,
+                _ => panic!("cannot evaluate {expression}"),
+            })
+        });
+        return times.collect::<Vec<_>>().join(" to ");
+    }
+    let number = evaluate(expression);
+    let is_size = name.to_uppercase().contains("BYTES");
+    match unit.or(is_size.then_some("bytes")) {
+        Some("bytes") => size(number),
+        Some("s") => time(number * 1_000),
+        Some("ms") => time(number),
+        Some(other) => panic!("{placeholder}: {other} is no unit"),
+        None => with_commas(number),
+    }
+}
+
+/// Replaces each placeholder in braces.
 fn fill(text: &str) -> String {
     let mut parts = text.split('{');
     let mut filled = parts.next().unwrap().to_owned();
     for part in parts {
-        let (constant, rest) = part.split_once('}').unwrap();
-        let (file, name) = constant.split_once(' ').unwrap();
-        filled += &value(file, name);
+        let (placeholder, rest) = part.split_once('}').unwrap();
+        filled += &value(placeholder);
         filled += rest;
     }
     filled
 }
 
-#[test]
-fn limits_are_those_of_the_constants() {
-    let list = fs::read_to_string(root().join("tests/tests/reference/limits.txt")).unwrap();
+/// A table for each section of a list, whose first line names the columns.
+fn tables(file: &str) -> String {
+    fn cells<const N: usize>(line: &str) -> [&str; N] {
+        let cells: Vec<_> = line.split(" | ").collect();
+        cells.try_into().unwrap()
+    }
+    fn filled<const N: usize>(head: &str, lines: &str) -> String {
+        let rows = lines.lines().map(|line| cells::<N>(line).map(fill));
+        table(cells(head), rows)
+    }
+    let list = fs::read_to_string(root().join("tests/tests/reference").join(file)).unwrap();
     let mut text = String::new();
     for section in list.split("\n## ").skip(1) {
-        let (title, lines) = section.split_once('\n').unwrap();
-        let rows = lines.lines().map(|line| {
-            let (what, limit) = line.split_once(" | ").unwrap();
-            [what.to_owned(), fill(limit)]
-        });
-        text += &format!("### {title}\n\n{}", table(["what", "limit"], rows));
+        let (title, rest) = section.split_once('\n').unwrap();
+        let (head, lines) = rest.split_once('\n').unwrap();
+        text += &format!("### {title}\n\n");
+        text += &match head.split(" | ").count() {
+            2 => filled::<2>(head, lines),
+            _ => filled::<4>(head, lines),
+        };
     }
-    check("reference/errors.md", "limits", &text);
+    text
+}
+
+#[test]
+fn limits_are_those_of_the_constants() {
+    check(PAGE, "limits", &tables("limits.txt"));
+}
+
+#[test]
+fn timeouts_are_those_of_the_constants() {
+    check(PAGE, "timeouts", &tables("timeouts.txt"));
 }

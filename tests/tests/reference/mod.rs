@@ -3,7 +3,9 @@
 
 mod alerts;
 mod commands;
+mod comments;
 mod errors;
+mod events;
 mod keys;
 mod limits;
 mod routes;

@@ -190,7 +190,10 @@ async fn routes_and_types() {
     let document = reply.expect(&[200]).unwrap().json();
     stop_clean(cluster, &[]).await;
     check("reference/routes.md", "routes", &routes(&document["paths"]));
-    super::errors::check_codes_and_classes(text(&document["info"]["description"]));
+    let description = text(&document["info"]["description"]);
+    let (lists, rules) = description.split_at(description.find("\n## ").unwrap());
+    super::errors::check_codes_and_classes(lists);
+    check("reference/rest.md", "rules", rules);
     let mut types = String::new();
     for (name, schema) in entries(&document["components"]["schemas"]) {
         let meaning = paragraph(text(&schema["description"]));

@@ -1,4 +1,9 @@
 //! How a context's settings map to Spark's, and which of them are secret.
+//!
+//! In HOCON, `a.b = 1` replaces `a = true`, and the reverse. Spark has such pairs of keys, as
+//! `spark.speculation` and `spark.speculation.quantile`, so for its settings both are kept, in any
+//! order; `null` removes a key and all below it. Any other context setting that HOCON drops in this
+//! way gets a warning.
 
 use serde_json::{Map, Value};
 

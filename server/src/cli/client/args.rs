@@ -104,7 +104,26 @@ Examples:
   doyen jobs JOB
   doyen jobs --status running --json | jq -r '.[].jobId'
 
-Every command takes the beginning of an id, if only one of your jobs has it.";
+Every command takes the beginning of an id, if only one of your jobs has it. A
+kill or rerun needs eight characters, and an imported job its whole id.";
+
+const SHOW_JOB_EXAMPLES: &str = "\
+Examples:
+  doyen jobs show JOB
+  doyen jobs JOB --json | jq .result
+
+It shows what was submitted, its result, and the link to Spark's UI:
+  job class, executable  its class and binaries; its return value, as JSON
+  application, batch     its name and its `doyen run` line; its exit code
+  query                  its SQL, and its `doyen sql` line unless it was sent
+                         with sync=true; the number of its rows
+  Livy statement         its code; its output, or the error that it raised
+
+In those lines secrets are masked, --env has no value, files have their base
+names, and query.sql stands for long SQL.
+
+A statement that raised an error is shown as RAISED, and one whose output cannot
+be read now as ENDED. For --json, --status and `doyen wait` both are FINISHED.";
 
 const LOGS_EXAMPLES: &str = "\
 Examples:
@@ -206,7 +225,8 @@ pub(crate) struct Remote<T: Args> {
 pub(crate) struct UploadArgs {
     /// The file to upload
     pub(super) file: PathBuf,
-    /// The name that jobs refer to (default: the file's name without its extension)
+    /// The name that jobs refer to (default: the file's name without its extension, or a wheel's
+    /// distribution)
     #[arg(long, value_parser = name)]
     pub(super) name: Option<String>,
     /// The kind of file (default: by its extension and first bytes)
@@ -251,7 +271,7 @@ pub(crate) struct ContextsArgs {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ContextsVerb {
-    /// List the live contexts (the default)
+    /// List the live contexts (the default); with --json, not those that still start
     #[command(after_help = CONTEXTS_EXAMPLES)]
     List,
     /// Show a context, or the last one of that name
@@ -419,7 +439,7 @@ pub(crate) struct SubmitArgs {
     #[arg(long, short, value_name = "FILE")]
     pub(super) config: Option<PathBuf>,
     /// One key of the configuration, which overrides the file; may be repeated. A value that is
-    /// not JSON is a string
+    /// not JSON is a string; `'zip="10115"'` forces one
     #[arg(long, value_name = "KEY=VALUE", value_parser = Setting::parse)]
     pub(super) set: Vec<Setting>,
     #[command(flatten)]
@@ -579,7 +599,7 @@ pub(super) enum JobsVerb {
     #[command(alias = "ls", after_help = JOBS_EXAMPLES)]
     List,
     /// Show a job, with its result
-    #[command(after_help = JOBS_EXAMPLES)]
+    #[command(after_help = SHOW_JOB_EXAMPLES)]
     Show {
         /// The job's id, or its beginning
         #[arg(value_parser = name)]

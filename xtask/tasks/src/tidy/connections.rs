@@ -3,7 +3,7 @@
 use super::source::code;
 use super::{Complaint, Source};
 
-const PAGE: &str = "docs/src/reference/connections.md";
+const PAGE: &str = "docs/src/reference/limits.md";
 
 /// Calls that look up or connect without `doyen_support::net`.
 const RAW: [&str; 8] = [
@@ -90,7 +90,8 @@ pub(super) fn check(source: &Source) -> Vec<Complaint> {
             complaints.push(Complaint::new(path, number, text));
         } else if !is_listed && CONNECTS.iter().any(|call| line.contains(call)) {
             let text = format!(
-                "an unlisted connection: add it to {PAGE}, tests/tests/connections/list.rs and {}",
+                "an unlisted connection: add it to tests/tests/reference/timeouts.txt, \
+                 tests/tests/connections/list.rs and {}",
                 file!()
             );
             complaints.push(Complaint::new(path, number, text));

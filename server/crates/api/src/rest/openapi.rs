@@ -32,6 +32,47 @@ The header `Doyen-Error` tells errors of one status apart. Treat an unknown or a
 const OF_ERROR_CLASSES: &str = "\
 The `errorClass` of a failed job is the Java or Python class that it threw, or one of these:";
 
+/// What holds for all routes. The manual's page on the REST API shows it.
+const RULES: &str = "\
+## Idempotency-Key
+
+The routes that create a context or a job accept this header. Repeating a request with the same \
+key, at any server, returns the same object and creates nothing new. If an earlier request has \
+made the job, the header `Doyen-Submitted` has the time of that. A different request with that \
+key gets 422.
+
+All clients share the keys of a route; with logins, each user has their own. A key expires a day \
+after its job ends or its context is created, even if that context was deleted meanwhile.
+
+A refusal frees the key at once. Of several concurrent requests for a refused job, one gets the \
+reason, and the others may get 503. A request that timed out before the refusal names a job that \
+now answers 404: repeat it. If a context fails to start, the waiting request or the next repeat \
+gets the error, and a further repeat starts a new context.
+
+With a key and the header `Prefer: progress`, the request that starts a context gets 503 `in \
+progress` as soon as the context waits for the first compilation of the job API.
+
+## Stale reads
+
+A read sees every write acknowledged before it. If the store does not respond within a second, \
+the server repeats its last response to the same URL, with the header `Doyen-Stale`, which has \
+its age in seconds. Without such a response it answers 503 after `short-timeout`. A server that \
+is not a member also marks its responses stale. Livy's routes are never stale.
+
+## Statuses of any route
+
+| status | cause |
+| --- | --- |
+| 404, 405 | An unknown path (404 for GET, otherwise 405), or a wrong method. A POST may \
+override its method with `_method`. |
+| 408 | The body stalled for `idle-timeout`, or after that time arrives at under 16 KiB/s. |
+| 415 | An unsupported encoding or compression, or a form as of `curl -F`: use `--data-binary \
+@FILE`. |
+| 501 | `_method` names no HTTP method. |
+| 503 | Any route that needs the store may answer so, with `Retry-After`. The request has had no \
+effect, unless its code is `in-progress` or `outcome-unknown`. Either way, repeat it with the \
+same key, at any server. |";
+
 /// The types of the responses; those that they refer to come along.
 #[derive(OpenApi)]
 #[openapi(components(schemas(
@@ -89,6 +130,7 @@ fn document() -> Value {
         ErrorCode::LIST,
         OF_ERROR_CLASSES,
         ERROR_CLASSES,
+        RULES,
     ];
     json!({
         "openapi": "3.1.0",

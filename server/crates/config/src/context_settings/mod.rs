@@ -1,6 +1,9 @@
 //! The context settings that Doyen itself reads: what they may be, and what is probably a mistake.
 //!
-//! The server's file and requests get the same checks.
+//! The server's file and requests get the same checks. An invalid value is a 400 in a request, an
+//! error in `spark.context-settings`, and in `spark.contexts` a warning that this context will not
+//! start. An unknown setting below `doyen`, a name that nearly matches a known one, and a duration
+//! without a unit (which means milliseconds) get a warning.
 
 pub(super) mod file;
 pub mod grace;
@@ -25,6 +28,38 @@ pub type Flat<'a> = BTreeMap<&'a str, &'a Value>;
 /// Why a setting is lost that is not for Spark, whose keys may be prefixes of each other.
 pub const HIDDEN: &str =
     "HOCON drops it, because a longer or shorter key follows: remove or rename one of the two";
+
+// The manual's page "Context settings" shows this table, and its links start there.
+//
+// | setting | default | meaning |
+// | --- | --- | --- |
+// | `doyen.engine` | `spark` | or [`process`](../jobs/classes.md#executables). The server gives the context of an [application](../jobs/applications.md) the value `application` |
+// | `doyen.validate` | `false` | whether an [executable](../jobs/classes.md#executables) is first called with `--validate` |
+// | `spark.home` | `SPARK_HOME`, else the PySpark of `python.executable` | which Spark; one server can run 3.5 and 4.1 at once |
+// | `spark.master` | `local[4]` | with a `local` master, Spark binds to 127.0.0.1 |
+// | `num-cpu-cores`, `memory-per-node` | 4, `512m` | `spark.cores.max` and `spark.executor.memory`, unless the same source sets those |
+// | `context-factory` | none: all jobs | [which jobs it admits](../jobs/classes.md#kinds-of-job). One from the server's file always admits Python jobs too, and `DefaultSparkContextFactory` there counts as none |
+// | `cp`, `dependent-jar-uris` | | [jars for all jobs](../jobs/dependencies.md#libraries-in-a-shared-context): uploaded names and URIs |
+// | `python.executable`, `python.paths` | `python3` | the Python of jobs; more entries of `PYTHONPATH` |
+// | `spark.proxy.user` | | as `spark-submit --proxy-user`; with [proxy users](../operations/permissions.md#proxy-users) always the caller |
+// | `spark.session.hive.enabled` | off; on with a session factory, as in spark-jobserver | Hive support |
+// | `stop-context-on-job-error` | off; on with `StreamingContextFactory` | the first failed job ends the context |
+// | `spark.submit.deployMode` | the server's, else `client` | `cluster` runs its driver [on a worker](../operations/cluster-mode.md); see there for `spark.master.rest.port` and `spark.master.ui.port` |
+// | `doyen.placement` | `spread` | [which server launches its driver](../operations/contexts.md#placement) |
+// | `doyen.idle-timeout`, `doyen.max-age` | `off` | [when it is stopped](../operations/contexts.md#idle-timeout-and-maximum-age) |
+// | `doyen.restart.*`, `spark.driver.supervise` | `never` | its [restart policy](../operations/restart.md#settings); not passed to Spark |
+// | `streaming.batch_interval`, `streaming.stopGracefully`, `streaming.stopSparkContext` | 1000 (ms), true, true | for DStream jobs |
+// | `doyen.sql.max-result-size` | `4g` | the most [rows of one query](../jobs/sql.md#limits), in bytes |
+// | `doyen.application.grace-period` | 20 s | how long an application may take to [stop](../jobs/supervision.md#the-grace-period); with a unit, up to 1 h |
+// | `doyen.link-files` | `false`; `true` for a [session](../livy.md#files) that names files | whether `spark.files`, `spark.submit.pyFiles` and unpacked `spark.archives` are linked into the driver's working folder |
+// | `doyen.application.exact` | `false` | whether an application [fails instead of being warned](../jobs/shared-applications.md#warnings-and-exact-runs) where it differs from `spark-submit`; a run can set it too |
+// | `doyen.sql.keep-caches` | `false` | whether [cached data frames](../jobs/shared-applications.md#cached-data) outlive their job |
+// | `spark.doyen.allowLoss` | `false` | whether Spark Connect's clients may write [tables and files that can be lost](../connect.md#tables-and-files); a session can set it too |
+// | `doyen.class-data-sharing` | `on` | whether the JVM starts from a [class data archive](../operations/spares.md#class-data-sharing) |
+// | `doyen.jvm-dir` | `DATA-DIR/jvm`, then that of the default data directory, then the package's | where the [job API](../jobs/classes.md#installing) is installed |
+// | `doyen.named-object-creation-timeout` | the server's `spark.jobserver.named-object-creation-timeout` | how long a job waits for a named object that another job is creating |
+// | `context-init-timeout`, `forked-jvm-init-timeout` | 60 s, 30 s | they count only in the [server's file](configuration.md#contexts-and-jobs); a single context cannot change them |
+// | `doyen.class-path`, `doyen.defaulted`, `doyen.supplied`, `doyen.warnings`, `doyen.spare-*` | | the server stores them itself, and ignores given values. Where uploads are [private](../operations/permissions.md#uploads), a request with `doyen.class-path` is refused, unless the caller has `all-users` |
 
 const ENGINES: [&str; 2] = ["spark", "process"];
 const FLAGS: [&str; 7] = [
@@ -199,5 +234,22 @@ fn is_limit(value: &Value) -> bool {
             text == "off" || duration(text).is_some_and(|limit| !limit.is_zero())
         }
         number => number.as_u64().is_some_and(|millis| millis > 0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_known_setting_has_a_row_for_the_manual() {
+        let lines = include_str!("mod.rs").lines();
+        let first_cells = lines.filter_map(|line| line.strip_prefix("// | ")?.split(" | ").next());
+        let listed: String = first_cells.collect();
+        for name in known() {
+            let is_restart = restart::SETTINGS.contains(&name);
+            let row = if is_restart { "doyen.restart.*" } else { name };
+            assert!(listed.contains(&format!("`{row}`")), "no row for {name}");
+        }
     }
 }

@@ -1,4 +1,14 @@
 //! Reads configuration files and finds the files that `include` names.
+//!
+//! The manual shows this table.
+//!
+//! | form | reads |
+//! | --- | --- |
+//! | `include "more.conf"` | that file: an absolute path, or one from the including file |
+//! | `include "more"` | `more.properties`, `more.json` and `more.conf`, later ones winning; `more` itself if there is none of them |
+//! | `include file("more")` | the same from the server's working directory, or else from the including file |
+//! | `include url("file:///etc/more.conf")` | that file; other schemes are refused |
+//! | `include classpath("application.conf")` | nothing, since the defaults always apply; other resources but `reference.conf` are refused |
 
 use super::Input;
 use super::fault::{Fault, Origin, Sources};

@@ -1,4 +1,6 @@
 //! Writes configurations as compact JSON with sorted keys, and with numbers as they were written.
+//!
+//! Only spellings that JSON forbids change: `007` becomes `7`, and `1.` becomes `1.0`.
 
 use super::lexer::{Kind, Lexer};
 use super::limits::DEPTH_MAX;

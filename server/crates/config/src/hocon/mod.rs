@@ -7,6 +7,33 @@
 //! The `hocon-parser` crate reads `.properties` files only. Its parser ignores the text after a stray
 //! `}`, and its resolver has no bound on work, overflows the stack on some cycles and forgets where a
 //! value was written.
+//!
+//! The manual shows both tables below. Texts are read in these encodings:
+//!
+//! | input | read as |
+//! | --- | --- |
+//! | no byte order mark and no `charset` | UTF-8; other bytes are ignored in comments and refused elsewhere |
+//! | a byte order mark | UTF-8 or UTF-16, as it says |
+//! | a file in UTF-16 without a byte order mark | UTF-16, if it begins with two Latin characters |
+//! | `charset` in `Content-Type` | UTF-8, ISO-8859-1 or UTF-16; any other is 415 |
+//! | percent escapes in a URL | UTF-8; anything else is 400 |
+//! | `Content-Encoding: gzip` or another compression | 415, for uploads too |
+//! | line ends | LF or CRLF |
+//!
+//! These are all known differences from the library:
+//!
+//! | text | the library | Doyen |
+//! | --- | --- | --- |
+//! | `a = true`, `a.b = 1` among Spark's settings of a context | keeps the later one | keeps both |
+//! | `a = [1] x` | drops `x` | refuses |
+//! | `{0 = x} [y]` | takes the object for a list | refuses |
+//! | a cycle through `${?path}` or through an earlier value of another key | drops the substitution, or depends on hash order | refuses |
+//! | lines that end in CR alone | reads one line | refuses where that changes the meaning |
+//! | `"\ud83d"`, half of a surrogate pair | keeps it | refuses |
+//! | `a = ${b}`, then `a.list += x` several times | keeps the last element | keeps all |
+//! | `include "more.properties"` | reads it as HOCON | reads it as properties |
+//! | an error in a value that a later one hides | refuses | ignores it |
+//! | an integer beyond 64 bits | makes it a string | passes it to a job as a number |
 
 pub(super) mod fault;
 mod hidden;

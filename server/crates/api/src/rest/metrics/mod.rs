@@ -1,4 +1,16 @@
 //! This server's metrics: `GET /metricz` in spark-jobserver's format, and `prometheus`.
+//!
+//! `/metricz` works without the store, and its counts begin when the server starts. The manual shows
+//! this table.
+//!
+//! | group | metrics | type |
+//! | --- | --- | --- |
+//! | `doyen.requests` | one for each route, such as `submit-job` and `get-job` | `timer`: `rate` per second, and `duration` in milliseconds until the response begins. Quantiles cover the last 1,024 requests. |
+//! | `doyen.responses` | `2xx` to `5xx`, of those routes | `counter` |
+//! | `doyen.cluster` | `ready`, `singleton-holder` (0 or 1), `epoch`, `servers`, `unreachable-servers`, `drivers`, `store-age-ms` | `gauge` |
+//! | `doyen.callbacks` | `pending`, in the whole cluster | `gauge` |
+//! | `doyen.callbacks` | `delivered`, `failed-attempts`, `given-up`, by this server | `counter` |
+//! | `doyen.process` | `uptime-seconds`, `resident-bytes` | `gauge` |
 
 mod configuration;
 mod exposition;

@@ -1,11 +1,11 @@
-//! The book's table of budgets, and the routes that it must have.
+//! The table of budgets, and the routes that it must have.
 
 use crate::console::{PAGES, sign_on};
 use crate::http::operation::OPERATIONS;
 use std::fmt;
 use std::fs::{self, File};
 
-const PAGE: &str = "../../../docs/src/reference/store-budgets.md";
+const FIXTURE: &str = "src/tests/budgets/budgets.md";
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Counts {
@@ -54,14 +54,14 @@ pub(super) fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
 
 /// Holds the measurements to one column of the table. With `UPDATE_BOOK`, writes them there.
 pub(super) fn check(column: usize, measurements: &[Measurement]) {
-    let file = File::open(PAGE).unwrap();
+    let file = File::open(FIXTURE).unwrap();
     file.lock().unwrap();
-    let mut page = fs::read_to_string(PAGE).unwrap();
+    let mut table = fs::read_to_string(FIXTURE).unwrap();
     if std::env::var_os("UPDATE_BOOK").is_some() {
-        page = updated(&page, column, measurements);
-        fs::write(PAGE, &page).unwrap();
+        table = updated(&table, column, measurements);
+        fs::write(FIXTURE, &table).unwrap();
     }
-    let mut rows: Vec<_> = lines(&page).map(cells).collect();
+    let mut rows: Vec<_> = lines(&table).map(cells).collect();
     let mut problems = Vec::new();
     for (method, path) in routes() {
         if !rows
@@ -94,23 +94,23 @@ pub(super) fn check(column: usize, measurements: &[Measurement]) {
     );
 }
 
-fn lines(page: &str) -> impl Iterator<Item = &str> {
-    page.lines().filter(|line| line.starts_with('|')).skip(2)
+fn lines(table: &str) -> impl Iterator<Item = &str> {
+    table.lines().filter(|line| line.starts_with('|')).skip(2)
 }
 
 fn cells(line: &str) -> Vec<&str> {
     line.trim_matches('|').split('|').map(str::trim).collect()
 }
 
-fn updated(page: &str, column: usize, measurements: &[Measurement]) -> String {
+fn updated(table: &str, column: usize, measurements: &[Measurement]) -> String {
     let line = |Measurement { row, counts, .. }: &Measurement| {
         let counts = counts.to_string();
-        let old = lines(page).map(cells).find(|cells| cells[0] == row);
+        let old = lines(table).map(cells).find(|cells| cells[0] == row);
         let mut cells = old.unwrap_or_else(|| vec![row, "", "", ""]);
         cells[column] = &counts;
         format!("| {} |", cells.join(" | "))
     };
-    let old: Vec<_> = lines(page).collect();
+    let old: Vec<_> = lines(table).collect();
     let new: Vec<_> = measurements.iter().map(line).collect();
-    page.replace(&old.join("\n"), &new.join("\n"))
+    table.replace(&old.join("\n"), &new.join("\n"))
 }
