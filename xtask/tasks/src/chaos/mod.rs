@@ -58,7 +58,17 @@ Faults of --infrastructure, what must hold, and the problem that a /readyz must 
   transaction log is checked too.
 
 Lost commits:
-  --lost-commits sometimes kills all three servers during their repair. The site must serve again.";
+  --lost-commits sometimes kills all three servers during their repair. The site must serve again.
+
+Fields of --json:
+  faults, jobs, lost, doubled, restarts, calls, failed_calls, longest_gap_ms, driver_access
+  double_holders       epochs that were taken twice
+  floods               they are counted in `faults`
+  flood_answers        like `answers` of `bench overload`
+  overloaded_calls     other requests that were refused in a flood; they are not in `calls`
+  history              pass, violation or error: the check of what the clients were told. Also
+                       history_requests, history_unknown, history_jobs, history_runs
+  With --lost-commits: promotions, restores, jobs, batches, doubled, longest_gap_ms";
 
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = METHOD)]
