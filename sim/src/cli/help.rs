@@ -218,6 +218,10 @@ Planted bugs:
   there and mark its place with `planted!`. A find counts only if the same schedule passes without
   the bug. Most take seconds, and the slowest minutes. The bug `canary` fails every run.
 
+Fields of the JSON summary:
+  checked, inputs, mismatches; unaccounted (seeds with outputs that were never performed)
+  With --planted: planted, found, median_core_seconds, median_faults, reproduced
+
 Exit codes:
   0  all checks passed
   1  a check failed
