@@ -116,18 +116,20 @@ pub fn masked(path: &str, value: &Value) -> Value {
             Value::Object(map.iter().map(entry).collect::<Map<_, _>>())
         }
         Value::Array(items) => {
-            let item = |(index, item): (usize, &Value)| {
+            let mut is_announced = false;
+            let item = |item: &Value| {
+                let text = item.as_str();
+                let is_hidden = is_announced || text.is_some_and(is_secret_argument);
                 // As in `password = x`.
-                let mut before = items[..index].iter().rev().take(2).map(Value::as_str);
-                let before = before.find(|it| !it.is_some_and(is_separator)).flatten();
-                let is_hidden = before.is_some_and(announces_secret)
-                    || item.as_str().is_some_and(is_secret_argument);
+                if !text.is_some_and(is_separator) {
+                    is_announced = text.is_some_and(announces_secret);
+                }
                 match is_hidden {
                     true => Value::from(MASK),
                     false => masked(path, item),
                 }
             };
-            items.iter().enumerate().map(item).collect()
+            items.iter().map(item).collect()
         }
         _ if is_secret(path) || ends_like_a_secret(path) => MASK.into(),
         Value::String(text) if holds_secret(text) => MASK.into(),
@@ -228,8 +230,7 @@ pub fn holds_secret(text: &str) -> bool {
 }
 
 fn is_separator(argument: &str) -> bool {
-    let signs = argument.trim();
-    !signs.is_empty() && signs.chars().all(|sign| "=:>".contains(sign))
+    !argument.chars().any(char::is_alphanumeric)
 }
 
 #[cfg(test)]
@@ -348,6 +349,13 @@ mod tests {
             ("-H Authorization:Bearer x y", "-H * * y"),
             ("password = x y", "* * * y"),
             ("password => x y", "* * * y"),
+            ("--password  x y", "--password * * y"),
+            ("--password = = x y", "--password * * * y"),
+            (
+                "--password -- , -> | ＝ \t x y",
+                "--password * * * * * * * y",
+            ),
+            ("--day -- x", "--day -- x"),
             (r#"{"password" : "x"} y"#, "* * * y"),
             ("--use-token --password x y", "--use-token * * y"),
             ("--password=x y", "* y"),
