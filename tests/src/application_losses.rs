@@ -2,7 +2,7 @@
 
 use crate::api::Api;
 use crate::application_control::{kill, logged};
-use crate::applications::{run, submit, upload};
+use crate::applications::{Ended, run, submit, upload};
 use crate::wheel;
 use anyhow::Result;
 use serde_json::json;
@@ -57,6 +57,22 @@ os.kill(os.getppid() if sys.argv[1:] else os.getpid(), 9)
 const WRITES_INTO_CONTEXTS_ARCHIVE: &str = "from pyspark import SparkContext, SparkFiles
 SparkContext()
 with open(SparkFiles.get('common/result'), 'w') as file: file.write('row')
+";
+/// Its child writes after its end.
+const WRITES_LATE: &str = "import os, subprocess, sys
+from pyspark import SparkContext, SparkFiles
+SparkContext()
+script = 'sleep 0.3; for at in $0 $1 own .; do echo row > $at/late.csv; done'
+subprocess.Popen(['sh', '-c', script, os.path.dirname(__file__), SparkFiles.get('common')])
+if sys.argv[1:]: os.kill(os.getpid(), 9)
+";
+/// With an argument it ignores SIGTERM.
+const WAITS: &str = "import signal, subprocess, sys, time
+subprocess.Popen(['sleep', '600'], start_new_session=True)
+if sys.argv[1:]: signal.signal(signal.SIGTERM, signal.SIG_IGN)
+open('unfinished.csv', 'w').close()
+print('it waits', flush=True)
+time.sleep(600)
 ";
 const RAISES: &str = "import threading, time
 threading.Thread(target=time.sleep, args=(3600,), name='sleeper').start()
@@ -166,6 +182,46 @@ pub async fn check_archive_of_context(api: &Api, context: &str) -> Result<()> {
     let file = upload(api, "into.py", WRITES_INTO_CONTEXTS_ARCHIVE).await?;
     let ended = run(api, &json!({"file": file, "context": context})).await?;
     ended.has(0, &["left common in /", "has the context's archives"]);
+    let archive = wheel::zip(&[("a.txt".to_owned(), Vec::new())])?;
+    let mut application = json!({
+        "file": upload(api, "late.py", WRITES_LATE).await?,
+        "archives": [upload(api, "own.zip", archive).await? + "#own"],
+        "context": context,
+    });
+    // The second run rewrites the file that the first has left in the working folder.
+    for (code, args) in [(0, json!([])), (137, json!(["dies"]))] {
+        application["args"] = args;
+        let ended = run(api, &application).await?;
+        ended.has(
+            code,
+            &["left common in /", "is the archive own", "has the script"],
+        );
+        let files = ended.log.matches("left late.csv in /").count();
+        assert_eq!(files, 3, "{}", ended.log);
+    }
+    Ok(())
+}
+
+/// A killed script is told what it leaves, and its report says whether it has obeyed SIGTERM.
+///
+/// # Errors
+/// A request fails.
+///
+/// # Panics
+/// It is not.
+pub async fn check_kill(api: &Api, context: Option<&str>) -> Result<()> {
+    let file = upload(api, "waits.py", WAITS).await?;
+    for (rung, args) in [("terminated", json!([])), ("killed", json!(["ignores"]))] {
+        let application =
+            json!({"file": file, "args": args, "gracePeriod": "1s", "context": context});
+        let job = submit(api, &application).await?;
+        logged(api, &job, "it waits", 1).await?;
+        let Ended { report, log, .. } = kill(api, &job).await?;
+        assert_eq!(report["result"]["stack"], format!("rung: {rung}"), "{log}");
+        for text in ["were killed: sleep", "left unfinished.csv in /"] {
+            assert!(log.contains(text), "{text} in {log}");
+        }
+    }
     Ok(())
 }
 

@@ -2,12 +2,10 @@
 
 import gzip
 import itertools
-import multiprocessing
 import os
 import sys
 import tempfile
 import threading
-import time
 import unittest
 import zipfile
 from collections import UserDict, deque
@@ -208,40 +206,36 @@ class OpenFilesAreFlushed(unittest.TestCase):
         with mock.patch.object(job, "_run_class", side_effect=error):
             job._run({"job": "j", "jars": []}, {}, self.attachment, None)
 
-    def assert_flushed_and_reported(self) -> None:
+    def assert_flushed(self) -> None:
         self.assertEqual(os.path.getsize(self.path), 3)
-        self.attachment.entry.reportLeftFiles.assert_called_once_with()
 
-    def test_a_pipe_is_flushed_and_a_process_is_joined(self) -> None:
+    def test_a_pipe_is_flushed(self) -> None:
         read, write = os.pipe()
         os.set_blocking(read, False)
-        child = multiprocessing.get_context("fork").Process(target=time.sleep, args=(0.2,))
-        child.start()
         with open(read, "rb") as reader, open(write, "w") as writer:
             writer.write("row")
-            with mock.patch("multiprocessing.util._exiting", False):
-                self.run_job()
-            self.assertEqual((reader.read(), child.exitcode), (b"row", 0))
+            self.run_job()
+            self.assertEqual(reader.read(), b"row")
 
     def test_a_closed_gzip_file_is_skipped(self) -> None:
         with gzip.open(self.path + ".gz", "wt") as closed:
             closed.write("row")
         self.buffered()
         self.run_job()
-        self.assert_flushed_and_reported()
+        self.assert_flushed()
 
     def test_a_failed_flush_fails_the_job(self) -> None:
         self.broken(), self.buffered(), self.broken()
         with self.assertRaisesRegex(OSError, "no space"):
             self.run_job()
-        self.assert_flushed_and_reported()
+        self.assert_flushed()
 
     def test_a_failed_job_keeps_its_error(self) -> None:
         self.broken(), self.buffered()
         with mock.patch("traceback.print_exc") as printed, self.assertRaises(KeyError):
             self.run_job(KeyError("k"))
         printed.assert_called_once_with()
-        self.assert_flushed_and_reported()
+        self.assert_flushed()
 
 
 class ProblemsShow(unittest.TestCase):

@@ -2,15 +2,15 @@
 
 use super::{SHARED, Site};
 use doyen_tests::application_losses::{
-    check_archive_of_context, check_background_processes, check_left_files, check_remaining_threads,
+    check_archive_of_context, check_background_processes, check_kill, check_left_files,
+    check_remaining_threads,
 };
 use doyen_tests::applications::{SOON, upload_jar};
 use doyen_tests::fixtures::create_spark_context;
 use doyen_tests::needs::Need;
-use std::path::Path;
 
-async fn is_told(python: &Path, context: Option<&str>) {
-    let site = Site::start(python, 1, "").await;
+async fn is_told(spark: Need, context: Option<&str>) {
+    let site = Site::start(&spark.python(), 1, "").await;
     let api = &site.api;
     let folder = tempfile::tempdir().unwrap();
     if let Some(name) = context {
@@ -25,6 +25,10 @@ async fn is_told(python: &Path, context: Option<&str>) {
     }
     check_background_processes(api, context).await.unwrap();
     check_left_files(api, context).await.unwrap();
+    // It is slow, so only the heavy tests have it.
+    if matches!(spark, Need::Spark) {
+        check_kill(api, context).await.unwrap();
+    }
     let jar = upload_jar(api, &site.job_api).await.unwrap();
     for jar in [None, Some(jar.as_str())] {
         check_remaining_threads(api, jar, context).await.unwrap();
@@ -35,17 +39,17 @@ async fn is_told(python: &Path, context: Option<&str>) {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_in_its_own_context_is_told() {
-    is_told(&Need::Spark.python(), None).await;
+    is_told(Need::Spark, None).await;
 }
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_in_a_shared_context_is_told() {
-    is_told(&Need::Spark.python(), SHARED).await;
+    is_told(Need::Spark, SHARED).await;
 }
 
 #[needs(Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_on_spark_4_is_told() {
-    is_told(&Need::Spark4.python(), None).await;
+    is_told(Need::Spark4, None).await;
 }

@@ -97,6 +97,8 @@ class Jvm:
                 self.pieces[command["job"]].release()
             elif name == "open":
                 self.send("opened", process=command["process"], port=0, secret="")
+            elif name == "report-files":
+                self.send("finished", job=command["job"])
             elif name == "cancel":
                 self.send("cancelled", job=command["job"], active=False)
             elif name == "inspect":

@@ -2,6 +2,7 @@
 
 use super::driver_setup::{BinaryFetcher, NotFetched};
 use super::host_fault;
+use super::keeper::background;
 use super::keeper::log::BoundedLog;
 use super::keeper::protocol::{Exit, Rung};
 use super::keeper_client::{ChildEvent, ChildHandle};
@@ -10,6 +11,7 @@ use super::paths::{DriverFolder, make_private, plain_name, write_private};
 use doyen_auth::engine_user;
 use doyen_auth::engine_user::{Access, share};
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal, Payload};
+use rustix::process::Signal;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -421,9 +423,7 @@ impl<P: JobProcess> JobChild<P> {
         if timeout(TERMINATE_WITHIN, self.exited()).await.is_ok() {
             return "terminated";
         }
-        self.handle.signal(Rung::Kill).await;
-        self.exited().await;
-        "killed"
+        self.force().await
     }
 
     /// Nothing is cancelled while an application lives: it would take a stopped stream for a
@@ -436,14 +436,23 @@ impl<P: JobProcess> JobChild<P> {
             _ = why_gone(&mut self.control.gone) => {}
             () = tokio::time::sleep(grace) => {}
         }
+        self.force().await
+    }
+
+    /// The process may have obeyed SIGTERM: its exit is reported only after its background processes.
+    async fn force(&mut self) -> &'static str {
         self.handle.signal(Rung::Kill).await;
-        self.exited().await;
-        "killed"
+        let exit = self.exited().await;
+        match (exit.code, exit.signal) {
+            (Some(_), _) => "terminated",
+            (None, Some(signal)) if signal != Signal::KILL.as_raw() => "terminated",
+            (None, _) => "killed",
+        }
     }
 
     async fn end_with_engine(&mut self, why: JobError) -> JobEnd {
         self.handle.signal(Rung::Kill).await;
-        let exit = timeout(TERMINATE_WITHIN, self.exited()).await;
+        let exit = timeout(TERMINATE_WITHIN + background::GRACE, self.exited()).await;
         JobEnd::with_engine(&why, &exit.unwrap_or_default().last_output)
     }
 

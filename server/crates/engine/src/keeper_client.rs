@@ -2,7 +2,6 @@
 
 use super::attempt::{kill_in_own_session, kill_marked};
 use super::keeper::background::Background;
-use super::keeper::left_files::LeftFiles;
 use super::keeper::protocol::{ChildSpec, Command, Exit, LINE_BYTES_MAX, Report, Rung};
 use super::lock::DriverLock;
 use super::process_table;
@@ -178,18 +177,9 @@ impl Keeper {
         }
     }
 
-    /// Ends it, after that process. Returns the warnings of what it has left.
-    pub(super) async fn end_background(
-        &self,
-        background: Background,
-        work: PathBuf,
-    ) -> Vec<String> {
-        let mut warnings = Vec::new();
-        if background.exists() {
-            let files = LeftFiles::watch(work);
-            warnings.extend(background.wait().await);
-            warnings.extend(files.warning());
-        }
+    /// Ends it, after that process. Returns the warning that names what was killed.
+    pub(super) async fn end_background(&self, background: Background) -> Option<String> {
+        let warning = background.wait().await;
         if let Some(group) = Pid::from_raw(background.group) {
             // Mostly it is empty.
             let _ = kill_process_group(group, Signal::KILL);
@@ -198,7 +188,7 @@ impl Keeper {
             let rung = Rung::Kill;
             self.send(Command::Signal { child, rung }).await;
         }
-        warnings
+        warning
     }
 
     /// Returns when the keeper and everything that it started are gone.

@@ -63,8 +63,10 @@ object Agent {
       Try(Files.write(Paths.get(".doyen-reported"), Array[Byte]('\n')))
       left.foreach(_.report(output.warn(_)))
     }
-    val termination = new Termination(task.flag("is_python"), task.number("grace_ms"), output)
-    termination.onSignals(() => new File(task.text("terminated")).createNewFile())
+    val terminated = new File(task.text("terminated"))
+    val onOverdue: () => Unit = () => Try(Files.write(terminated.toPath, Array[Byte]('\n')))
+    val termination = new Termination(task.flag("is_python"), task.number("grace_ms"), output, onOverdue)
+    termination.onSignals(() => terminated.createNewFile())
     Thread.currentThread.setUncaughtExceptionHandler { (main: Thread, error: Throwable) =>
       // This prints the trace, or calls the application's default handler.
       try main.getThreadGroup.uncaughtException(main, error)

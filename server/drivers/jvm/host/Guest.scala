@@ -237,6 +237,11 @@ final class Guest private[host] (
     for (own <- folder; name <- own.changedForBoth) {
       record(s"$name has changed while this run shared it with another: give each run its own")
     }
+    violation.map(failure).orNull
+  }
+
+  /** Names what `end` deletes or moves. Call it however the run has ended, once nothing of it writes. */
+  private[host] def reportLeftFiles(): Unit = {
     for (own <- folder; name <- own.conflicts) {
       // The run itself has done what it does under spark-submit.
       job.warn(
@@ -244,8 +249,6 @@ final class Guest private[host] (
           s"there is set aside in ${own.aside}: to keep output, write it to an absolute path")
     }
     left.forEach(_.report(job.warn))
-    if (isPython) job.reportLeftFiles()
-    violation.map(failure).orNull
   }
 
   /** As `differs`, but an exact run fails only at its end. */

@@ -185,6 +185,7 @@ private final class Host(channel: Channel, start: Message) {
     case "end-statement" => Session.end(command.text("job"))
     case "close-session" => statements.close(command.number("session"))
     case "open" => pythonJobs.open(command.number("process"), new PythonLog(command.text("log")))
+    case "report-files" => pythonJobs.reportFiles(command.number("process"), command.text("job"))
     case "close" => pythonJobs.close(command.number("process"))
     case "retire" => pythonJobs.retire(command.text("package"))
     case "piece" => Jobs.find(command.text("job")).foreach(_.pieceRequests.release())

@@ -51,6 +51,14 @@ private[doyen] final class PythonJobs(shared: Shared, output: JobOutput) {
     shared.channel.send("opened", "process" -> process, "port" -> port, "secret" -> secret)
   }
 
+  /** The process and its children are gone. The driver keeps the job's log open until the answer. */
+  def reportFiles(process: Long, job: String): Unit = Jobs.background(s"report-$job") {
+    try for ((_, entry) <- Option(gateways.get(process))) {
+      try entry.guest.foreach(_.reportLeftFiles())
+      finally entry.job.foreach(_.reportLeftFiles())
+    } finally shared.channel.send("finished", "job" -> job)
+  }
+
   /** Ends and frees what a process held in the JVM, once it is gone. */
   def close(process: Long): Unit = for ((server, entry) <- Option(gateways.remove(process))) {
     for (job <- entry.job) {
@@ -169,8 +177,6 @@ final class PythonEntry private[host] (shared: Shared, output: JobOutput, log: P
     job.foreach(shared.jobJars.enter)
     guest.foreach(_.activate())
   }
-
-  def reportLeftFiles(): Unit = job.foreach(_.reportLeftFiles())
 
   /** Makes the job an application. `task` is JSON. */
   def host(task: String): Guest = {

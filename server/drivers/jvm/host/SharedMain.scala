@@ -89,7 +89,9 @@ private[doyen] final class SharedMain(shared: Shared, job: Job, task: Message) {
       throw new CancellationException(Streams.JobEnded)
     }
 
-  def end(): Unit = guest.end()
+  def end(): Unit =
+    try guest.reportLeftFiles()
+    finally guest.end()
 
   /** Returns the job's result. */
   def run(): Any = {

@@ -16,8 +16,15 @@ import sun.misc.Signal
  * Stops an application that has a JVM of its own: first its code, and only then Spark. A plain JVM
  * stops both at once, so that no handler can finish a batch, and a wait may return as if the work
  * were done. Create it after Doyen's own shutdown hooks, and before the application starts.
+ *
+ * @param onOverdue
+ *   is called if the application outlasts its grace period
  */
-private[doyen] final class Termination(isScript: Boolean, graceMs: Long, output: RunOutput) {
+private[doyen] final class Termination(
+    isScript: Boolean,
+    graceMs: Long,
+    output: RunOutput,
+    onOverdue: () => Unit = () => ()) {
   private val LookEveryMs = 50L
 
   /** Spark needs what their hooks close. Its own hooks are run by Hadoop's. */
@@ -58,7 +65,10 @@ private[doyen] final class Termination(isScript: Boolean, graceMs: Long, output:
       val deadline = System.nanoTime + TimeUnit.MILLISECONDS.toNanos(graceMs)
       val isRunning = if (isScript) signalScript("TERM") else startHooks()
       while (isRunning() && deadline - System.nanoTime > 0) Thread.sleep(LookEveryMs)
-      if (isRunning()) output.warn(Termination.tooSlow(graceMs))
+      if (isRunning()) {
+        output.warn(Termination.tooSlow(graceMs))
+        onOverdue()
+      }
       abort()
     } finally done.countDown()
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import atexit
 import builtins
-import gc
 import json
 import os
 import shutil
@@ -44,8 +43,6 @@ def run(task: Mapping[str, Any], guest: Any, temporary: str) -> int:
     descriptor = os.open(task["result"], os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with open(descriptor, "w", encoding="utf-8") as file:
         json.dump({"exitCode": code, "error": error}, file)
-    # An object of the fork server may hold one of the script's, whose finalizer must run.
-    gc.unfreeze()
     return code
 
 

@@ -128,7 +128,7 @@ def _reap(processes: dict[int, int], events: Events) -> None:
 
 def _become_job(request: dict[str, Any], inherited: list[int]) -> NoReturn:
     code = 1
-    of_application: int | None = None
+    of_job: int | None = None
     try:
         os.setpgid(0, 0)
         signal.set_wakeup_fd(-1)
@@ -143,15 +143,17 @@ def _become_job(request: dict[str, Any], inherited: list[int]) -> NoReturn:
         # Python seeds its own generator again after a fork; NumPy does not.
         if "numpy.random" in sys.modules:
             sys.modules["numpy.random"].seed()
-        of_application = job.main(request)
+        of_job = job.main(request)
         code = 0
     except BaseException:
         traceback.print_exc()
     finally:
-        if of_application is None:
-            # Neither threads of the job nor Spark's exit hooks may hold or stop anything.
+        if of_job is None:
+            # A session's threads may not hold its process.
             os._exit(code)
-    sys.exit(of_application)
+    # An object of the fork server may hold one of the job's, whose finalizer must run.
+    gc.unfreeze()
+    sys.exit(of_job)
 
 
 def _redirect(path: str, mode: int, descriptors: list[int]) -> None:

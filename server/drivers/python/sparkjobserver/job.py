@@ -16,7 +16,7 @@ import sys
 import threading
 import traceback
 from collections import abc
-from contextlib import ExitStack, suppress, suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 
 from sparkjobserver import errors, packages, script_site, shipping, wheels
@@ -30,6 +30,7 @@ _MESSAGE_CHARACTERS_MAX = 4096
 # The reader of results takes 128 levels.
 _DEPTH_MAX = 100
 _INTEGERS = range(-(2**63), 2**63)
+_NAME_THREADS_AFTER_S = 2.0
 
 
 class Refused(Exception):
@@ -45,7 +46,7 @@ class ResultRefused(Exception):
 
 
 def main(request):
-    """Returns an exit code if the job is an application, whose end is that of its process."""
+    """Returns the code with which Python must now exit, or None if the driver is gone."""
     from sparkjobserver.attach import Attachment
 
     events = Events(os.open(request["events"], os.O_WRONLY))
@@ -76,6 +77,22 @@ def main(request):
         with suppress(Exception):
             stream.flush()
     events.send(event, **fields)
+    if script_site.remaining_threads():
+        timer = threading.Timer(_NAME_THREADS_AFTER_S, _name_threads)
+        timer.daemon = True
+        timer.start()
+    return 0
+
+
+def _name_threads() -> None:
+    names = ", ".join(script_site.remaining_threads())[:_MESSAGE_CHARACTERS_MAX]
+    if names:
+        text = (
+            f"doyen: the job's code has ended, but these threads remain: {names}. "
+            "The job runs until they end or it is killed: end them, or make them daemons\n"
+        )
+        # Python's exit aborts if a daemon holds the lock of sys.stderr.
+        os.write(2, text.encode("utf-8", "replace"))
 
 
 def _run(task, request, attachment, events):
@@ -98,11 +115,11 @@ def _run(task, request, attachment, events):
         _run_class(task, request, attachment, events)
     except BaseException:
         try:
-            _leave_files(entry)
+            _flush_open_files()
         except Exception:  # The job's own error is its result.
             traceback.print_exc()
         raise
-    _leave_files(entry)
+    _flush_open_files()
 
 
 def _run_class(task, request, attachment, events):
@@ -116,26 +133,8 @@ def _run_class(task, request, attachment, events):
     _keep(job.run_job(session, environment, data), task)
 
 
-def _leave_files(entry) -> None:
-    try:
-        _end_process_pools()
-        _flush_open_files()
-    finally:
-        entry.reportLeftFiles()
-
-
-def _end_process_pools() -> None:
-    """The part of Python's exit that waits for child processes. Threads are not waited for."""
-    for module, hook in (
-        ("concurrent.futures.process", "_python_exit"),
-        ("joblib.externals.loky.process_executor", "_python_exit"),
-        ("multiprocessing.util", "_exit_function"),
-    ):
-        getattr(sys.modules.get(module), hook, lambda: None)()
-
-
 def _flush_open_files() -> None:
-    """The process ends without Python's clean-up, which would write their buffers."""
+    """So that a full disk fails the job. Python's exit would ignore the error."""
     kinds = (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom)
     # It flushes the others too if one fails, and then raises.
     with ExitStack() as flushes:

@@ -60,18 +60,21 @@ def watch_failure(folder: str, grace_ms: int | None) -> None:
     sys.excepthook = hook
 
 
+def remaining_threads() -> list[str]:
+    """The names of those for which Python's exit waits."""
+    import threading
+
+    others = set(threading.enumerate()) - {threading.main_thread()}
+    return sorted(thread.name for thread in others if not thread.daemon)
+
+
 def _await_threads(folder: str, grace_ms: int | None) -> None:
     import json
-    import threading
     import time
-
-    def remaining() -> list[str]:
-        others = set(threading.enumerate()) - {threading.main_thread()}
-        return sorted(thread.name for thread in others if not thread.daemon)
 
     grace_s = float("inf") if grace_ms is None else grace_ms / 1000
     time.sleep(min(_WARN_AFTER_S, grace_s))
-    names = remaining()
+    names = remaining_threads()
     if not names:
         return
     more = f" and {len(names) - _SHOWN_MAX} more" if len(names) > _SHOWN_MAX else ""
@@ -89,7 +92,7 @@ def _await_threads(folder: str, grace_ms: int | None) -> None:
         print(json.dumps({"warning": text}), file=pipe)
     if grace_ms is not None:
         time.sleep(max(grace_s - _WARN_AFTER_S, 0))
-        if remaining():
+        if remaining_threads():
             try:
                 sys.stdout.flush()
             finally:

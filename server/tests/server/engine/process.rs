@@ -46,9 +46,10 @@ async fn a_job_is_told_what_it_leaves_behind() {
     };
     let log = log_of("a", "(sleep 0.2; echo late) & mkdir empty").await;
     assert_eq!(log, "late\n");
-    let body = "mkdir out; echo 1 >out/part; sleep 600 & setsid tail -f /dev/null &";
+    let body =
+        "mkdir out; echo 1 >out/part; ln -s out link; sleep 600 & setsid tail -f /dev/null &";
     let log = log_of("b", body).await;
-    for text in ["and were killed: ", "sleep", "tail", "left out in /"] {
+    for text in ["and were killed: ", "sleep", "tail", "left link, out in /"] {
         assert!(log.contains(text), "{text} in {log}");
     }
     assert_eq!(log_of("c", "cat out/part").await, "1\n");
@@ -205,6 +206,18 @@ async fn a_kill_says_which_rung_worked_and_leaves_nothing() {
     until("the stubborn job is up", || up.exists()).await;
     trial.kill("b").await;
     assert_eq!(trial.next().await, killed("b", "killed"));
+    // It obeys, though its end is reported only after that of what it has detached.
+    let detaches = script("setsid sh -c 'touch detached; exec sleep 600' & wait");
+    trial.submit("c", detaches, "main", "{}").await;
+    assert_eq!(trial.next().await, running("c"));
+    let detached = trial.folder.work().join("detached");
+    until("the job has detached a process", || detached.exists()).await;
+    trial.kill("c").await;
+    assert_eq!(trial.next().await, killed("c", "terminated"));
+    for log in ["b.log", "c.log"] {
+        let log = std::fs::read_to_string(trial.folder.jobs().join(log)).unwrap();
+        assert!(log.contains("were killed: sleep"), "{log}");
+    }
     until("what the jobs started is gone", || {
         trial.processes().len() == before
     })

@@ -10,7 +10,7 @@ use rustix::process::{Pid, test_kill_process_group};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-const GRACE: Duration = Duration::from_secs(2);
+pub(crate) const GRACE: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const SHOWN_MAX: usize = 5;
 
@@ -24,13 +24,6 @@ pub(crate) struct Background {
 }
 
 impl Background {
-    /// Whether there is any, also while the process itself still lives.
-    pub(crate) fn exists(&self) -> bool {
-        // In this order, since its end moves its children to the keeper.
-        children_of(self.group.unsigned_abs()).is_some_and(|children| !children.is_empty())
-            || !self.orphans().is_empty()
-    }
-
     /// Waits for its end. If some of it still runs after [`GRACE`], returns the warning that it is killed.
     pub(crate) async fn wait(&self) -> Option<String> {
         let ended = timeout(GRACE, async {

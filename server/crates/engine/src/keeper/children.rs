@@ -26,6 +26,7 @@ use std::path::Path;
 use std::process::Stdio;
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 
 /// What is missing when a file that is there is not found.
 const NO_INTERPRETER: &str =
@@ -39,6 +40,8 @@ pub(super) struct Children {
     reports: mpsc::Sender<Report>,
     spawner: Spawner,
     by_pid: BTreeMap<i32, Child>,
+    /// By the names of ended children: the tasks that name and kill what those have left.
+    ending: BTreeMap<String, JoinHandle<()>>,
 }
 
 struct Child {
@@ -47,8 +50,6 @@ struct Child {
     log: Option<Reader<BoundedLog>>,
     answer: Option<Reader<u64>>,
     role: Role,
-    /// Whether the driver has told it to end.
-    is_signalled: bool,
 }
 
 /// What a child's user is told of, at its end.
@@ -66,7 +67,7 @@ impl Role {
         let files = || LeftFiles::watch(spec.directory.clone());
         match (spec.output, &spec.answer) {
             (ChildOutput::Pipes, _) => Self::Application(files()),
-            (_, AnswerChannel::File { .. }) => Self::Executable(files()),
+            (_, AnswerChannel::File { .. }) => Self::Executable(files().with_links()),
             _ => Self::Other,
         }
     }
@@ -87,6 +88,7 @@ impl Children {
             reports,
             spawner,
             by_pid: BTreeMap::new(),
+            ending: BTreeMap::new(),
         }
     }
 
@@ -108,19 +110,21 @@ impl Children {
                 }
             }
             Command::Signal { child, rung } => {
-                if let Some((pid, child)) = self.named(&child) {
-                    child.is_signalled = true;
+                if let Some((pid, _)) = self.named(&child) {
                     match rung {
                         Rung::Terminate => signal_group(pid, Signal::TERM),
-                        Rung::TerminateAlone => {
-                            // It is not reaped yet, so the number is still its own.
-                            if let Some(pid) = Pid::from_raw(pid) {
-                                let _ = rustix::process::kill_process(pid, Signal::TERM);
-                            }
+                        Rung::TerminateAlone => signal_alone(pid, Signal::TERM),
+                        // Its end brings that of the processes outside its group.
+                        Rung::Kill => {
+                            signal_group(pid, Signal::KILL);
+                            // It may have left that group itself.
+                            signal_alone(pid, Signal::KILL);
                         }
-                        Rung::Kill => kill_leftovers(pid, &child.name),
                     }
-                } else if rung == Rung::Kill && self.has_adopted() {
+                } else if rung == Rung::Kill
+                    && !self.ending.contains_key(&child)
+                    && self.has_adopted()
+                {
                     kill_marked(&child);
                 }
             }
@@ -225,7 +229,6 @@ impl Children {
             log: output.map(|(pipe, log)| Reader::spawn(pipe, |it| streams::keep_log(it, log))),
             answer: self.keep_answers(spec.child, answers),
             role,
-            is_signalled: false,
         };
         Ok((pid, child))
     }
@@ -252,7 +255,7 @@ impl Children {
         };
         let has_adopted = self.has_adopted();
         let is_job = !matches!(child.role, Role::Other);
-        let background = (has_adopted && !child.is_signalled && is_job).then(|| Background {
+        let background = (has_adopted && is_job).then(|| Background {
             keeper: std::process::id(),
             group: pid,
             // An application has its keeper to itself.
@@ -264,8 +267,8 @@ impl Children {
             None => signal_group(pid, Signal::KILL),
         }
         drop(child.input);
-        let reports = self.reports.clone();
-        tokio::spawn(async move {
+        let (name, reports) = (child.name.clone(), self.reports.clone());
+        let task = tokio::spawn(async move {
             let mut warnings = Vec::new();
             if let Some(background) = background {
                 warnings.extend(background.wait().await);
@@ -290,6 +293,8 @@ impl Children {
             let child = child.name;
             let _ = reports.send(Report::Exited { child, exit }).await;
         });
+        self.ending.retain(|_, task| !task.is_finished());
+        self.ending.insert(name, task);
     }
 }
 
@@ -395,6 +400,13 @@ fn make_private_file(path: &Path) -> io::Result<File> {
         .mode(0o600)
         .open(path)
         .map_err(|e| doyen_support::errors::named(&e, "cannot write", path))
+}
+
+/// For a child that is not reaped yet, so that the number is still its own.
+fn signal_alone(pid: i32, signal: Signal) {
+    if let Some(pid) = Pid::from_raw(pid) {
+        let _ = rustix::process::kill_process(pid, signal);
+    }
 }
 
 fn signal_group(pid: i32, signal: Signal) {

@@ -1,7 +1,7 @@
 //! The files that a job leaves in its working folder, which is deleted later.
 //!
-//! A JVM reports its own, in `doyen.host.LeftFiles`. This is for an executable, for a process that
-//! was killed, and for what a job's background processes write after its end.
+//! A JVM reports its own, in `doyen.host.LeftFiles`. This is for an executable, for a session's
+//! dead Python, and for what is written when a JVM cannot report any more.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -27,12 +27,23 @@ const REPORTED: &str = ".doyen-reported";
 pub(crate) struct LeftFiles {
     folder: PathBuf,
     since: SystemTime,
+    counts_links: bool,
 }
 
 impl LeftFiles {
     pub(crate) fn watch(folder: PathBuf) -> Self {
         let since = SystemTime::now() - TICK;
-        Self { folder, since }
+        Self {
+            folder,
+            since,
+            counts_links: false,
+        }
+    }
+
+    /// For a folder without a JVM, which would make symbolic links of its own.
+    pub(super) const fn with_links(mut self) -> Self {
+        self.counts_links = true;
+        self
     }
 
     /// Without what the JVM has reported.
@@ -43,6 +54,7 @@ impl LeftFiles {
         Self {
             folder: self.folder.clone(),
             since: since.max(self.since),
+            ..*self
         }
     }
 
@@ -90,7 +102,8 @@ impl LeftFiles {
         };
         if !found.is_dir() {
             // The driver has linked each upload to its own copy.
-            return found.is_file() && found.nlink() == 1 && self.is_new(&found);
+            let is_output = found.is_file() && found.nlink() == 1;
+            return (is_output || self.counts_links && found.is_symlink()) && self.is_new(&found);
         }
         let Ok(entries) = fs::read_dir(path) else {
             return self.is_new(&found);

@@ -54,7 +54,7 @@ pub enum Command {
 pub enum Rung {
     /// SIGTERM.
     Terminate,
-    /// SIGKILL, also to what it started under its mark.
+    /// SIGKILL. What it started under its mark is killed after its end.
     Kill,
     /// SIGTERM to the child alone, which still needs the processes that it has started.
     TerminateAlone,

@@ -248,7 +248,7 @@ impl Host {
         job::why_gone(&mut self.ended.clone()).await
     }
 
-    /// Starts a JVM job. The channel ends early if the host does.
+    /// Starts a JVM job, or other work for a job. The channel ends early if the host does.
     pub(super) fn run(&self, job: &JobId, command: &Command<'_>) -> mpsc::Receiver<JobEvent> {
         let (route, events) = mpsc::channel(EVENTS_MAX);
         self.ask(command, |waiting| {

@@ -37,7 +37,7 @@ use zip::{CompressionMethod, ZipWriter};
 
 /// The link to the JVM part, beside the agent's jar.
 const HOST_LINK: &str = "doyen-host.jar";
-/// The agent creates this file when the JVM is told to end.
+/// The agent creates this file when the JVM is told to end, and fills it if it has to use force.
 const TERMINATED: &str = "terminated";
 /// The exit code of a JVM after SIGTERM.
 const TERMINATED_CODE: i32 = 143;
@@ -217,11 +217,13 @@ impl Submitter {
                 }
                 outcome::of_exit(&exit, files)
             };
-            if is_warm {
+            let end = if is_warm {
                 running().await;
-                return child.run_to_exit(async || {}, end_of).await;
-            }
-            child.run_to_exit(running, end_of).await
+                child.run_to_exit(async || {}, end_of).await
+            } else {
+                child.run_to_exit(running, end_of).await
+            };
+            with_agents_force(end, &terminated)
         };
         self.own.run(base, job, files, &control, submit).await
     }
@@ -335,6 +337,16 @@ impl Submitter {
         remove_earlier(&link)?;
         std::os::unix::fs::symlink(std::path::absolute(&self.host_jar)?, link)?;
         Ok(quoted(&format!("-javaagent:{}", agent.display())))
+    }
+}
+
+/// A JVM obeys SIGTERM even if its application does not.
+fn with_agents_force(end: JobEnd, terminated: &Path) -> JobEnd {
+    match end {
+        JobEnd::Killed(_) if terminated.metadata().is_ok_and(|file| file.len() > 0) => {
+            JobEnd::Killed("killed")
+        }
+        end => end,
     }
 }
 

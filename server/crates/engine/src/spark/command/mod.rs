@@ -52,6 +52,11 @@ pub(super) enum Command<'a> {
         /// The pipe of its output.
         log: &'a Path,
     },
+    /// Warns the job of an ended Python process of the files that it leaves. The answer is `finished`.
+    ReportFiles {
+        process: u64,
+        job: &'a JobId,
+    },
     Close {
         process: u64,
     },

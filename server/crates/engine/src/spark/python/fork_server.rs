@@ -15,7 +15,6 @@ use doyen_core::records::host_fault::HostFault;
 use doyen_core::records::job::JobError;
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
@@ -48,7 +47,7 @@ pub(super) struct Forked {
 #[derive(Default, PartialEq)]
 pub(super) struct Ended {
     pub(super) exit: Exit,
-    pub(super) warnings: Vec<String>,
+    pub(super) warning: Option<String>,
 }
 
 struct Request {
@@ -125,7 +124,7 @@ impl ForkServer {
                 Some(ChildEvent::Line(line)) => match serde_json::from_str(&line) {
                     Ok(Event::Ready) => {
                         let (requests, queue) = mpsc::channel(1);
-                        tokio::spawn(serve(child, queue, launch.folder.work()));
+                        tokio::spawn(serve(child, queue));
                         return Ok(Self { requests, warning });
                     }
                     Ok(Event::Failed { message }) => {
@@ -177,7 +176,7 @@ impl ForkServer {
 }
 
 /// One request at a time: the keeper drops input that a child does not read.
-async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>, work: PathBuf) {
+async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>) {
     let mut asked: Option<Request> = None;
     let mut exits: BTreeMap<u64, (i32, oneshot::Sender<Ended>)> = BTreeMap::new();
     loop {
@@ -218,10 +217,9 @@ async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>, work:
                     };
                     let keeper = child.keeper();
                     let background = keeper.background(pid, super::process::mark(process));
-                    let work = work.clone();
                     tokio::spawn(async move {
-                        let warnings = keeper.end_background(background, work).await;
-                        let _ = report.send(Ended { exit, warnings });
+                        let warning = keeper.end_background(background).await;
+                        let _ = report.send(Ended { exit, warning });
                     });
                 }
             }

@@ -76,7 +76,7 @@ impl PythonJobs {
         Ok(PythonSession::new(self.take().await?))
     }
 
-    /// One job, until it has reported its end or its process is gone, which `end_of` then judges.
+    /// One job, until its process is gone. `end_of` judges the exit of one that has reported no end.
     pub(super) async fn run(
         self: &Arc<Self>,
         job: &JobId,
@@ -192,7 +192,9 @@ async fn follow(
     end_of: impl FnOnce(Exit) -> JobEnd,
 ) -> JobEnd {
     let mut running = Some(running);
-    loop {
+    // Python's exit follows the report: it waits for threads, runs hooks and closes files.
+    let mut reported = None;
+    let exit = loop {
         match child.step().await {
             Step::Started | Step::NotStarted(_) => {}
             Step::Line(line) => match serde_json::from_str(&line) {
@@ -201,23 +203,30 @@ async fn follow(
                         running().await;
                     }
                 }
-                Ok(JobEvent::Refused { refusal }) => return JobEnd::Refused(refusal),
-                Ok(JobEvent::Failed { error }) => {
-                    child.handle.wait_for_background().await;
-                    return JobEnd::Failed(error);
-                }
-                Ok(JobEvent::Finished) => {
-                    child.handle.wait_for_background().await;
-                    return JobEnd::Returned;
-                }
+                Ok(JobEvent::Refused { refusal }) => reported = Some(JobEnd::Refused(refusal)),
+                Ok(JobEvent::Failed { error }) => reported = Some(JobEnd::Failed(error)),
+                Ok(JobEvent::Finished) => reported = Some(JobEnd::Returned),
                 Ok(JobEvent::Output { .. } | JobEvent::Killed { .. }) | Err(_) => {
                     tracing::warn!("cannot read an event of a Python job");
                 }
             },
-            Step::Exited(exit) => return end_of(exit),
-            Step::Ended(end) => return end,
+            Step::Exited(exit) => break exit,
+            Step::Ended(end) => {
+                child.handle.report_left_files().await;
+                return end;
+            }
         }
+    };
+    if reported.is_some() && !exit.is_success() {
+        child.handle.warn(&format!(
+            "after the job's end, its Python process {}: the output of its threads and open \
+             files may be incomplete",
+            exit.in_words()
+        ));
     }
+    let end = reported.unwrap_or_else(|| end_of(exit));
+    child.handle.report_left_files().await;
+    end
 }
 
 pub(super) fn ended_silently(exit: Exit) -> JobEnd {

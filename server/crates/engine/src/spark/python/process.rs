@@ -2,8 +2,7 @@
 
 use super::fork_server::{Ended, ForkServer, Forked, Launch};
 use crate::environment::CHILD;
-use crate::job::{JobFiles, JobProcess, exited};
-use crate::keeper::background::Background;
+use crate::job::{JobFiles, JobProcess};
 use crate::keeper::left_files::LeftFiles;
 use crate::keeper::protocol::{ANSWER_LINE_BYTES_MAX, Exit, Rung};
 use crate::keeper_client::ChildEvent;
@@ -17,7 +16,7 @@ use doyen_auth::engine_user::{Access, share};
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
 use doyen_stores::logs::log::note;
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,16 +26,16 @@ use tokio::net::unix::pipe::{OpenOptions, Receiver, Sender};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio_stream::StreamExt;
 
-/// Longer than the grace period of its background processes.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the JVM may search for a job's files, as in a large archive.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A process that attaches to the JVM and then waits for its job. Dropping it kills it.
 pub(super) struct PythonProcess {
     forked: Forked,
-    background: Background,
     work: PathBuf,
     /// From the start of its job on.
     files: Option<LeftFiles>,
+    is_session: bool,
     state: State,
     pipes: Pipes,
     job: Option<(JobId, JobLog)>,
@@ -107,9 +106,9 @@ impl PythonProcess {
         };
         let forked = server.fork(&request).await.map_err(refuse)?;
         Ok(Self {
-            background: launch.keeper.background(forked.pid, mark(number)),
             work: launch.folder.work(),
             files: None,
+            is_session: false,
             forked,
             state: State::Running {
                 _events: keep_reading,
@@ -140,14 +139,33 @@ impl PythonProcess {
     ) -> io::Result<()> {
         self.job = Some((job.clone(), files.open_log()?));
         self.files = Some(LeftFiles::watch(self.work.clone()));
+        self.is_session = matches!(task, Command::Statement(_));
         self.pipes.unsent = line(task).into();
         Ok(())
     }
 
-    /// For a job that has reported its end, and whose process exits now.
-    pub(super) async fn wait_for_background(&mut self) {
-        if self.background.exists() {
-            let _ = tokio::time::timeout(EXIT_TIMEOUT, exited(self)).await;
+    /// Has the JVM, which deletes the job's files, name them. Call it when nothing writes any more.
+    pub(super) async fn report_left_files(&mut self) {
+        let Some((job, _)) = &self.job else { return };
+        let OpenGateway { host, process } = &self.gateway;
+        let process = *process;
+        let mut answer = host.run(job, &Command::ReportFiles { process, job });
+        let answer = tokio::time::timeout(REPORT_TIMEOUT, answer.recv()).await;
+        self.drain();
+        if !matches!(answer, Ok(Some(_))) {
+            self.report_working_folder();
+        }
+    }
+
+    fn report_working_folder(&mut self) {
+        if let Some(warning) = self.files.take().and_then(|files| files.warning()) {
+            self.warn(&warning);
+        }
+    }
+
+    pub(super) fn warn(&mut self, text: &str) {
+        if let Some((_, log)) = &mut self.job {
+            log.warn(text);
         }
     }
 
@@ -181,13 +199,11 @@ impl PythonProcess {
         };
         self.drain();
         let last_output = self.job.as_ref().map(|(_, log)| log.last());
-        // One that ends by itself has had the JVM report its files.
-        let files = self.files.take().filter(|_| ended.exit.signal.is_some());
-        let warnings = ended.warnings.into_iter();
-        if let Some((_, log)) = &mut self.job {
-            for warning in warnings.chain(files.and_then(|files| files.warning())) {
-                log.warn(&warning);
-            }
+        if let Some(warning) = &ended.warning {
+            self.warn(warning);
+        }
+        if self.is_session {
+            self.report_working_folder();
         }
         Some(ChildEvent::Exited(Exit {
             last_output: last_output.unwrap_or_default(),
@@ -261,6 +277,9 @@ impl JobProcess for PythonProcess {
         match rung {
             Rung::TerminateAlone => self.signal_alone(Signal::TERM),
             Rung::Terminate => self.signal_group(Signal::TERM),
+            // What an ended process has left is named before it is killed.
+            Rung::Kill if Pid::from_raw(self.forked.pid).map(test_kill_process) != Some(Ok(())) => {
+            }
             Rung::Kill => self.signal_group(Signal::KILL),
         }
     }
