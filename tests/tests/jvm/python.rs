@@ -155,42 +155,44 @@ async fn errors_keep_cause_and_frames(context: &Context) {
 }
 
 async fn a_job_ends_by_pythons_own_exit(context: &Context) {
-    let folder = tempfile::tempdir().unwrap();
     let body = "import atexit, concurrent.futures, gzip, logging.handlers, multiprocessing, os\n\
                 import threading, time\n\
                 global kept\n\
-                def write(name):\n  while not os.path.exists(at('go')): time.sleep(0.02)\n  \
+                def write(name):\n  time.sleep(0.2)\n  \
                 open(name, 'w').write('row')\n\
                 at = lambda name: os.path.join(data.folder, name)\n\
                 multiprocessing.get_context('fork').Process(target=write, args=[at('child')]).start()\n\
                 kept = gzip.open(at('packed.gz'), 'wt'), concurrent.futures.ThreadPoolExecutor()\n\
                 kept[0].write('row')\n\
                 kept[1].submit(write, at('pool'))\n\
-                threading.Thread(target=write, args=[at('thread')], name='slow').start()\n\
+                threading.Thread(target=write, args=[at('thread')]).start()\n\
+                if data.hangs: threading.Thread(target=threading.Event().wait, name='stuck').start()\n\
                 target = logging.FileHandler(at('log'))\n\
                 logging.getLogger('own').addHandler(logging.handlers.MemoryHandler(9, target=target))\n\
                 logging.getLogger('own').warning('row')\n\
                 atexit.register(write, at('hook'))\n\
                 atexit.register(write, 'relative')";
     upload_job(context, body).await;
-    let config = json!({"folder": folder.path()});
-    let job = context.start("job", "job.Job", config).await;
-    context.wait_for_log(&job, ", slow. The job runs").await;
-    std::fs::write(folder.path().join("go"), "").unwrap();
-    let (report, log) = (context.end(&job).await, context.log(&job));
-    assert_eq!(report["status"], "FINISHED", "{report:#}");
-    for name in ["child", "pool", "thread", "log", "hook"] {
-        let text = std::fs::read_to_string(folder.path().join(name)).unwrap_or_default();
-        assert_eq!(text.trim(), "row", "{name}: {log}");
+    for hangs in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let config = json!({"folder": folder.path(), "hangs": hangs});
+        let job = context.start("job", "job.Job", config).await;
+        let (report, log) = (context.end(&job).await, context.log(&job));
+        assert_eq!(report["status"], "FINISHED", "{report:#}");
+        for name in ["child", "pool", "thread", "log", "hook"] {
+            let text = std::fs::read_to_string(folder.path().join(name)).unwrap_or_default();
+            assert_eq!(text.trim(), "row", "{name}: {log}");
+        }
+        assert!(log.contains("left relative in /"), "{log}");
+        assert_eq!(log.contains("are stopped: stuck."), hangs, "{log}");
+        let mut gzip = std::process::Command::new("gzip");
+        let unpacked = gzip.arg("-dc").arg(folder.path().join("packed.gz"));
+        let unpacked = unpacked.output().unwrap();
+        assert!(
+            unpacked.status.success() && unpacked.stdout == b"row",
+            "{unpacked:?}"
+        );
     }
-    let mut gzip = std::process::Command::new("gzip");
-    let unpacked = gzip.arg("-dc").arg(folder.path().join("packed.gz"));
-    let unpacked = unpacked.output().unwrap();
-    assert!(
-        unpacked.status.success() && unpacked.stdout == b"row",
-        "{unpacked:?}"
-    );
-    assert!(log.contains("left relative in /"), "{log}");
 }
 
 async fn old_versions_serve_views_and_leave_no_daemons(context: &Context, cluster: &Cluster) {

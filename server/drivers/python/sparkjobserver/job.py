@@ -14,6 +14,7 @@ import os
 import stat
 import sys
 import threading
+import time
 import traceback
 from collections import abc
 from contextlib import ExitStack, suppress
@@ -30,7 +31,7 @@ _MESSAGE_CHARACTERS_MAX = 4096
 # The reader of results takes 128 levels.
 _DEPTH_MAX = 100
 _INTEGERS = range(-(2**63), 2**63)
-_NAME_THREADS_AFTER_S = 2.0
+_THREADS_GRACE_S = 2
 
 
 class Refused(Exception):
@@ -77,22 +78,33 @@ def main(request):
         with suppress(Exception):
             stream.flush()
     events.send(event, **fields)
-    if script_site.remaining_threads():
-        timer = threading.Timer(_NAME_THREADS_AFTER_S, _name_threads)
-        timer.daemon = True
-        timer.start()
+    _end_threads()
     return 0
 
 
-def _name_threads() -> None:
+def _end_threads() -> None:
+    """Python's exit would wait for ever for a thread that never ends. Pools of processes may finish."""
+    for module in ("concurrent.futures.process", "joblib.externals.loky.process_executor"):
+        getattr(sys.modules.get(module), "_python_exit", lambda: None)()
+    if not script_site.remaining_threads():
+        return
+    if "concurrent.futures.thread" in sys.modules:
+        # It ends the idle threads of pools, and waits for the others.
+        end_pools = sys.modules["concurrent.futures.thread"]._python_exit
+        threading.Thread(target=end_pools, daemon=True).start()
+    deadline = time.monotonic() + _THREADS_GRACE_S
+    while script_site.remaining_threads() and time.monotonic() < deadline:
+        time.sleep(0.005)
     names = ", ".join(script_site.remaining_threads())[:_MESSAGE_CHARACTERS_MAX]
     if names:
         text = (
-            f"doyen: the job's code has ended, but these threads remain: {names}. "
-            "The job runs until they end or it is killed: end them, or make them daemons\n"
+            f"doyen: these threads still ran {_THREADS_GRACE_S} s after the job's code had ended, and "
+            f"are stopped: {names}. Files that the job has left open may be incomplete. "
+            "Join its threads before run_job returns\n"
         )
-        # Python's exit aborts if a daemon holds the lock of sys.stderr.
         os.write(2, text.encode("utf-8", "replace"))
+        # Python's exit calls this to join them. Without it they end as daemons do.
+        threading._shutdown = lambda: None
 
 
 def _run(task, request, attachment, events):
