@@ -9,7 +9,8 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::violation;
 use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::Seen;
-use doyen_core::records::context::ContextState;
+use doyen_core::records::context::{ContextRecord, ContextState};
+use doyen_core::records::job::JobError;
 use doyen_core::time::Time;
 
 const NAME: &str = "harmless_load";
@@ -39,9 +40,7 @@ impl Oracle for HarmlessLoad {
                     return Err(violation(NAME, at, "singleton", what));
                 }
                 Change::Context(id, step) | Change::Ended(id, step)
-                    if step
-                        .now()
-                        .is_some_and(|context| FAILED.contains(&context.state)) =>
+                    if step.now().is_some_and(has_failed) =>
                 {
                     let what = format!("context {id} failed under load, without a fault");
                     return Err(violation(NAME, at, "context", what));
@@ -51,4 +50,10 @@ impl Oracle for HarmlessLoad {
         }
         Ok(())
     }
+}
+
+/// A spare refuses to start warm only where the schedule says so, which is a fault.
+fn has_failed(context: &ContextRecord) -> bool {
+    let error = context.error.as_ref();
+    FAILED.contains(&context.state) && !error.is_some_and(JobError::is_refusal_of_spare)
 }
