@@ -241,8 +241,14 @@ async fn each_loss_of_one_run_is_counted_and_none_in_another_store() {
     }
     let dump = "INSERT INTO doyen_store SELECT 'dumped', format, stamp FROM doyen_store";
     let running = open(&database.url(database.port), STORE_CALL);
+    let writing = open(&database.url(database.port), STORE_CALL);
     commit(&running, "c").await;
+    commit(&writing, "d").await;
     database.sql(dump).unwrap();
+    writing.commit(super::create("e")).await;
+    let trouble = writing.trouble().unwrap_or_default();
+    assert!(!trouble.contains("more than one row"), "{trouble}");
+    reports(&writing, "two stores").await;
     let read = running.read(super::Query::default()).await;
     assert!(format!("{read:?}").contains("two stores"), "{read:?}");
     reports(

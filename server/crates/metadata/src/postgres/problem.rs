@@ -75,8 +75,10 @@ pub(super) fn explain(error: &Error) -> String {
         return format!("{message}; raise {limit}, {FEWER_CONNECTIONS}");
     }
     let remedy = match error.code() {
-        // Each statement reads the one row of `doyen_store` in a subquery.
-        Some(&SqlState::CARDINALITY_VIOLATION) => return MIXED.to_owned(),
+        // Each read and each commit expects one row in `doyen_store`.
+        Some(&SqlState::CARDINALITY_VIOLATION | &SqlState::TOO_MANY_ROWS) => {
+            return MIXED.to_owned();
+        }
         _ if is_about_password(error) => "; check `doyen.postgres.password-file`",
         Some(&SqlState::INSUFFICIENT_PRIVILEGE | &SqlState::INVALID_SCHEMA_NAME) => {
             "; the user needs CREATE on its schema, and must own Doyen's tables"
