@@ -456,6 +456,11 @@ async fn check_differing_files(settings: &str, server: usize, refusal: &str) {
     let said = run(&cluster, 0, &admin[0], &doctor).stdout;
     assert!(String::from_utf8_lossy(&said).contains("token files differ"));
     assert_fails(&run(&cluster, server, &admin[0], "offboard ann"), refusal);
+    if settings == STORED {
+        let with_token = run(&cluster, 1, &admin[0], "offboard ann");
+        assert_fails(&with_token, "revoked 1 tokens");
+        assert_eq!(String::from_utf8_lossy(&with_token.stdout), "");
+    }
 
     fs::copy(files[0].path(), files[1].path()).unwrap();
     until_reported(false).await;

@@ -76,14 +76,15 @@ pub(super) async fn offboard(
 ) -> Result<(), Error> {
     let user = args.name.as_str();
     let mut tokens = list(client, Some(user)).await?;
+    let had_tokens = !tokens.is_empty();
     let mut done = Ok(());
     // Also without any: the server knows whether another's token file may have one.
     if !args.dry_run {
         match revoke_all(client, user).await {
-            Ok(_) if tokens.is_empty() => {}
+            Ok(_) if !had_tokens => {}
             Ok(revoked) => tokens = revoked,
             Err(error) => {
-                // The server may have revoked some.
+                // The error says how many the server has revoked. These remain.
                 tokens = list(client, Some(user)).await.unwrap_or(tokens);
                 done = Err(error);
             }
@@ -95,12 +96,12 @@ pub(super) async fn offboard(
     let objects: Vec<UserObject> = objects?.json()?;
     if json {
         text::line(&json!({"user": user, "tokens": tokens, "objects": objects}).to_string());
-    } else if tokens.is_empty() && objects.is_empty() {
+    } else if !had_tokens && objects.is_empty() {
         text::line(&format!(
             "{user} owns nothing, and has no token in the store or in this server's token file. The \
              case of a name matters."
         ));
-    } else {
+    } else if !tokens.is_empty() || !objects.is_empty() {
         show(tokens, objects);
     }
     done.map_err(|error| match error {
