@@ -1,4 +1,27 @@
-"""Runs the image, the Compose site and the chart in an emulated guest, or where you say."""
+"""Runs the image, the Compose site and the chart in an emulated guest, or where you say.
+
+The parts guest, image, docker, compose, chart and spark-pods of `cargo xtask ci --full` run these
+checks in a guest under qemu, inside a network namespace with only loopback. `cargo xtask ci --help`
+lists what they need. Each builds what it lacks of guest and image. The cache is
+target/services/guest, with the logs of each part's last run in its folder `runs`.
+
+The same checks run with the public images on an engine or a cluster that you name:
+
+    export PYTHONPATH=server/clients/python
+    python3 tests/containers compose --docker-host unix:///var/run/docker.sock   # or image, docker
+    python3 tests/containers chart --cluster cluster.json                        # or spark-pods
+
+They use port 8090 or the NodePort 30090, and remove what they have created, except for the image
+doyen:test and the tables in PostgreSQL. This is a cluster.json:
+
+    {"kubeconfig": "kubeconfig", "node": "192.0.2.1", "image": "YOUR-REGISTRY/doyen:test",
+     "doyen": "target/debug/doyen", "spark_image": "spark:3.5.6-scala2.12-java17-python3-ubuntu",
+     "postgres_url": "postgres://doyen@db/empty"}
+
+`node` is an address of a node, and `doyen` the program on your host. Each run needs an empty
+database that asks for no password. --cluster is tested only against the guest, and --docker-host
+not at all.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +91,9 @@ def in_guest(check: str, package: Path, work: Path) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("check", choices=["guest", "image", "docker", "compose", *IN_CLUSTER])
     where = parser.add_mutually_exclusive_group()
     where.add_argument("--package", type=Path, help="for the guest: holds the unpacked `package`")

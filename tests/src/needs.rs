@@ -3,6 +3,17 @@
 //! A test states it once, above `#[test]`: `#[needs(Spark, Postgres)]`. A plain `cargo test` shows such
 //! a test as ignored. `cargo xtask` reads the attribute to provide the prerequisites, or to leave the
 //! test out and count it as skipped. A test that is run without them fails.
+//!
+//! A new need is a variant and a check in this file. A need includes the versions of Java and
+//! Python on which it works. Crates that cannot depend on `doyen-tests` write
+//! `#[ignore = "needs Spark"]` instead, and their helpers fail with the remedy.
+//!
+//! To run a test without `cargo xtask`, set the variables that its needs name below, such as
+//! `DOYEN_TEST_PYTHON`. If it lacks a prerequisite, it fails with the remedy.
+//!
+//! ```sh
+//! cargo test NAME -- --ignored
+//! ```
 
 use crate::browser;
 use crate::hosts::Network;

@@ -1,4 +1,14 @@
 //! Compares every way into a context with plain Spark. `compare.py` has the checks and their options.
+//!
+//! The tests give generated statements, values and scripts to a context and to a Spark without
+//! Doyen. A failure prints its seed and a shrunk input. The seeds are fixed; to try others:
+//!
+//! ```sh
+//! DOYEN_TEST_SEEDS=100..105 cargo xtask test --full -- plain_spark::a_long_run
+//! ```
+//!
+//! `surface.py` holds the table in `docs/src/reference/spark-methods.md` to each Spark. A new
+//! method needs a row there, and a call in `probes` if its state is a run's own or reported.
 
 mod newest;
 mod runs;

@@ -1,4 +1,8 @@
 //! The newest patch of each supported Spark, on the newest Java that it supports.
+//!
+//! The other tests pin their Sparks. The part `newest` of `ci --full` asks pip for the newest patch
+//! of each supported line, and takes its Java from conda-forge. A Java stays as it was installed,
+//! until you remove it from `target/services/conda`.
 
 use super::{compare_with, options, warm};
 use doyen_tests::cluster::Options;

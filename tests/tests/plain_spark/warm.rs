@@ -1,4 +1,9 @@
 //! Compares applications in warm JVMs with cold ones. `warm.py` has the checks.
+//!
+//! Each warm JVM searches its own heap for static fields that still hold the warm-up's settings or
+//! class loader (`WarmLeftovers.scala`). It cannot see a copied number or flag. So before you add a
+//! line of Spark to `WarmFit.scala`, or a feature to `WarmQueries.scala`, also read the static
+//! fields and initialisers of the classes that the warm-up loads.
 
 use super::{WITHIN, delta_option, options, run_checks};
 use anyhow::ensure;

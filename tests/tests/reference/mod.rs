@@ -1,5 +1,12 @@
 //! The generated parts of the book. A test fails if its part is stale, and with `UPDATE_BOOK=1`
 //! writes it.
+//!
+//! Commands, keys, routes, JSON types, errors, limits, oracles and counters are generated from
+//! their descriptions in the code, between comments that say `generated, do not edit`. The tests of
+//! metrics and problems, in `metrics.rs` and `health.rs`, write their tables in the same way.
+//!
+//! The output of `doyen-sim compare` and `explore` has the same mark. The part `sim-tables` of
+//! `ci --full` checks it, and prints the new tables.
 
 mod alerts;
 mod commands;

@@ -2,6 +2,10 @@
 //!
 //! Writes have one byte to several buffers, readers are slow or paused, and both may end at any
 //! point. [`case::Path`] lists the paths. `DOYEN_TEST_SEEDS=A..B` chooses other seeds (B excluded).
+//!
+//! The writes are seeded, and go through real servers, drivers and keepers. A new path of a user's
+//! bytes gets a variant of `Path`. `cargo xtask check` runs a few seeds, and the part `streams` of
+//! `ci --full` runs many.
 
 mod case;
 mod plan;

@@ -10,6 +10,15 @@ use doyen_tests::services::conda;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// The end of `book --help`.
+pub(crate) const HELP: &str = "\
+It installs mdBook and lychee with micromamba. Without micromamba, it uses those in PATH.
+
+Links into the repository are dead in the built book, so name a source file in a code span;
+`cargo xtask tidy` checks that it exists. Diagrams are Graphviz files in docs/src/images, committed
+with their SVG. The page of benchmarks takes its figures, their marks `noisy` and goodput.svg from
+one run of `bench all`, and the README repeats those of a failover.";
+
 /// conda-forge has both prebuilt; compiling them takes minutes.
 const PACKAGES: &str = "mdbook=0.5.2 lychee=0.23.0";
 

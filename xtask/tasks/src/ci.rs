@@ -64,8 +64,62 @@ const PYTHON_CHECKS: Environment = Environment {
 const SIMULATED: &str = "nextest run --locked --package doyen-runtime --package doyen-sim \
     --features doyen-sim/planted --lib --bins --test madsim";
 
+const HELP: &str = "Examples:
+  cargo xtask ci --list                  the parts, and their results on this commit
+  cargo xtask ci --part upgrade-0.2.0    one part
+  cargo xtask ci --full --resume         the parts that have not passed on this commit
+
+What runs:
+  All that `check` runs, and also lints, docs, madsim, and the tests with ZooKeeper, HDFS,
+  PostgreSQL or a browser. It compiles the workspace's own crates again, with Clippy. It needs
+  Python 3.11 or later, and to leave no test out, root on Debian, a JDK 17, Chromium and micromamba.
+  `cargo xtask test --help` says how prerequisites are provided.
+
+The full run:
+  --full adds heavy tests, Spark 4, upgrades, fuzzing and long simulations. Every test belongs to
+  one part, which follows from its needs and its module (xtask/tasks/src/ci/parts.rs). Split a part
+  that needs more than 30 minutes on two cores.
+
+  Results are kept for each commit in target/ci/parts, unless the working tree has changes. A part
+  that skips a test for a missing prerequisite is `incomplete`, and the command fails.
+
+Parts that need more:
+  features    libkrb5-dev and libclang-dev
+  fuzz        a C++ compiler. Failing inputs are left in target/ci/fuzz
+  guest, image, docker, compose, chart, spark-pods
+              root on an x86-64 Debian, micromamba, 8 GB of memory, 15 GB of disk, and a core for
+              the emulated guest alone. tests/containers/__main__.py has their method
+
+In CI:
+  .ci/run calls `check` and then `ci --after-check`, on one build and with no test run twice. It
+  sets DOYEN_TEST_REQUIRE_ALL and DOYEN_TEST_INSTALL_PACKAGES. The workflows in .github/workflows
+  run the same as parallel jobs, build the packages and check advisories; newest.yml runs the part
+  `newest` every week. actionlint accepts them, but they have not run on GitHub.";
+
+const TEST_HELP: &str = "Examples:
+  cargo xtask test -- roster                 the tests with this in their name
+  cargo xtask test --full -- plain_spark::   also the heavy ones
+
+Prerequisites:
+  `test`, `check` and `ci` read the needs that each test states (tests/src/needs.rs), provide what
+  they can, and pass nextest the tests that can run. The summary counts the others as skipped, by
+  reason. Tools and servers come from PyPI, Debian, Maven Central and conda-forge, and go into
+  target/.
+
+  No test is retried. .config/nextest.toml says which tests run together, and why. The demo,
+  `cargo test`, `check` and `test` share one build.
+
+Variables:
+  DOYEN_TEST_REQUIRE_ALL=1           in `check` and `ci`, a missing prerequisite is a failure
+  DOYEN_TEST_INSTALL_PACKAGES=1      as root, install packages of the system, such as Chromium
+  DOYEN_TEST_DRIVER_ACCESS=servers   the drivers of test clusters reach the stores through servers
+  DOYEN_TEST_SEEDS=A..B              other seeds for `streams::` and `plain_spark::` (B excluded)
+  DOYEN_TEST_SCREENSHOTS=FOLDER      the console's tests save their pages there
+  NEXTEST_TEST_THREADS=N             how many tests run at once";
+
 #[derive(Args, Clone, Debug)]
 #[command(group = ArgGroup::new("in_parts").multiple(true))]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     /// Leave out what needs Spark: the environment with PySpark and the tests that use it.
     #[arg(long)]
@@ -88,6 +142,7 @@ pub(crate) struct Options {
 }
 
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = TEST_HELP)]
 pub(crate) struct TestOptions {
     /// Also run the heavy tests, and those on Spark 4.
     #[arg(long)]

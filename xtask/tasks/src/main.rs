@@ -78,6 +78,7 @@ enum Verb {
     /// Check that the public Rust items of every release are unchanged.
     Api(api::Options),
     /// Build the book into target/book/html and check its links.
+    #[command(after_long_help = book::HELP)]
     Book,
     /// A part of a bench that runs as a process of its own.
     #[command(hide = true)]

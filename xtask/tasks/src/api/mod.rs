@@ -22,7 +22,15 @@ use std::path::{Path, PathBuf};
 const CRATES: [&str; 4] = ["doyen_core", "doyen_runtime", "doyen_sim", "doyen"];
 const SNAPSHOTS: &str = "xtask/api";
 
+const HELP: &str = "\
+xtask/api has a snapshot of the public items of each release. This command, a step of `ci`, compares
+them with rustdoc's description of today's crates, and fails on an item that was changed or removed.
+Keep the released item, and add the new form beside it.
+
+--record is a step of a release. Its snapshot omits hidden items. Never edit a snapshot.";
+
 #[derive(Args, Clone, Debug, Default)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     /// Write the snapshot of this release, and check nothing.
     #[arg(long, value_name = "VERSION")]

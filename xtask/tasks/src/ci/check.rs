@@ -16,7 +16,13 @@ const MODULES: [&str; 4] = ["basics::", "doors::", "failover::", "streams::"];
 /// The one test program of a crate that it leaves to `ci`: it runs hundreds of whole simulations.
 const SIMULATIONS: &str = "doyen-sim::sim";
 
+const HELP: &str = "\
+It runs the crates' tests except sim/tests, real servers with a failover, seeded byte streams, Spark
+through each API, and a short simulation. It needs Python 3 and Java 17 or 21, and for Spark Connect
+Python 3.11 to 3.13. `cargo xtask test --help` says how prerequisites are provided.";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     /// Leave out the tests that need Spark and Java.
     #[arg(long)]

@@ -34,7 +34,65 @@ use team::{TEAMS, Team};
 use tokio::time::{MissedTickBehavior, interval};
 use work::Work;
 
+const HELP: &str = "Examples:
+  cargo xtask soak --minutes 60 --json   a month of a site in an hour, on ZooKeeper with HDFS
+  cargo xtask soak --stores postgres-s3 --driver-access servers
+  cargo xtask soak --minutes 10 --leak   must fail: a job leaks heap, threads and descriptors
+
+Needs:
+  The prerequisites of the Spark tests, a JDK 17 for jcmd, and root to measure the servers. Give the
+  run a core. If it is starved, the teams fall behind, and the history grows when they catch up.
+
+What runs:
+  Three servers run on loopback, with tokens, quotas and TLS on all ports. A day is a thirtieth of
+  the run, between 40 s and 2 min. The history is kept for two days and cleaned twice a day. Tokens
+  and certificates last four days, and are renewed daily. Only these periods are compressed: an hour
+  has about 4,500 jobs.
+
+  Two teams each keep a Spark context (local[2]) and a `process` context for the whole run. They
+  send Scala and Python jobs in ever new builds, executables, queries, applications, Livy's sessions
+  and batches, and Spark Connect queries. They also use data files, callbacks, logs, events, the
+  console and short-lived contexts. Every result is checked. A request that meets a fault is
+  repeated for five minutes.
+
+  Every second day has a fault: a server is killed or restarted, the singleton holder is paused, a
+  driver is killed, or a store has an outage. A new process would hide a leak, so two servers and
+  both Spark contexts are never ended. Cluster mode, Kerberos and network partitions are not
+  covered.
+
+What is measured:
+  anonymous memory, descriptors, threads   of each server, lasting driver, keeper, JVM and store,
+                                           and of a context's largest Python
+  heap, metaspace                          of each of these JVMs, after a full collection
+  processes                                of the site, and of each lasting context
+  files, size                              of each folder of the data directory
+  records of each kind, objects, their     of the stores
+  size, the disk
+
+  The first 40% of a run are its warm-up, and the rest is cut into three windows. A series grows if
+  its lower quartile rises from each window to the next by more than noise, such as five
+  descriptors, or both 5% and 1 MiB of memory (xtask/tasks/src/soak/series.rs). A slower leak needs
+  a longer run. Two slower rises are known: a server's bounded caches still fill after an hour, and
+  Java's class loaders remember the class names of every Scala statement.
+
+Fields of --json (the exit code is 1 unless the first four lists are empty):
+  growing   each `series` that grows, with its `levels` in the three windows
+  lost      accepted work that vanished before its retention ended or did not end; a missing
+            callback, event or line of a log
+  doubled   code that ran twice, except as a later attempt of its job after a restart
+  wrong     wrong results and responses, a server that exited, work that never succeeded, series
+            with too few samples
+  bounded   series that rise towards a `bound` which a run does not reach or check: rotated logs,
+            caches, the stores' own memory and disk
+  unknown   work that a fault cut short without breaking a promise, such as a stream of events
+  checked   how often each kind of work was right
+  series, samples, faults
+            their numbers
+  output    the folder with result.json, the drawing soak.svg, samples.jsonl, journal.log, and the
+            logs of servers and drivers. An interrupted run leaves all of these but result.json";
+
 #[derive(Args, Clone, Debug)]
+#[command(after_long_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,
