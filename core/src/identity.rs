@@ -84,7 +84,8 @@ impl Address {
 impl Ord for Address {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        let (mine, theirs) = (self.head(), other.head());
+        let mine = self.head();
+        let theirs = other.head();
         if mine != theirs {
             // The common case, and a hot path: tables of members are searched all the time.
             return if mine < theirs {
@@ -320,7 +321,8 @@ mod tests {
         fn the_order_of_addresses_is_the_order_of_their_texts_then_of_their_ports(
             a in host(), b in host(), ports in (0..3_u16, 0..3_u16)
         ) {
-            let (one, other) = (Address::new(&*a, ports.0), Address::new(&*b, ports.1));
+            let one = Address::new(&*a, ports.0);
+            let other = Address::new(&*b, ports.1);
             prop_assert_eq!(one.cmp(&other), (&a, ports.0).cmp(&(&b, ports.1)));
             prop_assert_eq!(one == other, (&a, ports.0) == (&b, ports.1));
             prop_assert_eq!(one.host(), a);

@@ -38,7 +38,8 @@ fn run(file: &str, answer: fn(&Command<'_>) -> String) -> usize {
         .join("tests/testdata")
         .join(file);
     let table = std::fs::read_to_string(&path).expect("the table is there");
-    let (mut written, mut count) = (String::new(), 0);
+    let mut written = String::new();
+    let mut count = 0;
     for block in table.trim_end().split("\n\n") {
         let (head, wanted) = block.split_once("\n----").unwrap_or((block, ""));
         let command = head.lines().rfind(|line| !line.starts_with('#'));

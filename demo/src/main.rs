@@ -110,7 +110,8 @@ async fn set_up(options: &Options) -> Result<(Cluster, Work)> {
     let cluster = step("start three servers", Cluster::start(cluster)).await?;
     for index in 0..cluster.len() {
         let server = cluster.server(index);
-        let (http, pid) = (server.http, server.pid().unwrap_or(0));
+        let http = server.http;
+        let pid = server.pid().unwrap_or(0);
         say::line(format!(
             "server {index}: http://127.0.0.1:{http}, pid {pid}"
         ));

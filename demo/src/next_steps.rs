@@ -80,7 +80,8 @@ pub(super) fn use_the_servers(cluster: Cluster) {
         .map(|store| store.pid.to_string())
         .collect();
     let folder = cluster.keep();
-    let (first, second) = (ports[0], ports[1]);
+    let first = ports[0];
+    let second = ports[1];
     // Each line that is set in works as it stands; a test follows them.
     say::line(format!(
         "\nLeft up. Folder: {}; servers: {}\n\

@@ -31,7 +31,8 @@ impl Clock {
     /// The same for a driver. If hundreds sent their heartbeats at the same moment, they would keep the
     /// servers of their machine from running for long enough to move the singleton.
     pub(crate) fn of_driver(driver: Incarnation) -> Self {
-        let (now, shift) = (boot_nanos(), driver.0 % (GRID / DRIVER_STEP) * DRIVER_STEP);
+        let now = boot_nanos();
+        let shift = driver.0 % (GRID / DRIVER_STEP) * DRIVER_STEP;
         Self {
             start: now.saturating_sub((now + shift) % GRID),
         }

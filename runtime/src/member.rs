@@ -59,7 +59,8 @@ impl Member {
         store: Arc<dyn MetaDataDao>,
         mut make_service: impl FnMut() -> S + Send + 'static,
     ) -> Result<Self, StartError> {
-        let (id, secret) = (random_hex(1)?, random_hex(4)?);
+        let id = random_hex(1)?;
+        let secret = random_hex(4)?;
         let (publisher, fence) = watch::channel(None);
         let store_call = config.times().store_call;
         let make = move |identity: Identity, now| {

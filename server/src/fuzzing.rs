@@ -22,7 +22,8 @@ pub fn access_settings(bytes: &[u8]) {
 /// A job gets valid JSON that means the same as the body.
 pub fn hocon(bytes: &[u8]) {
     let text = Encoding::Utf8.decode(bytes);
-    let (json, tree) = (body_to_json(&text), parse_untrusted(&text));
+    let json = body_to_json(&text);
+    let tree = parse_untrusted(&text);
     let Ok(json) = json else {
         return assert_eq!(json.err(), tree.err());
     };
@@ -57,7 +58,8 @@ pub fn query(bytes: &[u8]) {
 pub fn store_frames(bytes: &[u8]) {
     fn frames<T: Serialize + DeserializeOwned>(bytes: &[u8], piece: usize) -> Vec<u8> {
         const BYTES_MAX: usize = 64 * 1024;
-        let (mut received, mut written) = (BytesMut::new(), Vec::new());
+        let mut received = BytesMut::new();
+        let mut written = Vec::new();
         for piece in bytes.chunks(piece) {
             received.extend_from_slice(piece);
             while let Some(next) = frame::take::<T>(&mut received, BYTES_MAX).transpose() {

@@ -114,13 +114,15 @@ impl Cluster {
             let left = deadline.checked_duration_since(Instant::now());
             let Some((node, line)) = left.and_then(|left| self.lines.recv_timeout(left).ok())
             else {
-                let (joined, last) = (self.joined, self.counts.last());
+                let joined = self.joined;
+                let last = self.counts.last();
                 return Err(format!("no progress: {joined} joined, last {last:?}").into());
             };
             match line.split(' ').collect::<Vec<_>>()[..] {
                 ["joined"] => self.joined += 1,
                 ["count", value, "epoch", epoch] => {
-                    let (value, epoch) = (value.parse()?, epoch.parse()?);
+                    let value = value.parse()?;
+                    let epoch = epoch.parse()?;
                     self.counts.push(Count { value, epoch, node });
                 }
                 _ => return Err(format!("unexpected output: {line}").into()),

@@ -58,7 +58,8 @@ pub fn test(schedule: &Schedule) -> String {
 
 fn ask_text(ask: &Ask) -> String {
     let key = ask.key.as_ref().map(|key| format!(" with key {key}"));
-    let (of, what) = (&ask.of, describe::request(&ask.what));
+    let of = &ask.of;
+    let what = describe::request(&ask.what);
     format!("a client asks {of} {what}{}", key.unwrap_or_default())
 }
 

@@ -192,7 +192,8 @@ impl Browser {
     /// # Errors
     /// It does not in time.
     pub async fn wait_for_text(&self, selector: &str, text: &str) -> Result<()> {
-        let (selector, text) = (json!(selector), json!(text));
+        let selector = json!(selector);
+        let text = json!(text);
         let probe = format!("document.querySelector({selector})?.textContent.includes({text})");
         self.wait_for(&probe).await
     }

@@ -108,7 +108,8 @@ impl Issued {
     /// The keys `certificate-file` and `key-file` in this block.
     #[must_use]
     pub fn settings(&self, block: &str) -> String {
-        let (certificate, key) = (self.certificate_file.display(), self.key_file.display());
+        let certificate = self.certificate_file.display();
+        let key = self.key_file.display();
         format!("{block} {{ certificate-file = \"{certificate}\", key-file = \"{key}\" }}\n")
     }
 }

@@ -197,7 +197,8 @@ impl Cluster {
             .iter()
             .map(|s| format!("\"{}\"", s.address()))
             .collect();
-        let (path, server) = (self.path.display(), &self.servers[index]);
+        let path = self.path.display();
+        let server = &self.servers[index];
         let python = self
             .options
             .python

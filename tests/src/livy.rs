@@ -35,7 +35,8 @@ impl Session {
     /// The session with this id.
     #[must_use]
     pub fn numbered(api: &Api, id: u64) -> Self {
-        let (api, path) = (api.clone(), format!("/sessions/{id}"));
+        let api = api.clone();
+        let path = format!("/sessions/{id}");
         Self { api, path }
     }
 

@@ -137,7 +137,8 @@ impl Load {
             let (server, api) = target.clone();
             let name = format!("absent-{mark}");
             load.call_often(first, plan.deciding, move |_| {
-                let (api, name) = (api.clone(), name.clone());
+                let api = api.clone();
+                let name = name.clone();
                 let call = async move { api.delete_context(&name).await };
                 timed(Kind::Deciding, server, &[404], call)
             });
@@ -221,7 +222,8 @@ impl Caller {
             let Ok(permit) = Arc::clone(&room).acquire_owned().await else {
                 return;
             };
-            let (flight, samples) = (call(number), Arc::clone(&self.samples));
+            let flight = call(number);
+            let samples = Arc::clone(&self.samples);
             number += 1;
             flights.spawn(async move {
                 push(&samples, flight.await);

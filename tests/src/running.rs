@@ -54,7 +54,8 @@ pub fn run(command: &mut Command) -> Result<String> {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let said = String::from_utf8_lossy(&output.stderr);
-    let (status, said) = (output.status, tail(&said, 4));
+    let status = output.status;
+    let said = tail(&said, 4);
     bail!("{what}: {status}: {said}")
 }
 
@@ -73,10 +74,8 @@ impl Running {
     /// The program cannot be started or the files cannot be made.
     pub fn start(mut command: Command, folder: &Path, name: &str) -> Result<Self> {
         let open = |path: &Path| File::options().create(true).append(true).open(path);
-        let (stdout, stderr) = (
-            folder.join(format!("{name}.out")),
-            folder.join(format!("{name}.err")),
-        );
+        let stdout = folder.join(format!("{name}.out"));
+        let stderr = folder.join(format!("{name}.err"));
         command
             .stdin(Stdio::null())
             .stdout(open(&stdout)?)

@@ -76,7 +76,8 @@ impl Site {
         let mut spark = None;
         if let (Some(python), [master, workers @ ..]) = (&options.python, of_spark) {
             let started = SparkCluster::start(python, master, workers).await?;
-            let (master, settings) = (started.address(), started.settings());
+            let master = started.address();
+            let settings = started.settings();
             options.extra += &format!("{settings}spark.master = \"{master}\"\n");
             spark = Some(started);
         }

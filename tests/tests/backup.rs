@@ -27,7 +27,9 @@ use support::{Answers, assert_answers, doyen, empty_site, golden, populate, star
 /// Backs a site up while clients submit jobs, and upload and delete files. Returns the jobs that were
 /// acknowledged before the backup began.
 async fn back_up_under_load(cluster: &Cluster, file: &Path) -> Vec<String> {
-    let (api, jobs, is_over) = (cluster.api(0), RefCell::new(Vec::new()), Cell::new(false));
+    let api = cluster.api(0);
+    let jobs = RefCell::new(Vec::new());
+    let is_over = Cell::new(false);
     let submit = async {
         while !is_over.get() {
             let config = json!({"text": "x".repeat(20_000)});
@@ -77,10 +79,8 @@ async fn assert_whole(cluster: &Cluster, acknowledged: &[String]) {
     }
     for job in listed.iter().filter(|job| job["classPath"] == "echo") {
         let id = job["jobId"].as_str().unwrap();
-        let (job, config) = (
-            api.job(id).await.unwrap(),
-            get(format!("/jobs/{id}/config")).await,
-        );
+        let job = api.job(id).await.unwrap();
+        let config = get(format!("/jobs/{id}/config")).await;
         match job["status"].as_str().unwrap() {
             "FINISHED" => assert!(job["result"] == config, "{id}"),
             _ => assert_eq!(job["result"]["errorClass"], "doyen.Restored", "{job}"),
@@ -99,7 +99,8 @@ async fn assert_whole(cluster: &Cluster, acknowledged: &[String]) {
 async fn a_site_under_load_is_restored_beside_itself_and_neither_disturbs_the_other() {
     let mut original = empty_site(1, "");
     start(&mut original).await;
-    let (api, file) = (original.api(0), original.path().join("site.backup"));
+    let api = original.api(0);
+    let file = original.path().join("site.backup");
     let answers = populate(&api).await;
     let settings = [
         ("doyen.engine", "process"),
@@ -121,7 +122,8 @@ async fn a_site_under_load_is_restored_beside_itself_and_neither_disturbs_the_ot
 
     let refused = doyen(&original, "restore", &file, &[]).await;
     refused.assert(1, &["is in use by the server at", "Nothing was written"]);
-    let (running, mut copy) = (drivers(&original), empty_site(2, ""));
+    let running = drivers(&original);
+    let mut copy = empty_site(2, "");
     let restored = doyen(&copy, "restore", &file, &["--json"]).await.json();
     assert_eq!(restored["started_contexts"], json!(["stream"]));
     start(&mut copy).await;
@@ -153,7 +155,8 @@ async fn migrate_through(stores: &[String]) {
     start(&mut site).await;
     let answers = populate(&site.api(0)).await;
     for settings in stores.iter().map(String::as_str).chain([""]) {
-        let (file, mut next) = (site.path().join("site.backup"), empty_site(1, settings));
+        let file = site.path().join("site.backup");
+        let mut next = empty_site(1, settings);
         let acknowledged = back_up_under_load(&site, &file).await;
         let all = ["--start-contexts", "all"];
         doyen(&next, "restore", &file, &all).await.assert(0, &[]);
@@ -212,7 +215,8 @@ async fn a_backup_of_format_1_is_restored_with_its_tokens_and_backed_up_again_wh
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     let answers: Answers = serde_json::from_value(expected["answers"].clone()).unwrap();
     let folder = tempfile::tempdir().unwrap();
-    let (mut file, again) = (golden(), folder.path().join("again.backup"));
+    let mut file = golden();
+    let again = folder.path().join("again.backup");
     for round in ["first", "second"] {
         let mut options = Options::new(find_doyen(), 1);
         options.extra = format!(
@@ -240,7 +244,8 @@ async fn a_backup_of_format_1_is_restored_with_its_tokens_and_backed_up_again_wh
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn binaries_that_outlived_their_metadata_store_are_reused_only_on_request() {
-    let (first, mut second) = (empty_site(1, ""), empty_site(1, ""));
+    let first = empty_site(1, "");
+    let mut second = empty_site(1, "");
     doyen(&first, "restore", &golden(), &[])
         .await
         .assert(0, &["doyen.token-file is not set"]);
@@ -263,9 +268,11 @@ async fn binaries_that_outlived_their_metadata_store_are_reused_only_on_request(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_site_has_livys_batches_and_gives_none_of_the_originals_ids() {
-    let (mut original, mut copy) = (empty_site(1, ""), empty_site(1, ""));
+    let mut original = empty_site(1, "");
+    let mut copy = empty_site(1, "");
     start(&mut original).await;
-    let (api, file) = (original.api(0), original.path().join("site.backup"));
+    let api = original.api(0);
+    let file = original.path().join("site.backup");
     let script = "#!/usr/bin/env python3\nimport time\ntime.sleep(600)\n";
     api.upload_executable("wait.py", script).await.unwrap();
     let batch = |name: &str| {

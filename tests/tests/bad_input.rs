@@ -29,7 +29,8 @@ async fn check(api: &Api, cases: Vec<Case>) {
             .call(call)
             .await
             .unwrap_or_else(|error| panic!("{what}: {error:#}"));
-        let (got, text) = (reply.status, reply.text());
+        let got = reply.status;
+        let text = reply.text();
         assert!(
             got == status && text.contains(part),
             "{what}: expected {status} {part}, got {got} {text}"

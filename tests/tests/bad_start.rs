@@ -173,7 +173,8 @@ async fn a_data_directory_that_cannot_be_used_is_named() {
 #[tokio::test]
 async fn a_cache_that_everybody_may_change_is_refused_as_a_wrong_configuration() {
     let folder = tempfile::tempdir().unwrap();
-    let (path, cache) = (folder.path(), folder.path().join("cache"));
+    let path = folder.path();
+    let cache = folder.path().join("cache");
     fs::create_dir(&cache).unwrap();
     fs::set_permissions(&cache, fs::Permissions::from_mode(0o777)).unwrap();
     let ports = doyen_tests::ports::free(2).unwrap();

@@ -23,7 +23,8 @@ async fn site(postgres: &Postgres, servers: usize) -> (Cluster, Vec<Disk>) {
     let mut options = Options::new(find_doyen(), servers);
     options.use_postgres(&postgres.url(postgres.port));
     let mut cluster = Cluster::prepare(options).unwrap();
-    let (shared, all) = (cluster.data_dir(), Vec::from_iter(0..servers));
+    let shared = cluster.data_dir();
+    let all = Vec::from_iter(0..servers);
     fs::create_dir(&shared).unwrap();
     let mut disks = Vec::new();
     for &index in &all {
@@ -96,7 +97,8 @@ async fn work_avoids_the_full_disk_of_the_holder_until_it_has_room() {
     }
     let postgres = Postgres::start().await.unwrap();
     let (cluster, disks) = site(&postgres, 3).await;
-    let (api, holder) = (cluster.api(0), cluster.holder().await.unwrap());
+    let api = cluster.api(0);
+    let holder = cluster.holder().await.unwrap();
     disks[holder].fill(0);
     for _ in 0..5 {
         runs_once(&cluster).await;
@@ -123,7 +125,8 @@ async fn a_job_whose_binary_does_not_fit_moves_or_fails_with_the_host() {
     }
     let postgres = Postgres::start().await.unwrap();
     let (cluster, disks) = site(&postgres, 2).await;
-    let (api, holder) = (cluster.api(0), cluster.holder().await.unwrap());
+    let api = cluster.api(0);
+    let holder = cluster.holder().await.unwrap();
     let created = api.create_context("local", &LOCAL).await.unwrap();
     created.expect(&[200]).unwrap();
 
@@ -168,7 +171,8 @@ async fn one_server_tells_its_own_faults_from_those_of_users() {
     let mut options = Options::new(find_doyen(), 1);
     options.extra = "spark.home = /no/spark\nspark.context-settings.doyen.engine = process".into();
     let cluster = Cluster::start(options).await.unwrap();
-    let (api, server) = (cluster.api(0), cluster.server(0).address());
+    let api = cluster.api(0);
+    let server = cluster.server(0).address();
     let spark = ("doyen.engine", "spark");
     let no_spark = api.create_context("a", &[spark]).await.unwrap();
     assert_blames(&no_spark, &format!("server {server} has no usable Spark"));
@@ -233,11 +237,13 @@ async fn a_host_names_its_own_full_disk_and_no_drain_moves_a_context_there() {
     }
     let postgres = Postgres::start().await.unwrap();
     let (cluster, disks) = site(&postgres, 2).await;
-    let (api, holder) = (cluster.api(0), cluster.holder().await.unwrap());
+    let api = cluster.api(0);
+    let holder = cluster.holder().await.unwrap();
     let settings = [LOCAL[0], ("doyen.restart.policy", "on-failure")];
     let created = api.create_context("c", &settings).await.unwrap();
     created.expect(&[200]).unwrap();
-    let (other, cause) = (1 - holder, full_disk(&cluster, 1 - holder));
+    let other = 1 - holder;
+    let cause = full_disk(&cluster, 1 - holder);
     disks[other].fill(500_000);
     for index in [other, holder] {
         assert_named(&cluster, index, Cause::HostBroken, &cause).await;

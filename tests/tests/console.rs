@@ -148,7 +148,8 @@ async fn a_job_is_uploaded_run_and_followed_with_hostile_names_on_every_page() {
     visitor.sees("#overview", "No problems found").await;
     create_context_with_two_submits(&visitor).await;
 
-    let (program, gate) = (folder.join("program"), folder.join("gate"));
+    let program = folder.join("program");
+    let gate = folder.join("gate");
     std::fs::write(&program, SCRIPT).unwrap();
     visitor.open("/console/binaries").await;
     visitor.fill("[name=binary]", HOSTILE).await;
@@ -309,7 +310,8 @@ async fn jobs_are_paged_filtered_and_killed_and_a_browser_that_leaves_frees_its_
 async fn open_pages_report_a_dead_driver_a_dead_server_and_their_own_outage() {
     let mut cluster = cluster(2).await;
     let holder = cluster.holder().await.unwrap();
-    let (other, dead) = (1 - holder, cluster.server(holder).address());
+    let other = 1 - holder;
+    let dead = cluster.server(holder).address();
     let visitor = Visitor::of(cluster.api(other)).await;
     visitor.api.create_process_context("etl").await.unwrap();
     visitor.open("/").await;

@@ -63,7 +63,8 @@ async fn the_free_lock_of_an_earlier_attempt_does_not_prove_the_death_of_a_drive
     let holder = site.cluster.holder().await.unwrap();
     let api = site.cluster.api(holder);
     let stream = stream(&site).await;
-    let (first_host, first_driver) = (stream.next_batch(SOON).await, drivers(&site.cluster)[0]);
+    let first_host = stream.next_batch(SOON).await;
+    let first_driver = drivers(&site.cluster)[0];
     // The holder is left with more drivers than the other server, which gets the second attempt.
     for name in ["there", "here"] {
         api.create_process_context(name).await.unwrap();

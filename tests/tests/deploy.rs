@@ -80,7 +80,8 @@ async fn kill_the_oldest_behind<P>(start: impl AsyncFnOnce(SocketAddr, &[SocketA
 /// A server that is ready, and dies with every request in its hands; how often it got a POST.
 fn dying(posts: &Arc<AtomicUsize>) -> SocketAddr {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    let (address, posts) = (listener.local_addr().unwrap(), Arc::clone(posts));
+    let address = listener.local_addr().unwrap();
+    let posts = Arc::clone(posts);
     thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.unwrap();

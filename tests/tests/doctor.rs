@@ -81,7 +81,8 @@ fn a_site_that_has_never_run_is_checked_and_left_as_it_is() {
 
 #[test]
 fn a_keytab_of_the_store_that_may_impersonate_is_named_if_drivers_would_get_it() {
-    let (site, port) = (site(1), ports::free(1).unwrap()[0]);
+    let site = site(1);
+    let port = ports::free(1).unwrap()[0];
     let rule = "<name>hadoop.proxyuser.doyen.hosts</name><value>*</value>";
     let rules = format!("<configuration><property>{rule}</property></configuration>");
     fs::write(site.path().join("core-site.xml"), rules).unwrap();
@@ -120,7 +121,8 @@ fn only_a_setting_without_effect_is_to_be_removed() {
 #[needs(Spark)]
 #[test]
 fn spark_java_and_python_are_found() {
-    let (site, python) = (site(2), Need::Spark.python());
+    let site = site(2);
+    let python = Need::Spark.python();
     let python = python.display();
     let python = format!("spark.context-settings.python.executable=\"{python}\"");
     Report::of(&site, &[], &[&python])
@@ -264,7 +266,8 @@ fn what_keeps_a_server_from_working_fails_with_its_evidence() {
         .has("others", "skip", "valid configuration");
 
     let _taken = TcpListener::bind(site.server(0).address()).unwrap();
-    let (store, cache) = (site.data_dir().join("store"), site.path().join("cache-0"));
+    let store = site.data_dir().join("store");
+    let cache = site.path().join("cache-0");
     fs::create_dir_all(&store).unwrap();
     fs::write(store.join("meta.sqlite"), "no database").unwrap();
     fs::write(site.data_dir().join("binaries"), "no folder").unwrap();
@@ -338,7 +341,8 @@ fn it_ends_whatever_hangs() {
 #[needs(Postgres)]
 #[tokio::test]
 async fn postgresql_is_checked_without_creating_tables() {
-    let (site, mut server) = (site(1), Postgres::start().await.unwrap());
+    let site = site(1);
+    let mut server = Postgres::start().await.unwrap();
     let url = format!("doyen.postgres.url=\"{}\"", server.url(server.port));
     let settings = ["doyen.store=postgres", "doyen.binary-store=postgres", &url];
     Report::of(&site, &[], &settings)
@@ -355,7 +359,8 @@ async fn postgresql_is_checked_without_creating_tables() {
 #[tokio::test]
 async fn zookeeper_is_checked_without_creating_nodes() {
     let server = ZooKeeper::start(zookeeper::Options::default(), &mut |_| ()).await;
-    let (site, server) = (site(1), server.unwrap());
+    let site = site(1);
+    let server = server.unwrap();
     let report = |servers: &str| {
         let key = format!("spark.jobserver.zookeeperdao.connection-string=\"{servers}\"");
         Report::of(&site, &[], &["doyen.store=zookeeper", &key])
@@ -372,7 +377,8 @@ async fn zookeeper_is_checked_without_creating_nodes() {
 #[needs(Minio)]
 #[tokio::test]
 async fn a_bucket_is_listed() {
-    let (site, server) = (site(1), Minio::start().await.unwrap());
+    let site = site(1);
+    let server = Minio::start().await.unwrap();
     let endpoint = format!("doyen.s3.endpoint=\"http://{}\"", server.address);
     let keys = server.credentials_file();
     let keys = format!("doyen.s3.credentials-file=\"{}\"", keys.display());

@@ -109,10 +109,8 @@ async fn keys_zoom(browser: &Browser) {
     assert!(number(browser, span).await > near);
     browser.press("v").await.unwrap();
     let at = number(browser, "doyen.picture.violation.at").await;
-    let (from, to) = (
-        number(browser, "doyen.view()[0]").await,
-        number(browser, "doyen.view()[1]").await,
-    );
+    let from = number(browser, "doyen.view()[0]").await;
+    let to = number(browser, "doyen.view()[1]").await;
     let near = to - from < whole / 4.0;
     assert!(
         (from..to).contains(&at) && near,
@@ -148,7 +146,8 @@ async fn filters_count(browser: &Browser, picture: &Picture) {
     browser.click("#show-message-gossip").await.unwrap();
     assert_eq!(number(browser, "doyen.shown()").await, before + gossip);
     let writes = "doyen.picture.items.filter((item) => item.kind === 'accepted').length";
-    let (all, writes) = (before + gossip, number(browser, writes).await);
+    let all = before + gossip;
+    let writes = number(browser, writes).await;
     browser.click("#show-accepted").await.unwrap();
     assert_eq!(number(browser, "doyen.shown()").await, all - writes);
     browser.press("s").await.unwrap();

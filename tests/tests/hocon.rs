@@ -125,7 +125,8 @@ fn generated_documents_and_slips_in_them_mean_the_same() {
     }
     eprintln!("{counts:?}");
     differences.sort_by_key(String::len);
-    let (count, shortest) = (differences.len(), &differences[..differences.len().min(12)]);
+    let count = differences.len();
+    let shortest = &differences[..differences.len().min(12)];
     assert!(count == 0, "{count} differ:\n{}", shortest.join("\n"));
     let percent = |verdict| counts.get(verdict).unwrap_or(&0) * 100 / texts.len();
     assert!(percent("same value") >= 50 && percent("both refuse") >= 15);

@@ -29,7 +29,8 @@ async fn server_of(api: &Api, name: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drivers_are_spread_packed_or_local() {
     let cluster = cluster(3).await;
-    let (api, holder) = (cluster.api(0), cluster.holder().await.unwrap());
+    let api = cluster.api(0);
+    let holder = cluster.holder().await.unwrap();
     let holder = cluster.server(holder).address();
     let mut servers = BTreeSet::new();
     for name in ["a", "b", "c"] {

@@ -194,7 +194,8 @@ fn the_rules_fire_and_each_is_in_the_manual() {
         &["test", "rules", "tests/prometheus/alerts.yml"],
         Stdio::null(),
     );
-    let (rules, page) = (read(RULES), read("docs/src/reference/alerts.md"));
+    let rules = read(RULES);
+    let page = read("docs/src/reference/alerts.md");
     let cases = read("tests/prometheus/alerts.yml");
     let alerts = rules
         .lines()

@@ -62,7 +62,8 @@ async fn check_a_put_outlives_a_concurrent_sweep(one: &dyn BinaryDao, other: &dy
 /// servers and a driver.
 async fn run_a_job(options: Options) -> Cluster {
     let cluster = Cluster::start(options).await.unwrap();
-    let (first, second) = (cluster.api(0), cluster.api(1));
+    let first = cluster.api(0);
+    let second = cluster.api(1);
     let echo = "#!/bin/sh\ncat >&3\n";
     first.upload_executable("echo", echo).await.unwrap();
     first.create_process_context(CONTEXT).await.unwrap();

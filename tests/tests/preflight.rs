@@ -12,7 +12,8 @@ use std::process::Command;
 /// A site that does not run. `@` in the settings stands for its folder.
 fn site(settings: &str) -> Cluster {
     let site = Cluster::prepare(Options::new(find_doyen(), 1)).unwrap();
-    let (folder, file) = (site.path(), &site.server(0).config);
+    let folder = site.path();
+    let file = &site.server(0).config;
     let settings = settings.replace('@', folder.to_str().unwrap());
     fs::write(file, fs::read_to_string(file).unwrap() + "\n" + &settings).unwrap();
     fs::write(folder.join("file"), "").unwrap();

@@ -68,7 +68,8 @@ async fn jobs_and_contexts_end_without_a_scan_and_orphans_are_still_killed() {
             .spawn()
     };
     let bystanders: Vec<_> = (0..BYSTANDERS).map(bystander).collect();
-    let (server, driver) = (cluster.server(0).pid().unwrap(), drivers(&cluster)[0]);
+    let server = cluster.server(0).pid().unwrap();
+    let driver = drivers(&cluster)[0];
     let keeper = leftovers::with_verb(cluster.path(), "keeper")[0].pid;
     let folder = fs::read_link(format!("/proc/{driver}/cwd")).unwrap();
     let before = reads(&[server, driver, keeper]);

@@ -154,7 +154,8 @@ fn assert_no_secrets(file: &Path, steps: &[Step]) {
 
 /// In the successor's recording, makes the store refuse its take-over.
 fn assert_tampering_diverges(file: &Path) {
-    let (replay, (mut steps, _)) = (open(file), replayed(file));
+    let replay = open(file);
+    let (mut steps, _) = replayed(file);
     let takes_over = |step: &Step| {
         events(std::slice::from_ref(step)).any(|event| event.name() == "office-taken")
     };
@@ -174,7 +175,8 @@ fn assert_tampering_diverges(file: &Path) {
         cluster: ClusterId::new("it joins"),
         secret: Secret(String::new()),
     };
-    let (clock, wall) = (steps[0].clock, steps[0].wall);
+    let clock = steps[0].clock;
+    let wall = steps[0].wall;
     let mut encoder = Encoder::new(replay.config(), replay.identity(), &founding, clock, wall);
     steps[..=at].iter().for_each(|step| encoder.step(step));
     let bytes = encoder.take();
@@ -219,7 +221,8 @@ async fn a_recorded_failover_replays_to_the_logged_decisions_and_holds_no_secret
     let mut cluster = cluster_with(3, "doyen.recorder.enabled = true").await;
     let (holder, successor) = fail_over(&mut cluster).await;
     for index in 0..3 {
-        let (mut endings, mut names) = (Vec::new(), Vec::new());
+        let mut endings = Vec::new();
+        let mut names = Vec::new();
         for file in files_of(&cluster, index) {
             let mode = fs::metadata(&file).unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o600);

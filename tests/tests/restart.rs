@@ -30,7 +30,8 @@ struct Job {
 impl Job {
     async fn start(cluster: &Cluster, name: &str) -> Self {
         let file = cluster.path().join(name);
-        let (api, config) = (cluster.api(0), json!({}));
+        let api = cluster.api(0);
+        let config = json!({});
         let id = api.start_job(CONTEXT, "job", file.to_str().unwrap(), &config);
         let id = id.await.unwrap();
         Self { id, file }
@@ -107,7 +108,8 @@ async fn running_jobs_start_again_queued_ones_pass_on_and_finished_ones_stay() {
         id: String::new(),
         file: cluster.path().join("sync"),
     };
-    let (client, file) = (api.clone(), sync.file.display().to_string());
+    let client = api.clone();
+    let file = sync.file.display().to_string();
     let answer =
         tokio::spawn(async move { client.run_job(CONTEXT, "job", &file, &json!({})).await });
     sync.running(1).await;

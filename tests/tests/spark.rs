@@ -254,7 +254,8 @@ async fn check_failures(api: &Api) {
 
 /// The driver is killed while a task runs: JVM and Python end, too.
 async fn nothing_outlives_a_killed_driver(cluster: &Cluster) {
-    let (api, driver) = (cluster.api(0), drivers(cluster)[0]);
+    let api = cluster.api(0);
+    let driver = drivers(cluster)[0];
     let class = "example_jobs.long_job.LongJob";
     let config = json!({"seconds": 600});
     let job = api.start_job(CONTEXT, "examples", class, &config).await;

@@ -140,7 +140,9 @@ const MISTAKES: &str = r#"
 fn mistakes_in_the_context_settings_of_the_file_are_reported_with_their_place() {
     for line in MISTAKES.trim().lines() {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-        let (text, code, part) = (cells[0], cells[1].parse().unwrap(), cells[2]);
+        let text = cells[0];
+        let code = cells[1].parse().unwrap();
+        let part = cells[2];
         let (got, report) = check(text, NO_FILE);
         let found = &report[if code == 0 { "notes" } else { "errors" }];
         let said = found.to_string();
@@ -250,7 +252,8 @@ async fn a_request_keeps_sparks_keys_and_is_warned_of_its_mistakes() {
 async fn an_upload_that_cannot_run_is_refused_with_the_cause() {
     let cluster = cluster_with(1, "doyen.engine = process").await;
     let api = cluster.api(0);
-    let (script, source) = (utf16("\u{feff}#!/bin/sh\n"), utf16("\u{feff}a = 1\n"));
+    let script = utf16("\u{feff}#!/bin/sh\n");
+    let source = utf16("\u{feff}a = 1\n");
     let cases: [(&str, &[u8], u16, &str); 14] = [
         (EXECUTABLE, b"#!/bin/sh\r\necho 1\r\n", 400, "CRLF"),
         (EXECUTABLE, b"#!/bin/bash -e\r\n", 400, "CRLF"),

@@ -214,7 +214,8 @@ async fn a_jks_keystore_works_after_the_conversion_that_its_error_names() {
 }
 
 fn cluster_tls(authority: &Authority, issued: &Issued, mode: &str) -> String {
-    let (own, ca) = (issued.settings("doyen.cluster-tls"), authority.ca_file());
+    let own = issued.settings("doyen.cluster-tls");
+    let ca = authority.ca_file();
     format!("{own}doyen.cluster-tls {{ mode = {mode}, ca-file = {ca:?} }}\n")
 }
 

@@ -115,8 +115,10 @@ fn targets(
     joiners: &Joiners,
     to_all: bool,
 ) -> Arc<BTreeMap<Address, Duration>> {
-    let (fast, slow) = (state.times().beat, state.times().slow_beat);
-    let (members, me) = (state.members(), &state.me);
+    let fast = state.times().beat;
+    let slow = state.times().slow_beat;
+    let members = state.members();
+    let me = &state.me;
     let is_other = |peer: &&Identity| peer.address != me.address;
     if !members.contains(me) {
         let all = members.iter().filter(is_other);

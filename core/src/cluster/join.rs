@@ -393,7 +393,8 @@ impl Join {
         let turn = seeds.iter().position(|seed| *seed == state.me.address);
         let wait = nth(state.times().seed_takeover, turn.unwrap_or(seeds.len()));
         planted!(RefoundIgnoresPulse => return self.since.after(state.times().refound_after));
-        let (times, back) = (state.times(), state.store.reachable_since());
+        let times = state.times();
+        let back = state.store.reachable_since();
         let stalled = state.store.reaches_uptime(state.records.pulse_uptime);
         planted!(OutageRestartsTurn => let stalled = stalled.max(back));
         planted!(RefoundTooSoon => return stalled.after(times.refound_after / 8));

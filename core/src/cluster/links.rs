@@ -79,7 +79,8 @@ impl Links {
             && let Some(cluster) = &state.records.cluster
         {
             self.has_credentials = true;
-            let (cluster, secret) = (cluster.value.id.clone(), cluster.value.secret.clone());
+            let secret = cluster.value.secret.clone();
+            let cluster = cluster.value.id.clone();
             state
                 .outbox
                 .push(Output::Credentials(Some(Credentials { cluster, secret })));

@@ -233,7 +233,8 @@ impl<S: Service> Node<S> {
         let decoded = state.records.decoded;
         let changes = follower.answered(state, snapshot);
         roster.resolver.split_was_read(state);
-        let (by, is_unchanged) = (state.taken_by(), state.records.decoded == decoded);
+        let by = state.taken_by();
+        let is_unchanged = state.records.decoded == decoded;
         self.apply(changes, by);
         is_unchanged
     }
@@ -243,7 +244,8 @@ impl<S: Service> Node<S> {
         if let Some(pending) = state.operations.take(ticket) {
             state.update_health(|health, now| health.committed(now, pending.sent, outcome));
             // Only the cluster's own writes count: a service's may fail for their size.
-            let (now, window) = (state.now, state.times().detection);
+            let now = state.now;
+            let window = state.times().detection;
             state.store.wrote(now, window, outcome);
             self.cluster_committed(&pending, outcome);
         } else if let Some(pending) = self.operations.take(state, ticket, outcome.is_response()) {

@@ -41,7 +41,8 @@ impl<T> Operations<T> {
         tag: T,
     ) {
         let ticket = outbox.commit(transaction.clone());
-        let (transaction, query) = (Some(transaction), None);
+        let transaction = Some(transaction);
+        let query = None;
         self.insert(
             ticket,
             Pending {
@@ -63,7 +64,8 @@ impl<T> Operations<T> {
         tag: T,
     ) {
         let ticket = outbox.read(query.clone());
-        let (transaction, query) = (None, Some(query));
+        let transaction = None;
+        let query = Some(query);
         self.insert(
             ticket,
             Pending {

@@ -91,7 +91,8 @@ impl Protocol {
             let peer = peers.find(|peer| peer.address == beat.from.address);
             Beat { from: peer.unwrap_or(&beat.from).clone(), ..beat }
         });
-        let (from, vacant) = (beat.from.clone(), beat.vacant);
+        let from = beat.from.clone();
+        let vacant = beat.vacant;
         if self.membership.status(&from).is_none() {
             self.check_duplicate(&from);
         }
@@ -124,7 +125,8 @@ impl Protocol {
             let members = self.membership.members().values();
             let joining = members.filter(|member| member.status == Status::Joining);
             let joining = joining.map(|member| &member.identity);
-            let (now, generation) = (self.state.now, self.state.generation());
+            let now = self.state.now;
+            let generation = self.state.generation();
             self.roster.joiners.told_of(now, generation, joining);
         }
         if received.reply {
@@ -204,7 +206,8 @@ impl Protocol {
         self.links.roster_changed(&roster);
         self.heartbeats.invalidate();
         self.forget_joiners();
-        let (state, generation) = (&mut self.state, roster.generation);
+        let state = &mut self.state;
+        let generation = roster.generation;
         match (roster.lists(&state.me), state.joined_in) {
             (true, None) => {
                 state.joined_in = Some(generation);
@@ -254,7 +257,8 @@ impl Protocol {
         let successor = candidates(&self.state, self.peers()).find(may).cloned();
         planted!(HandsOverToYoungest =>
             let successor = candidates(&self.state, self.peers()).filter(may).last().cloned());
-        let (state, membership) = (&mut self.state, &mut self.membership);
+        let state = &mut self.state;
+        let membership = &mut self.membership;
         let departure = self
             .leave
             .step(state, membership, &mut self.singleton, successor, idle);
@@ -283,7 +287,8 @@ impl Protocol {
 
     /// Renews the heartbeat and sends gossip, as far as they are due. Every input ends with this.
     pub(super) fn transmit(&mut self) {
-        let (state, joiners) = (&mut self.state, &self.roster.joiners);
+        let state = &mut self.state;
+        let joiners = &self.roster.joiners;
         self.heartbeats
             .step(state, &self.detector, &self.topology, joiners);
         self.gossiper
@@ -313,7 +318,8 @@ impl Protocol {
 
     /// Removes the joiners that stopped asking.
     fn forget_joiners(&mut self) {
-        let (now, generation) = (self.state.now, self.state.generation());
+        let now = self.state.now;
+        let generation = self.state.generation();
         for gone in self.roster.joiners.forget(now, generation) {
             self.gossiper.dirty |= self.membership.remove_joining(&gone);
         }
@@ -375,7 +381,8 @@ impl Protocol {
 
     /// A joiner of a full cluster waits until a member goes.
     fn check_full(&mut self, joiner: &Identity) {
-        let (state, address) = (&self.state, &joiner.address);
+        let state = &self.state;
+        let address = &joiner.address;
         let fits = |roster| free_slots(state, roster) > 0 || replaces(roster, joiner);
         if !state.roster().is_none_or(fits)
             && self.warned.is_new((Warning::ClusterFull, address.clone()))

@@ -42,7 +42,8 @@ impl Seal {
         older: (Key, Version),
     ) -> bool {
         planted!(RollbackUnsealed => return true);
-        let (singleton, owners) = (layout.singleton(), layout.owners());
+        let singleton = layout.singleton();
+        let owners = layout.owners();
         let has_singleton = found.records.contains_key(&singleton);
         let has_fences = has_singleton || found.in_folder(&owners).next().is_some();
         if !has_fences && self.has_begun() {

@@ -130,7 +130,8 @@ impl Fence {
     /// is `Refused { operation: 0 }`.
     #[must_use]
     pub fn guard(&self, mut transaction: Transaction) -> Transaction {
-        let (key, version) = (self.key.clone(), self.version);
+        let key = self.key.clone();
+        let version = self.version;
         transaction
             .operations
             .insert(0, Operation::Check { key, version });
@@ -315,7 +316,8 @@ impl<T> Handle<'_, T> {
     /// holder that we know may be a former one on our side of a partition. That is ruled out while
     /// the holder has the store, and unlikely while a majority is on our side.
     pub(crate) fn reaches_holder(&self) -> bool {
-        let (state, peers) = (&self.protocol.state, self.protocol.peers());
+        let state = &self.protocol.state;
+        let peers = self.protocol.peers();
         if !state.is_member() {
             return false;
         }

@@ -236,13 +236,15 @@ impl State {
             }
             self.claims.push_back((transaction.id.clone(), by));
         }
-        let (now, epoch) = (self.now, self.epoch());
+        let now = self.now;
+        let epoch = self.epoch();
         self.operations
             .commit(&mut self.outbox, now, epoch, transaction, purpose);
     }
 
     pub(super) fn read(&mut self, query: Query, purpose: Purpose) {
-        let (now, epoch) = (self.now, self.epoch());
+        let now = self.now;
+        let epoch = self.epoch();
         self.operations
             .read(&mut self.outbox, now, epoch, query, purpose);
     }

@@ -43,7 +43,8 @@ pub(super) fn view(protocol: &Protocol, now: Time) -> ClusterView {
 
 fn not_ready(protocol: &Protocol, others_have_store: bool) -> Option<&'static str> {
     let state = &protocol.state;
-    let (members, hears) = (state.members(), &protocol.topology.hears);
+    let members = state.members();
+    let hears = &protocol.topology.hears;
     let is_isolated = || members.len() > 1 && !members.iter().any(|member| hears.contains(member));
     if state.leaving {
         Some("this server is leaving")
@@ -64,7 +65,8 @@ fn not_ready(protocol: &Protocol, others_have_store: bool) -> Option<&'static st
 
 /// The members by age, then the joiners by identity.
 fn members(protocol: &Protocol) -> Vec<MemberView> {
-    let (membership, roster) = (&protocol.membership, protocol.state.roster());
+    let membership = &protocol.membership;
+    let roster = protocol.state.roster();
     let view = |member: &Member| MemberView {
         identity: member.identity.clone(),
         role: Role::Server,

@@ -120,7 +120,8 @@ impl Watermark {
                 && stored.version <= *version
                 && stored.written_by != *writer
             {
-                let (key, found) = (key.clone(), stored.version);
+                let key = key.clone();
+                let found = stored.version;
                 return Some(Damage::WentBack { key, found });
             }
         }

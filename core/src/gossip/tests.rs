@@ -43,7 +43,8 @@ fn of_two_statuses_the_higher_wins_in_both_directions() {
     let order = [Up, Leaving, Exiting, Down];
     for (place, low) in order.iter().enumerate() {
         for high in &order[place..] {
-            let (one, other) = (state(&[(1, *low)]), state(&[(1, *high)]));
+            let one = state(&[(1, *low)]);
+            let other = state(&[(1, *high)]);
             assert_eq!(one.merge(&other).members[&id(1)].status, *high);
             assert_eq!(other.merge(&one).members[&id(1)].status, *high);
         }

@@ -117,8 +117,10 @@ mod tests {
                     .collect(),
             )
         };
-        let (left, right) = (of(0..200), of(150..400));
-        let (mut one, mut other) = (left.clone(), right.clone());
+        let left = of(0..200);
+        let right = of(150..400);
+        let mut one = left.clone();
+        let mut other = right.clone();
         one.merge(&right);
         other.merge(&left);
         assert_eq!(one, other);

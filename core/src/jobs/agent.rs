@@ -61,7 +61,8 @@ impl Agent {
         let Some(intent) = context.intent.as_ref().filter(|intent| intent.kind == mine) else {
             return;
         };
-        let (id, intent) = (context.id.clone(), intent.number);
+        let id = context.id.clone();
+        let intent = intent.number;
         if node.is_leaving(node.me()) {
             let error = Some("it is leaving the cluster".to_owned());
             return respond(

@@ -72,7 +72,8 @@ impl Contacts {
     /// Records a heartbeat. Acknowledges it only if this server can reach the holder, which could
     /// otherwise declare the driver lost. Returns true if the driver was unknown or disconnected.
     pub(super) fn heartbeat(&mut self, node: &mut NodeHandle<'_>, heartbeat: Heartbeat) -> bool {
-        let (from, sequence) = (heartbeat.from.clone(), heartbeat.sequence);
+        let from = heartbeat.from.clone();
+        let sequence = heartbeat.sequence;
         let linked = node.is_connected(&from);
         if self.context_of(from.incarnation) != Some(&heartbeat.context) {
             self.forget_owner(&from);

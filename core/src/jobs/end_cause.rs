@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn the_cause_follows_from_the_state_the_stop_and_the_limits() {
-        let (idle, age) = (Duration::from_secs(1), Duration::from_secs(5));
+        let idle = Duration::from_secs(1);
+        let age = Duration::from_secs(5);
         let both = r#"{"doyen":{"idle-timeout":"1s","max-age":"5s"}}"#;
         let by = |cause: &str| json!({ "cause": cause });
         let expired = |ended: u64| json!({"stop": by("driver"), "settings": both, "ended": ended});

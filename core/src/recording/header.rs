@@ -21,7 +21,8 @@ pub(super) struct Versions {
 
 impl Versions {
     pub(super) fn own() -> Self {
-        let (version, rules) = (VERSION.to_owned(), RULES);
+        let version = VERSION.to_owned();
+        let rules = RULES;
         Self { version, rules }
     }
 }

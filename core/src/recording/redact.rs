@@ -117,7 +117,8 @@ impl Redaction<'_> {
     }
 
     fn object(self, plain: &[&str], others: &[(&str, Shape)], all: &Map<String, Value>) -> Value {
-        let (mut kept, mut unlisted_bytes) = (Map::new(), 0);
+        let mut kept = Map::new();
+        let mut unlisted_bytes = 0;
         for (name, value) in all {
             let other = others.iter().find(|(listed, _)| listed == name);
             let plain = plain.contains(&name.as_str()).then_some(Shape::Plain);

@@ -206,7 +206,8 @@ fn difference(recorded: &[Decision], replayed: &[Decision]) -> String {
         let kinds: Vec<&str> = decisions.iter().map(|each| each.kind.as_str()).collect();
         format!("[{}]", kinds.join(", "))
     };
-    let (server, replay) = (kinds(recorded), kinds(replayed));
+    let server = kinds(recorded);
+    let replay = kinds(replayed);
     let differing = recorded.iter().zip(replayed).find(|(a, b)| a != b);
     match differing {
         Some((decision, _)) if server == replay => {

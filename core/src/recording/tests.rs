@@ -43,7 +43,8 @@ fn read_of(key: &str, text: &str) -> Input {
     };
     let mut snapshot = Snapshot::default();
     snapshot.add([(Key::new(key), Arc::new(stored))]);
-    let (ticket, outcome) = (Ticket(1), ReadOutcome::Snapshot(snapshot));
+    let ticket = Ticket(1);
+    let outcome = ReadOutcome::Snapshot(snapshot);
     Input::Read { ticket, outcome }
 }
 
@@ -61,21 +62,21 @@ fn recording() -> (Vec<Vec<u8>>, Vec<Step>) {
     let me = Identity::new(Address::new("h", 1), Incarnation(1));
     let config = Config::new(vec![me.address.clone()]).validate().unwrap();
     let config = config.with_strategy(Strategy::KeepMajority);
-    let (cluster, secret) = (ClusterId::new("k"), secret());
+    let cluster = ClusterId::new("k");
+    let secret = secret();
     let founding = Founding { cluster, secret };
     let mut encoder = Encoder::new(&config, &me, &founding, Time::ZERO, Duration::ZERO);
     let mut server = ServerProcess::new(config, me, founding, Time::ZERO);
-    let (mut parts, mut steps) = (Vec::new(), Vec::new());
+    let mut parts = Vec::new();
+    let mut steps = Vec::new();
     let mut step = Step::new(Time::ZERO, Duration::ZERO, None);
     for second in 1..5 {
         step.outputs = std::iter::from_fn(|| server.poll_output()).collect();
         encoder.step(&step);
         parts.push(encoder.take());
         steps.push(step);
-        let (clock, input) = (
-            Time::from_millis(second * 1_000),
-            Input::StoreChanged(Change::Everything),
-        );
+        let clock = Time::from_millis(second * 1_000);
+        let input = Input::StoreChanged(Change::Everything);
         server.handle(clock, input.clone());
         // The wall clock leaps.
         step = Step::new(clock, Duration::from_secs(second * second), Some(input));
@@ -167,7 +168,8 @@ fn fields_and_records_that_no_shape_lists_are_not_recorded() {
 #[test]
 fn a_waiting_launch_is_recorded_without_its_cause() {
     let report = |cause: &str| {
-        let (context, cause) = (ContextId::new("c"), cause.to_owned());
+        let context = ContextId::new("c");
+        let cause = cause.to_owned();
         Input::EffectReport(crate::input::EffectReport::LaunchWaiting { context, cause })
     };
     assert_eq!(as_recorded(&report("cores")), report("*****"));
@@ -190,7 +192,8 @@ fn settings_keep_their_sizes_and_what_is_decided_from_them() {
 
 #[test]
 fn digests_stay_equal_or_different_and_depend_on_the_secret() {
-    let (first, second) = ("a".repeat(64), "b".repeat(64));
+    let first = "a".repeat(64);
+    let second = "b".repeat(64);
     let recorded = text_of(Shape::Digest, &first);
     assert_eq!(recorded, text_of(Shape::Digest, &first));
     assert_ne!(recorded, text_of(Shape::Digest, &second));

@@ -260,7 +260,8 @@ mod tests {
     #[test]
     fn no_upload_time_comes_twice_even_after_a_deletion_or_a_clock_step() {
         let mut store = StoreModel::new();
-        let (first, rival) = (index(&store, 500), index(&store, 900));
+        let first = index(&store, 500);
+        let rival = index(&store, 900);
         let key = upload(&mut store, first).unwrap();
         assert_eq!(upload(&mut store, rival), None);
         let removal = index(&store, 500).remove(transaction(), [(key, Version(0))]);

@@ -144,7 +144,8 @@ mod tests {
     fn a_damaged_owner_never_leaves_a_binary_to_everybody() {
         let binary = json!({ "name": "b", "versions": [] });
         assert_checked::<BinaryRecord>(&binary, "owner", &json!("alice"), &json!(["alice"]));
-        let (valid, damaged) = (json!({ "users": { "bob": "use" } }), json!({ "users": 1 }));
+        let valid = json!({ "users": { "bob": "use" } });
+        let damaged = json!({ "users": 1 });
         assert_checked::<BinaryRecord>(&binary, "grants", &valid, &damaged);
         assert_checked::<BinaryRecord>(&binary, "uploaders", &json!({ "0f": "ann" }), &json!(1));
     }

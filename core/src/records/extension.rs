@@ -93,7 +93,8 @@ mod tests {
             Left(u8),
             Right(u8),
         }
-        let (field, mut rest) = (Extension::new("a"), Rest::new());
+        let field = Extension::new("a");
+        let mut rest = Rest::new();
         field.set(&mut rest, &Either::Left(1));
         field.set(&mut rest, &Either::Right(1));
     }

@@ -292,7 +292,8 @@ mod tests {
             },
         ];
         let context = ContextId::new("c");
-        let (binaries, jobs) = (layout().binaries(), layout().jobs(&context));
+        let binaries = layout().binaries();
+        let jobs = layout().jobs(&context);
         let store = store([
             (layout().binary("b"), encode(&binary)),
             (layout().job(&context, &live.id), encode(&live)),
@@ -396,7 +397,8 @@ mod tests {
     #[test]
     fn a_record_that_cannot_be_read_ends_the_look() {
         let context = ContextId::new("c");
-        let (binaries, jobs) = (layout().binaries(), layout().jobs(&context));
+        let binaries = layout().binaries();
+        let jobs = layout().jobs(&context);
         let damaged = [
             layout().binary("b"),
             layout().job(&context, &job_id(1)),

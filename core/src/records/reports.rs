@@ -44,7 +44,9 @@ impl Segment {
     /// The name determines the content, since objects are never replaced.
     #[must_use]
     pub fn object(&self, owner: &str) -> String {
-        let (attempt, start, end) = (self.attempt.0, self.start, self.end);
+        let attempt = self.attempt.0;
+        let start = self.start;
+        let end = self.end;
         format!("{OBJECT_PREFIX}{owner}_{attempt}_{start}_{end}")
     }
 

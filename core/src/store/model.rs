@@ -164,7 +164,8 @@ fn apply(
         old.filter(|stored| wanted.is_none_or(|version| stored.version == version))
     };
     let written = |value: &Content, version, created| {
-        let (value, written_by) = (value.clone(), id.clone());
+        let value = value.clone();
+        let written_by = id.clone();
         Applied::Written(Stored {
             value,
             version,

@@ -465,7 +465,8 @@ pub enum Change {
 #[must_use]
 pub fn written(transaction: &Transaction, stamp: Stamp) -> Vec<(Key, Option<Stored>)> {
     let stored = |value: &Content, version: Version| {
-        let (value, written_by) = (value.clone(), transaction.id.clone());
+        let value = value.clone();
+        let written_by = transaction.id.clone();
         Some(Stored {
             value,
             version,

@@ -281,7 +281,8 @@ fn c5_who_made_the_context_of_anothers_job_that_was_refused_is_not_told_that_the
     let mut world = World::about_to_write();
     world.repeats(2);
     world.let_go(Say::Commit);
-    let (job, place) = (job_in(1, 2), layout().job_context(&job_id(2)));
+    let job = job_in(1, 2);
+    let place = layout().job_context(&job_id(2));
     let key = layout().idempotency("ab1");
     world.other(|one| one.delete_any(job).delete_any(place).delete_any(key));
     world.pass(secs(1));
@@ -296,7 +297,8 @@ fn w4_a_job_in_doubt_is_not_refused_when_the_other_job_of_its_key_is_gone() {
     world.repeats(2);
     world.let_go(Say::Unknown);
     world.pass(ms(100));
-    let (job, place) = (job_in(1, 2), layout().job_context(&job_id(2)));
+    let job = job_in(1, 2);
+    let place = layout().job_context(&job_id(2));
     let key = layout().idempotency("ab1");
     world.other(|one| one.delete_any(job).delete_any(place).delete_any(key));
     world.pass(secs(1));

@@ -13,7 +13,8 @@ use serde_json::json;
 
 fn create(world: &mut World, n: u64, engine: &str) {
     let settings = json!({"doyen.placement": "spread", "doyen.engine": engine}).to_string();
-    let (name, adhoc) = (format!("c{n}"), false);
+    let name = format!("c{n}");
+    let adhoc = false;
     world.asks(
         n,
         CallOperation::CreateContext {
@@ -31,7 +32,8 @@ fn server_of(world: &World, n: u64) -> u16 {
 }
 
 fn launch_fails(world: &mut World, n: u64) {
-    let (context, intent) = (context_id(n), world.owner(n).intent);
+    let context = context_id(n);
+    let intent = world.owner(n).intent;
     match server_of(world, n) {
         1 => {
             let error =

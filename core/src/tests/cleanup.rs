@@ -196,7 +196,8 @@ fn a_query_takes_its_rows_along() {
 #[test]
 fn an_imported_job_goes_by_its_end_and_takes_its_pointer_along() {
     let mut world = holder();
-    let (name, ended) = (JobId::new(id(&world, 1)), world.stamp());
+    let name = JobId::new(id(&world, 1));
+    let ended = world.stamp();
     let mut record = job(1, JobState::Finished);
     (record.id, record.ended) = (JobId::new("random"), Some(ended));
     record.result = Some(Payload::Object("result-1".into()));
@@ -302,7 +303,8 @@ fn c5_a_job_with_a_key_loses_its_content_on_time() {
             .read::<JobRecord>()
             .unwrap()
     };
-    let (expired, kept) = (read(&keyed), read(&awaited));
+    let expired = read(&keyed);
+    let kept = read(&awaited);
     assert!(expired.is_expired() && !kept.is_expired());
     assert_eq!(expired.state, JobState::Finished);
     assert_eq!(

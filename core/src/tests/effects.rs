@@ -63,7 +63,8 @@ fn e1_an_intent_is_launched_once_by_the_server_that_it_names() {
 }
 
 fn launch_fails(world: &mut World) {
-    let (context, intent) = (context_id(1), IntentNumber(1));
+    let context = context_id(1);
+    let intent = IntentNumber(1);
     let error = Some(error("no process"));
     world.tell(Input::EffectReport(EffectReport::Launched {
         context,
@@ -430,7 +431,8 @@ fn e8_a_driver_is_kept_by_its_beats_and_not_by_its_link() {
 fn e8_a_later_holder_kills_the_driver_that_was_given_up() {
     let mut world = launched_by_another();
     world.driver_takes(1);
-    let (mut record, mut context) = (world.owner(1), world.context(1).unwrap());
+    let mut record = world.owner(1);
+    let mut context = world.context(1).unwrap();
     let intent = record.intent;
     record.given_up = record.owner.take().map(|owner| GivenUp { intent, owner });
     record.intent = IntentNumber(2);

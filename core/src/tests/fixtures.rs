@@ -246,7 +246,8 @@ impl World {
 
     /// Replaces this context with a new, equally ready one of the same name.
     pub(super) fn follows_itself(&mut self, n: u64, new: u64) {
-        let (old, new) = (context_id(n), context_id(new));
+        let old = context_id(n);
+        let new = context_id(new);
         let mut context = self.context(n).unwrap();
         context.id = new.clone();
         let owner = encode(&self.owner(n));
@@ -326,7 +327,8 @@ impl World {
         let mut record = self.live_job(n).unwrap();
         record.state = state;
         record.result = Some(Payload::Inline("42".into()));
-        let (live, done) = (job_key(n), layout().done(&job_id(n)));
+        let live = job_key(n);
+        let done = layout().done(&job_id(n));
         let place = (!record.rewritten).then(|| layout().job_context(&job_id(n)));
         self.other(|one| {
             let moved = place.into_iter().fold(one, Transaction::delete_any);

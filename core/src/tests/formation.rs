@@ -203,7 +203,8 @@ fn f3_the_first_seed_founds_at_once_when_all_others_are_uninitialised() {
     assert_eq!(world.commits, []);
     nack(&mut world, 3, NackReason::Uninitialised);
     assert_eq!(world.written(&cluster_key()), [FOUNDING]);
-    let (roster, office) = (world.roster().unwrap(), world.office());
+    let roster = world.roster().unwrap();
+    let office = world.office();
     assert_eq!((roster.generation.0, roster.listed), (1, vec![s(1)]));
     assert_eq!((office.epoch.0, office.holder), (1, s(1)));
     assert!(world.credentials.is_some() && world.server.view(world.now).ready);
@@ -453,7 +454,8 @@ fn f2_who_is_listed_already_is_not_listed_again() {
 
 #[test]
 fn f6_a_starting_server_learns_of_another_seed_list_from_any_answer() {
-    let (generation, reason) = (Generation(3), NackReason::Joining);
+    let generation = Generation(3);
+    let reason = NackReason::Joining;
     let seeds = || "other".to_owned();
     for answer in [
         Message::ContactAck {

@@ -23,7 +23,8 @@ fn ops(list: &[&str]) -> Vec<String> {
 }
 
 pub(super) fn kill(world: &mut World, request: u64, n: u64) {
-    let (request, job) = (RequestId(request), job_id(n));
+    let request = RequestId(request);
+    let job = job_id(n);
     world.tell(Input::Command(Command::KillJob { request, job }));
 }
 

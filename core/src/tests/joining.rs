@@ -307,7 +307,8 @@ fn a_joiner_that_only_gossip_tells_of_is_forgotten() {
     let mut theirs = Membership::new(s(2), String::new());
     theirs.adopt(&world.roster().unwrap());
     assert!(theirs.add_joining(&s(4), "1"));
-    let (to, gossip) = (s(1), theirs.gossip().clone());
+    let to = s(1);
+    let gossip = theirs.gossip().clone();
     world.says(&s(2), Message::Gossip { to, gossip });
     let knows = |world: &World| {
         let view = world.server.view(world.now);

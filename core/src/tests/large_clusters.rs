@@ -58,7 +58,8 @@ fn gossips(world: &mut World, observer: &Identity, lost: &Identity) {
     let mut theirs = Membership::new(observer.clone(), String::new());
     theirs.adopt(&world.roster().unwrap());
     assert!(theirs.observe(lost, false));
-    let (to, gossip) = (world.me.clone(), theirs.gossip().clone());
+    let to = world.me.clone();
+    let gossip = theirs.gossip().clone();
     world.says(observer, Message::Gossip { to, gossip });
 }
 
@@ -146,7 +147,8 @@ fn r3_no_path_leads_to_a_member_that_the_heartbeats_of_its_neighbours_omit() {
 #[test]
 fn r3_who_knows_of_a_later_office_is_beaten_to_at_once() {
     let (me, far) = pair(1);
-    let (mut world, far) = (crowd(me, 1), s(far));
+    let mut world = crowd(me, 1);
+    let far = s(far);
     world.store_away = true;
     world.takes_office(&far);
     assert!(!world.plan.targets.contains_key(&far.address));

@@ -25,7 +25,8 @@ fn site(count: u64, contexts_max: usize, settings: &str) -> World {
     let life = encode(&life.unwrap().value);
     let mut config = config();
     config.limits.contexts_max = contexts_max;
-    let (mut world, layout) = (World::member_with(2, &[1, 2], 1, config), layout());
+    let mut world = World::member_with(2, &[1, 2], 1, config);
+    let layout = layout();
     context.settings = settings.into();
     for n in 1..=count {
         (context.id, context.name) = (context_id(n), format!("c{n}"));
@@ -111,7 +112,8 @@ fn s9_a_creation_waits_until_all_contexts_are_counted() {
 fn c1_a_higher_limit_admits_more_settings_than_fit_one_response() {
     let settings = "x".repeat(64 * 1024);
     let mut world = site(127, 2_000, &settings);
-    let (name, adhoc) = ("last".to_owned(), false);
+    let name = "last".to_owned();
+    let adhoc = false;
     world.others_call(
         CALL,
         CallOperation::CreateContext {

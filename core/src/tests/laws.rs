@@ -191,7 +191,8 @@ fn take(world: &mut World, step: Step) {
             world.submits_job(n, job);
         }
         Step::Kill(n) => {
-            let (request, job) = (RequestId(n + 100), job_id(n));
+            let request = RequestId(n + 100);
+            let job = job_id(n);
             world.tell(Input::Command(Command::KillJob { request, job }));
         }
         Step::Forget(n) => {
@@ -382,7 +383,8 @@ proptest! {
     fn the_same_inputs_give_the_same_outputs(
         steps in prop::collection::vec(step(), 1..25),
     ) {
-        let (one, other) = (run(Start::Holder, &steps), run(Start::Holder, &steps));
+        let one = run(Start::Holder, &steps);
+        let other = run(Start::Holder, &steps);
         prop_assert_eq!(one.commits, other.commits);
         prop_assert_eq!(one.sent, other.sent);
         prop_assert_eq!(one.events, other.events);

@@ -309,7 +309,8 @@ fn s3_a_leaving_server_takes_no_joiners() {
         one.0 == s(3) && matches!(&one.1, Message::ContactNack { reason: r, .. } if *r == reason)
     };
     assert!(world.sent.iter().any(nack));
-    let (generation, version) = (Generation(3), String::new());
+    let generation = Generation(3);
+    let version = String::new();
     world.says(
         &s(3),
         Message::Join {

@@ -60,10 +60,12 @@ fn a_member_that_is_linked_again_gets_gossip_at_once() {
 #[test]
 fn a_new_roster_and_a_new_holder_are_in_the_log_and_in_the_beat_at_once() {
     let mut world = at_rest();
-    let (generation, listed) = (Generation(4), vec![s(1), s(2), s(3), s(4)]);
+    let generation = Generation(4);
+    let listed = vec![s(1), s(2), s(3), s(4)];
     world.lists(&listed);
     assert_eq!(world.plan.beat.as_ref().unwrap().generation, generation);
-    let (epoch, holder) = (Epoch(6), s(3));
+    let epoch = Epoch(6);
+    let holder = s(3);
     world.takes_office(&holder);
     assert_eq!(world.plan.beat.as_ref().unwrap().epoch, epoch);
     let roster = ClusterEvent::RosterChanged { generation, listed };

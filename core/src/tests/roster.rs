@@ -156,7 +156,8 @@ fn r2_gossip_of_a_higher_generation_makes_one_look_and_ends_nobody() {
     gossip.members.insert(s(2), member);
     gossip.roster.generation = Generation(9);
     gossip.roster.listed = vec![s(2)];
-    let (to, gossip) = (s(1), Arc::new(gossip));
+    let to = s(1);
+    let gossip = Arc::new(gossip);
     world.says(&s(2), Message::Gossip { to, gossip });
     assert_eq!(world.queries.len(), 1);
     assert_eq!(world.stops, []);
@@ -195,7 +196,8 @@ fn call() -> NewCall {
 #[test]
 fn r6_who_a_later_roster_does_not_list_answers_its_calls_and_goes_down() {
     let mut world = World::member(2, &[1, 2], 1);
-    let (request, call) = (RequestId(1), call());
+    let request = RequestId(1);
+    let call = call();
     world.tell(Input::Command(Command::Call {
         request,
         call: call.clone().into(),

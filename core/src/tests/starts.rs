@@ -63,7 +63,8 @@ const FAILURES: [(&str, Failure); 7] = [
 ];
 
 fn engine_fails(world: &mut World) {
-    let (orderly, error) = (false, Some(JobError::new("doyen.EngineFailed", "no java")));
+    let orderly = false;
+    let error = Some(JobError::new("doyen.EngineFailed", "no java"));
     world.driver_says(1, DriverPhase::Ended { orderly, error });
 }
 

@@ -67,7 +67,9 @@ fn member(n: u16, listed: &[u16]) -> World {
 fn w7_the_clusters_own_records_keep_unknown_fields_whoever_writes_them() {
     type Story = fn() -> World;
     let l = layout();
-    let (cluster, office, pulse) = (cluster_key(), l.singleton(), l.pulse());
+    let cluster = cluster_key();
+    let office = l.singleton();
+    let pulse = l.pulse();
     let stories: [(&str, Story, &[&Key]); 7] = [
         ("the holder's pulse", || member(1, &[1, 2]), &[&pulse]),
         ("a joiner is listed", lists, &[&cluster]),
@@ -98,7 +100,8 @@ fn w7_the_clusters_own_records_keep_unknown_fields_whoever_writes_them() {
 fn lists() -> World {
     let mut world = member(1, &[1, 2]);
     world.meets(&s(3));
-    let (generation, version) = (world.roster().unwrap().generation, String::new());
+    let generation = world.roster().unwrap().generation;
+    let version = String::new();
     world.says(
         &s(3),
         crate::wire::Message::Join {
@@ -248,7 +251,8 @@ fn w7_jobs_that_a_server_rewrites_keep_unknown_fields() {
         world.puts_job(n, state);
         world.newer(job_key(n));
     }
-    let (request, job) = (RequestId(9), job_id(3));
+    let request = RequestId(9);
+    let job = job_id(3);
     world.tell(Input::Command(Command::KillJob { request, job }));
     assert!(world.live_job(3).unwrap().kill && world.has_newer(&job_key(3)));
     let orderly = false;

@@ -242,7 +242,8 @@ fn w7_records_of_the_cluster_that_cannot_be_read_are_waited_for() {
     let mut store = crate::store::model::StoreModel::new();
     super::world::cluster(&mut store, 3, &[1, 2], &s(1));
     let mut world = World::start(&s(2), store, super::world::config());
-    let (split, challenge) = (layout().split(), layout().challenge());
+    let split = layout().split();
+    let challenge = layout().challenge();
     world.other(|one| {
         one.put_any(split.clone(), "{".into())
             .put_any(challenge.clone(), "{".into())

@@ -41,7 +41,8 @@ impl StoreCalls {
 
     /// Begins a commit. An answer that does not come in time is the third outcome (W4).
     pub(super) fn commit(&mut self, ticket: Ticket, transaction: Transaction) {
-        let (metadata, bound) = (self.metadata.clone(), self.bound);
+        let metadata = self.metadata.clone();
+        let bound = self.bound;
         let task = self.tasks.spawn(async move {
             let answer = timeout(bound, metadata.commit(transaction)).await;
             let outcome = answer.unwrap_or(CommitOutcome::Unknown);
@@ -52,7 +53,8 @@ impl StoreCalls {
 
     /// Begins a read.
     pub(super) fn read(&mut self, ticket: Ticket, query: Query) {
-        let (metadata, bound) = (self.metadata.clone(), self.bound);
+        let metadata = self.metadata.clone();
+        let bound = self.bound;
         let task = self.tasks.spawn(async move {
             let answer = timeout(bound, metadata.read(query)).await;
             let outcome = answer.unwrap_or_else(|_| ReadOutcome::Failed {

@@ -282,7 +282,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_object_that_is_put_again_is_young_again() {
-        let (store, day) = (MemoryBinaries::new(), Duration::from_secs(86_400));
+        let store = MemoryBinaries::new();
+        let day = Duration::from_secs(86_400);
         let content = || stream::iter([Ok(Bytes::from_static(b"x"))]).boxed();
         store.put("a", content()).await.unwrap();
         store.grow_older("a", day);

@@ -247,7 +247,8 @@ async fn dial_once(
     let life = me.identity.incarnation;
     let event = match connection {
         Ok(connection) => {
-            let (peer, proved) = (connection.peer.clone(), connection.proved);
+            let peer = connection.peer.clone();
+            let proved = connection.proved;
             let held = hub
                 .enter(&peer, Direction::Dialled, proved, me.edition, token)
                 .await;
@@ -308,7 +309,9 @@ mod tests {
         );
         let _stale_link = stale_link.await.unwrap();
         events.recv().await.unwrap();
-        let (wake, mut pause, mut hint) = (Notify::new(), Pause::of(&peer), Hint::default());
+        let wake = Notify::new();
+        let mut pause = Pause::of(&peer);
+        let mut hint = Hint::default();
         for connects in [false, true] {
             wake.notify_one();
             let dial = dial_once(&hub, &peer.address, &hub.root, &wake, &mut pause, &mut hint);
@@ -327,7 +330,8 @@ mod tests {
         let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let there = other.local_addr().unwrap();
         tokio::spawn(async move { while other.accept().await.is_ok() {} });
-        let (mut hint, address) = (Hint(Some(there)), Address::new("127.0.0.1", there.port()));
+        let mut hint = Hint(Some(there));
+        let address = Address::new("127.0.0.1", there.port());
         let made = attempt(&me(1), &address, Lane::Main, &mut hint).await;
         assert!(made.is_err() && hint.0.is_none());
     }

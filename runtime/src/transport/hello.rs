@@ -179,7 +179,8 @@ impl Hello {
 /// Checks a peer's hello against our own (F7). The refusal names both sides.
 pub(super) fn check(ours: &Hello, theirs: &Hello) -> Result<(), Failure> {
     let refuse = |reason: String| Err(Failure::Rejected(reason));
-    let (us, them) = (ours.identity()?, theirs.identity()?);
+    let us = ours.identity()?;
+    let them = theirs.identity()?;
     let name = ("cluster name", &ours.cluster_name, &theirs.cluster_name);
     // An attempt knows no store but its server's.
     let have_stores = ours.context.is_none() && theirs.context.is_none();

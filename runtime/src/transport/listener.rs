@@ -210,11 +210,9 @@ async fn serve_established(
         }
         Lane::Beat => run_beats(hub, connection, until).await,
         Lane::Main => {
-            let (peer, proved, edition) = (
-                connection.peer.clone(),
-                connection.proved,
-                connection.edition,
-            );
+            let peer = connection.peer.clone();
+            let proved = connection.proved;
+            let edition = connection.edition;
             let held = hub
                 .enter(&peer, Direction::Accepted, proved, edition, until)
                 .await;

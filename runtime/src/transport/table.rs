@@ -150,7 +150,8 @@ impl Table {
             if self.diallers.contains_key(address) {
                 continue;
             }
-            let (token, wake) = (root.child_token(), Arc::new(Notify::new()));
+            let token = root.child_token();
+            let wake = Arc::new(Notify::new());
             new.push((address.clone(), token.clone(), wake.clone()));
             self.diallers
                 .insert(address.clone(), Dialler { token, wake });

@@ -171,6 +171,7 @@ async fn a_full_host_loses_beats_and_nothing_else() {
             return beat.sequence;
         }
     };
-    let (kept, fresh) = (next().await, next().await);
+    let kept = next().await;
+    let fresh = next().await;
     assert!(fresh > kept + 10, "{kept} then {fresh}");
 }

@@ -13,7 +13,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 async fn rejection(mut change: impl FnMut(&mut TransportConfig, &mut Credentials)) -> String {
     let two = Peer::member(identity(2)).await;
-    let (mut ours, mut proof) = (config(identity(1)), credentials().unwrap());
+    let mut ours = config(identity(1));
+    let mut proof = credentials().unwrap();
     change(&mut ours, &mut proof);
     let mut one = Peer::with(ours).await;
     one.transport.credentials(Some(proof));

@@ -110,7 +110,8 @@ async fn of_hdfs(options: &HdfsOptions) -> anyhow::Result<Space> {
         let limit = quota
             .limit
             .filter(|limit| quota.used >= limit - limit / 5)?;
-        let (used, limit) = (show(quota.used), show(limit));
+        let used = show(quota.used);
+        let limit = show(limit);
         Some(Warning {
             problem: format!("the binary store uses {used} of its quota of {limit} in HDFS"),
             remedy: "raise the quota, or lower spark.jobserver.dao-cleanup-after",

@@ -100,7 +100,8 @@ pub(crate) fn restore(
         let (verified, mut input) = verified(input, file).await?;
         input.rewind().map_err(cannot("read", file))?;
         let site = open_site(settings)?;
-        let (token_file, data_dir) = (settings.token_file.clone(), settings.data_dir.clone());
+        let token_file = settings.token_file.clone();
+        let data_dir = settings.data_dir.clone();
         let (restored, tokens) = on_own_thread(move || {
             let mut tokens = Tokens::Absent;
             let restored = backup::restore(&site, verified, input, &options, |content| {

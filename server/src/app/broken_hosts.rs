@@ -22,7 +22,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) fn start(site: &Site<'_>) {
     let storage = &site.config.storage;
-    let (data, cache) = (storage.data_dir.clone(), storage.cache_dir.clone());
+    let data = storage.data_dir.clone();
+    let cache = storage.cache_dir.clone();
     let runs_programs = site.config.contexts.defaults_to_processes();
     let check = move || {
         let fault = of_disk(&data).or_else(|| of_disk(&cache));
@@ -49,7 +50,8 @@ async fn keep_checking(
     check: impl Fn() -> Option<HostFault> + Clone + Send + 'static,
     found: watch::Sender<Option<HostFault>>,
 ) {
-    let (mut previous, mut pending) = (None, None);
+    let mut previous = None;
+    let mut pending = None;
     loop {
         sleep(CHECK_INTERVAL).await;
         let check = check.clone();
@@ -73,7 +75,8 @@ async fn keep_checking(
 }
 
 fn store_findings(site: &Site<'_>, fault: watch::Receiver<Option<HostFault>>) {
-    let (metadata, handle) = (Arc::clone(site.metadata), site.handle.clone());
+    let metadata = Arc::clone(site.metadata);
+    let handle = site.handle.clone();
     site.tasks.spawn("the report of this host", async move {
         while handle.view().cluster.is_none() {
             sleep(CHECK_INTERVAL).await;

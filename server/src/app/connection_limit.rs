@@ -120,7 +120,8 @@ impl ConnectionLimit {
         let Some((options, usage)) = database(site.config) else {
             return Reloadable::default();
         };
-        let (metadata, binaries) = (Arc::clone(site.metadata), Arc::clone(site.binaries));
+        let metadata = Arc::clone(site.metadata);
+        let binaries = Arc::clone(site.binaries);
         let Self {
             obstacle,
             probe_now,

@@ -64,7 +64,8 @@ pub(super) async fn run(
     let launcher = ObservedLauncher::new(launcher, publication);
 
     let process = process_id_of_self().map_err(Failure::failed)?;
-    let (core, servers) = (config.cluster.core.clone(), args.servers);
+    let core = config.cluster.core.clone();
+    let servers = args.servers;
     let make = move |identity, now| {
         let launch = DriverLaunch {
             identity,

@@ -18,7 +18,8 @@ const HDFS_INTERVAL: Duration = Duration::from_secs(600);
 const REMOTE_DELAY: Duration = Duration::from_secs(15);
 
 pub(super) fn start(site: &Site<'_>) -> Headroom {
-    let (headroom, settings) = (Headroom::default(), Arc::new(site.config.settings()));
+    let headroom = Headroom::default();
+    let settings = Arc::new(site.config.settings());
     if let Some(budget) = site.config.storage.budget {
         let accounting = Accounting {
             budget,

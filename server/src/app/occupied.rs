@@ -41,7 +41,8 @@ pub(super) fn guard(
     admission: watch::Receiver<Admission>,
 ) -> Arc<dyn MetaDataDao> {
     let (verdict, bootstrap) = watch::channel(Bootstrap::Unchecked);
-    let (checked, folders) = (Arc::clone(&store), Arc::clone(folders));
+    let checked = Arc::clone(&store);
+    let folders = Arc::clone(folders);
     tokio::spawn(async move {
         loop {
             let found = check(&*checked, &*folders).await;

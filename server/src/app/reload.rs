@@ -55,7 +55,8 @@ fn applier(site: &Site<'_>, service: &Extras) -> impl Fn(Configuration) + use<> 
     let locks = service.locks.clone();
     let file_limits = service.file_limits.clone();
     let pools = service.spares.pools.clone();
-    let (at_start, policy) = (site.config.clone(), site.target_policy.clone());
+    let at_start = site.config.clone();
+    let policy = site.target_policy.clone();
     move |config| {
         let mut in_force = at_start.clone();
         in_force.contexts.locks.clone_from(&config.contexts.locks);

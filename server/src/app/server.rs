@@ -154,13 +154,15 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
     check_cache(&config.storage.cache_dir)?;
     let access = super::access::start(&config, &data_dir)?;
     let stores = Stores::open(&config.settings(), &data_dir)?;
-    let (mark, tasks) = (WatermarkFile::open(&data_dir), Supervisor::default());
+    let mark = WatermarkFile::open(&data_dir);
+    let tasks = Supervisor::default();
     let admission = super::recovery::start(&stores, mark.clone(), &tasks);
     tasks.spawn("the watermark", mark.clone().keep_saving(admission.clone()));
-    let (metadata, folders, binaries) = (stores.metadata, stores.folders, stores.binaries);
-    let half_restored = super::backup::unfinished_restore(Arc::clone(&metadata));
+    let binaries = stores.binaries;
+    let half_restored = super::backup::unfinished_restore(Arc::clone(&stores.metadata));
     let meters = Meters::new(config.cluster.core.times());
-    let metadata = super::occupied::guard(meters.measure(metadata), &folders, admission.clone());
+    let metadata = meters.measure(stores.metadata);
+    let metadata = super::occupied::guard(metadata, &stores.folders, admission.clone());
 
     let (surroundings, seen) = watch::channel(Surroundings::default());
     let (port, drivers) = AttemptPort::open();
@@ -177,7 +179,7 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
     let site = Site {
         config: &config,
         metadata: &metadata,
-        folders,
+        folders: stores.folders,
         binaries: &binaries,
         handle: &handle,
         tasks,
@@ -388,7 +390,8 @@ fn https(config: &Configuration) -> Result<Option<Https>, Failure> {
 
 /// The HTTP port opens before anything else, so that readiness can be asked.
 async fn listen(config: &Configuration) -> Result<TcpListener, Failure> {
-    let (bind, port) = (&config.api.http.bind, config.api.http.port);
+    let bind = &config.api.http.bind;
+    let port = config.api.http.port;
     TcpListener::bind((bind.as_str(), port))
         .await
         .map_err(|error| {

@@ -37,8 +37,10 @@ pub(super) fn clean_up(
     launcher: Arc<dyn Launcher>,
     cluster_mode: &Arc<ClusterMode>,
 ) {
-    let (tasks, handle) = (&site.tasks, || site.handle.clone());
-    let (metadata, binaries) = (|| Arc::clone(site.metadata), || Arc::clone(site.binaries));
+    let tasks = &site.tasks;
+    let handle = || site.handle.clone();
+    let metadata = || Arc::clone(site.metadata);
+    let binaries = || Arc::clone(site.binaries);
     let retention = site.config.jobs.limits.dao_cleanup_after;
     let times = site.config.cluster.core.cleanup();
     tasks.spawn(
@@ -193,7 +195,8 @@ pub(super) fn admission(site: &Site<'_>, admission: &Arc<StoreAdmission>) -> Arc
 /// Starts the journal of cluster events that the console shows.
 pub(super) fn console(site: &Site<'_>) -> Console {
     let journal = Arc::new(Journal::default());
-    let (writer, own) = (Arc::clone(&journal), site.handle.view().identity.clone());
+    let writer = Arc::clone(&journal);
+    let own = site.handle.view().identity.clone();
     follow_events(site, "the console's journal", move |event| {
         writer.record(event, &own);
     });

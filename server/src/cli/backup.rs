@@ -254,7 +254,8 @@ fn repair(args: &RepairArgs) -> ExitCode {
 }
 
 fn repair_report(args: &RepairArgs, repaired: &Repaired) -> String {
-    let (old, new) = (&repaired.former_cluster, &repaired.cluster);
+    let old = &repaired.former_cluster;
+    let new = &repaired.cluster;
     let mut lines = vec![format!("Repaired the site: cluster {old} is now {new}.")];
     if let Some(copied) = &repaired.copied {
         let started = &copied.started_contexts;
@@ -282,7 +283,8 @@ fn report(summary: &Summary, title: &str, as_json: bool) -> String {
         return json!(summary).to_string();
     }
     let contents = &summary.contents;
-    let (ended, unfinished) = (contents.ended_jobs, contents.unfinished_jobs);
+    let ended = contents.ended_jobs;
+    let unfinished = contents.unfinished_jobs;
     let live = contents.live_contexts.len();
     let bytes = HumanBytes(summary.object_bytes);
     let rows = [
@@ -331,7 +333,8 @@ fn problem_lines(problems: &[String]) -> impl Iterator<Item = String> {
 
 /// How the new site differs from the original, and what to do next.
 fn consequences(args: &RestoreArgs, restored: &Restored, tokens: Tokens) -> Vec<String> {
-    let (contents, started) = (&restored.backup.contents, &restored.started_contexts);
+    let contents = &restored.backup.contents;
+    let started = &restored.started_contexts;
     let mut lines = args.unfinished.outcomes(contents, started);
     if restored.expired_jobs > 0 {
         lines.push(format!(

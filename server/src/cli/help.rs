@@ -25,7 +25,8 @@ pub(super) fn command() -> Command {
     let mut command = Cli::command();
     let heading = *command.get_styles().get_header();
     let literal = *command.get_styles().get_literal();
-    let (width, indent) = (text::width().min(WIDTH_MAX), " ".repeat(TEXT_COLUMN));
+    let width = text::width().min(WIDTH_MAX);
+    let indent = " ".repeat(TEXT_COLUMN);
     let mut lines = vec!["{about}\n\n{usage-heading} {usage}".to_owned()];
     for (group, names) in GROUPS {
         lines.push(format!("\n{heading}{group}:{heading:#}"));

@@ -100,10 +100,8 @@ fn request(args: &ImportArgs, settings: &Settings) -> anyhow::Result<Request> {
              spark-jobserver, and add --from-url http://HOST:PORT"
         );
     }
-    let (login, ca) = (
-        args.from_login_file.as_deref(),
-        args.from_ca_file.as_deref(),
-    );
+    let login = args.from_login_file.as_deref();
+    let ca = args.from_ca_file.as_deref();
     let rest = args
         .from_url
         .clone()

@@ -123,7 +123,9 @@ async fn output(verb: &JvmVerb, server: &Settings) -> anyhow::Result<String> {
     let part = folders.install(&progress).await;
     let part = part.map_err(|error| anyhow!("cannot install the job API: {error}"))?;
     let JvmVerb::Classpath { without_spark, .. } = verb else {
-        let (version, scala, jar) = (&spark.version, &spark.scala, part.jar.display());
+        let version = &spark.version;
+        let scala = &spark.scala;
+        let jar = part.jar.display();
         let installed =
             format!("The job API for Spark {version} (Scala {scala}) is installed: {jar}");
         if !class_archive::is_on(&context) {

@@ -131,7 +131,8 @@ fn allow_connections() {
 /// A driver uses the texts that its server read. It opens `--config` only if it got none: in cluster
 /// mode, from a server of release 0.2, or when it is started by hand.
 fn driver(args: crate::app::DriverArgs) -> io::Result<ExitCode> {
-    let (mut given, config) = (variables::take()?, args.config.clone());
+    let mut given = variables::take()?;
+    let config = args.config.clone();
     let snapshot = Snapshot::take(&mut given)?;
     let input = match &snapshot {
         Some(snapshot) => Input::Snapshot(snapshot),

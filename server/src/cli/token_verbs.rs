@@ -191,7 +191,8 @@ fn create(args: &CreateArgs) -> Result<(), Error> {
             object["token"] = secret.as_str().into();
             text::line(&object.to_string());
         } else {
-            let (id, user) = (token.id, token.user);
+            let id = token.id;
+            let user = token.user;
             text::error(&format!(
                 "Created token {id} for {user}. Save it now: it cannot be shown again."
             ));
@@ -261,7 +262,8 @@ async fn import(client: &Client, args: &ImportArgs) -> Result<(), Error> {
     }
     entries.retain(|entry| !args.except.contains(&entry.user));
     for entry in &entries {
-        let (id, user) = (entry.id(), &entry.user);
+        let id = entry.id();
+        let user = &entry.user;
         let stored = remote::add(client, &entry.record().map_err(failed)?).await;
         let stored = stored.map_err(|error| match error {
             Error::Failed(why) => Error::Failed(format!("token {id} of {user}: {why}")),

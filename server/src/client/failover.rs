@@ -57,7 +57,8 @@ impl Failure {
     pub(crate) fn of_transport(server: &Url, failure: &RequestFailure) -> Self {
         let error = &failure.source;
         let closed_by = is_unanswered(error).then(|| Box::new(server.clone()));
-        let (server, cause) = (server.as_str().trim_end_matches('/'), root_cause(error));
+        let server = server.as_str().trim_end_matches('/');
+        let cause = root_cause(error);
         let is_tls = has_cause(error, |_: &rustls::Error| true);
         // HTTP/2 or SSH may greet before the request is sent. hyper has no predicate for that.
         let speaks_first = cause == "received unexpected message from connection";
@@ -105,7 +106,8 @@ impl Failure {
     fn of_response(response: &Response) -> Self {
         let seconds = response.header("retry-after").and_then(|s| s.parse().ok());
         let server = response.url.origin().ascii_serialization();
-        let (status, message) = (response.status.as_u16(), response.message());
+        let status = response.status.as_u16();
+        let message = response.message();
         let is_overload = response.code() == "overloaded";
         Self {
             is_overload,

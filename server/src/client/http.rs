@@ -82,7 +82,8 @@ impl Client {
     /// Sends a request until a server gives a final response, which may be a refusal.
     pub(crate) async fn send(&self, request: &Request) -> Result<Response, Error> {
         let mut retries = Retries::new(self);
-        let (mut stale, mut start) = (None, AwaitedStart::default());
+        let mut stale = None;
+        let mut start = AwaitedStart::default();
         let mut was_in_progress = false;
         loop {
             let sent = tokio::time::Instant::now();

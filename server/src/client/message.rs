@@ -127,7 +127,8 @@ impl Response {
 
     /// What the server said in its refusal, and what to do about it.
     pub(crate) fn error(&self) -> Error {
-        let (status, mut message) = (self.status.as_u16(), self.message());
+        let status = self.status.as_u16();
+        let mut message = self.message();
         let code = self.code();
         // An older server names these causes only in headers.
         let cause = match self.header("doyen-required-permission") {

@@ -47,7 +47,8 @@ impl Progress {
             }
             if bar.is_hidden() && last_line.elapsed() >= LINE_INTERVAL {
                 last_line = Instant::now();
-                let (sent, all) = (HumanBytes(bar.position()), HumanBytes(length));
+                let sent = HumanBytes(bar.position());
+                let all = HumanBytes(length);
                 text::error(&format!("doyen: {}: {sent} of {all}", bar.message()));
             }
         })

@@ -158,7 +158,8 @@ impl Sink for Observer {
         for from in servers() {
             for to in servers().filter(|to| *to != from).map(Some).chain([None]) {
                 let works = reaches(from, to);
-                let (from, to) = (usize::from(from.0), to.map(|to| usize::from(to.0)));
+                let from = usize::from(from.0);
+                let to = to.map(|to| usize::from(to.0));
                 let changed = if works {
                     self.broken.remove(&(from, to))
                 } else {

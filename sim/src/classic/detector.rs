@@ -65,7 +65,8 @@ fn next_in_ring(me: MemberId, gossip: &Gossip, count: usize) -> Vec<MemberId> {
     }
     ring.sort_by_key(|id| place(id).wrapping_sub(place(&me)));
     let unreachable = gossip.unreachable(me);
-    let (mut taken, mut reachable) = (0, 0);
+    let mut taken = 0;
+    let mut reachable = 0;
     ring.retain(|id| {
         let is_reachable = !unreachable.contains(id);
         let takes = reachable < count && (is_reachable || taken < count);

@@ -238,7 +238,8 @@ pub(super) mod tests {
 
     #[test]
     fn a_merge_is_commutative_and_brings_no_removed_member_back() {
-        let (mut left, mut right) = (cluster(4), cluster(4));
+        let mut left = cluster(4);
+        let mut right = cluster(4);
         left.remove(id(3));
         left.down(id(2));
         left.changed_by(id(0));

@@ -204,7 +204,8 @@ impl Process {
             Some(JoinStep::FormCluster) => {
                 self.joiner = None;
                 self.report(Happening::FormedCluster);
-                let (id, role) = (self.id, self.role);
+                let id = self.id;
+                let role = self.role;
                 self.change(now, |gossip| gossip.add(id, role));
                 self.lead(now);
             }
@@ -220,7 +221,8 @@ impl Process {
             Some(earlier) if earlier != joiner => {
                 if self.gossip.status(earlier) != Some(Status::Down) {
                     self.down(now, earlier);
-                    let (me, terminated) = (self.id, Some(Observation::Terminated));
+                    let me = self.id;
+                    let terminated = Some(Observation::Terminated);
                     self.change(now, |gossip| gossip.observe(me, earlier, terminated));
                 }
                 return;
@@ -245,7 +247,8 @@ impl Process {
 
     /// Turns the failure detectors' verdicts into observations.
     fn reap(&mut self, now: Time) {
-        let (me, gossip) = (self.id, self.gossip.clone());
+        let me = self.id;
+        let gossip = self.gossip.clone();
         for member in gossip.members.keys().copied() {
             let before = gossip.observation(me, member);
             let suspects = self.monitor.suspects(now, member);
@@ -351,7 +354,8 @@ impl Process {
     /// Takes a newer gossip, and publishes the differences in Akka's order.
     fn adopt(&mut self, now: Time, mut gossip: Gossip) {
         gossip.seen.insert(self.id);
-        let (me, new) = (self.id, Rc::new(gossip));
+        let me = self.id;
+        let new = Rc::new(gossip);
         let old = std::mem::replace(&mut self.gossip, new.clone());
         let mut decisions = Vec::new();
         for id in old.members.keys() {
@@ -364,7 +368,8 @@ impl Process {
                 self.resolver.up(*member);
             }
         }
-        let (before, after) = (old.unreachable(me), new.unreachable(me));
+        let before = old.unreachable(me);
+        let after = new.unreachable(me);
         let member = |id: &MemberId| new.members.get(id).copied();
         for member in after.difference(&before).filter_map(member) {
             self.resolver.unreachable(now, member);

@@ -15,7 +15,8 @@ pub(super) fn parse_seeds(text: &str) -> Result<Range<u64>> {
             .parse::<u64>()
             .map_err(|_| error())
     };
-    let (from, to) = (number(from)?, number(to)?);
+    let from = number(from)?;
+    let to = number(to)?;
     if from >= to {
         return Err(error());
     }
@@ -31,7 +32,8 @@ pub(super) fn parse_shard(text: &str) -> Result<(u64, u64)> {
     let error = || anyhow!("`{text}` is not a shard: expected I/N with 1 <= I <= N, like 1/4");
     let (part, of) = text.split_once('/').ok_or_else(error)?;
     let number = |text: &str| text.parse::<u64>().map_err(|_| error());
-    let (part, of) = (number(part)?, number(of)?);
+    let part = number(part)?;
+    let of = number(of)?;
     if (1..=of).contains(&part) {
         Ok((part, of))
     } else {

@@ -195,11 +195,9 @@ fn report(experiment: &Experiment, schedules: &Schedules, comparison: &Compariso
             "{name} had not recovered at the end of {runs} schedules; their times count up to that end"
         ));
     }
-    let (ran, compared, unformed) = (
-        comparison.rows.len(),
-        comparison.compared(),
-        comparison.unformed(),
-    );
+    let ran = comparison.rows.len();
+    let compared = comparison.compared();
+    let unformed = comparison.unformed();
     if unformed > 0 {
         lines.push(format!(
             "in {unformed} schedules the first fault came before the cluster had formed, so their times include its start"

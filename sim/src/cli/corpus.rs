@@ -133,7 +133,9 @@ fn check(paths: &[PathBuf], engine: BackendName, json: bool) -> Outcome {
     let all = read(paths)?;
     let (waiting, ready): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|(_, schedule)| schedule.waits());
-    let (mut failed, mut undecided, mut fault) = (0_u32, 0_u32, None);
+    let mut failed = 0_u32;
+    let mut undecided = 0_u32;
+    let mut fault = None;
     let length = u64::try_from(ready.len()).unwrap_or(u64::MAX);
     let one = |number: u64| {
         let (_, schedule) = ready.get(usize::try_from(number).ok()?)?;

@@ -77,7 +77,8 @@ pub(super) struct Experiment {
 
 impl Experiment {
     pub(super) fn new(options: &Options, folder: &Path) -> Result<Self> {
-        let (mut variants, mut site_sizes) = (Vec::new(), BTreeSet::new());
+        let mut variants = Vec::new();
+        let mut site_sizes = BTreeSet::new();
         for file in &options.configs {
             let SiteConfig {
                 servers,
@@ -164,7 +165,8 @@ impl Experiment {
             let problems: Vec<_> = results.iter().map(problem).collect();
             (reduce(number, &base, &results), problems, ignored)
         };
-        let (mut rows, mut all_ignored) = (BTreeMap::new(), BTreeSet::new());
+        let mut rows = BTreeMap::new();
+        let mut all_ignored = BTreeSet::new();
         run_all(
             0..count,
             self.jobs,
@@ -219,7 +221,8 @@ impl Experiment {
     pub(super) fn save(&self, base: &Schedule, variant: usize, label: &str) -> Result<String> {
         let schedule = applied(&self.variants, base).swap_remove(variant);
         // The number tells variants apart whose names differ only in what a file name cannot hold.
-        let (number, variant) = (variant + 1, &self.variants[variant]);
+        let number = variant + 1;
+        let variant = &self.variants[variant];
         let name: String = plain(&variant.name).chars().take(40).collect();
         let name = format!("{number}-{name}-{}.toml", plain(label));
         let file = self.folder.join("schedules").join(name);

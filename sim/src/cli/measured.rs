@@ -90,7 +90,8 @@ fn print_measures(schedule: &Schedule, run: &Measured) {
     for measure in Measure::ALL {
         let range = expected.iter().find(|range| range.measure == measure);
         let range = range.map(|range| format!("  (expected: {range})"));
-        let (name, found) = (measure.name(), amount(&run.measures, measure).to_string());
+        let name = measure.name();
+        let found = amount(&run.measures, measure).to_string();
         say(&format!(
             "{name:<18}{found:>9}{}",
             range.unwrap_or_default()

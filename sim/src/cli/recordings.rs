@@ -112,7 +112,8 @@ impl Options {
             };
             let is_same = |track: &&Track| track.replay.identity() == replay.identity();
             if let Some(same) = tracks.iter().find(is_same) {
-                let (other, identity) = (same.path.display(), replay.identity());
+                let other = same.path.display();
+                let identity = replay.identity();
                 bail!("{name} and {other} both record {identity}; give only one of them");
             }
             tracks.push(Track::new(path, replay));
@@ -129,18 +130,21 @@ impl Recordings {
         if listing == Listing::Settings {
             self.progress.finish_and_clear();
             for Track { path, replay, .. } in &self.tracks {
-                let (file, identity) = (path.display(), replay.identity());
+                let file = path.display();
+                let identity = replay.identity();
                 say(&format!("{file}: {identity}\n{:#?}", replay.config()));
             }
             return Ok(Exit::Passed);
         }
         let width = self.tracks.iter().map(|track| track.name().len()).max();
         let width = width.unwrap_or(0);
-        let (mut decisions, mut is_empty) = (Vec::new(), true);
+        let mut decisions = Vec::new();
+        let mut is_empty = true;
         recording::replay(&mut self.tracks, self.window, |track, event| {
             is_empty &= track.steps == 0;
             for text in lines(track, event, listing == Listing::Trace) {
-                let (time, server) = (wall_time::show(track.wall()), track.name());
+                let time = wall_time::show(track.wall());
+                let server = track.name();
                 if listing == Listing::Json {
                     decisions.push(json!({ "time": time, "server": server, "text": text }));
                 } else {
@@ -167,7 +171,8 @@ impl Recordings {
             return self.conclude(true);
         };
         let end = origin.saturating_add(Duration::from_micros(picture.end));
-        let (from, to) = (wall_time::show(origin), wall_time::show(end));
+        let from = wall_time::show(origin);
+        let to = wall_time::show(end);
         picture.name = format!("Flight recordings from {from} to {to}");
         let summaries: Vec<_> = self.tracks.iter().map(summary).collect();
         picture.story = summaries.join("\n");
@@ -180,7 +185,8 @@ impl Recordings {
         let file = output.unwrap_or(Path::new("recordings.html"));
         let text = page::html_at(&picture, Some(origin))?;
         std::fs::write(file, text).with_context(|| file.display().to_string())?;
-        let (items, lanes) = (picture.items.len(), picture.lanes.len());
+        let items = picture.items.len();
+        let lanes = picture.lanes.len();
         note(&format!(
             "{}: {items} items on {lanes} lanes",
             file.display()
@@ -206,10 +212,8 @@ impl Recordings {
             );
         }
         if let Some(track) = self.first(|end| matches!(end, End::Diverged(_))) {
-            let (time, file) = (
-                wall_time::show(track.replayed_until()),
-                track.path.display(),
-            );
+            let time = wall_time::show(track.replayed_until());
+            let file = track.path.display();
             note(&format!("the first divergence is at {time} in {file}"));
             return Ok(Exit::Violation);
         }
@@ -247,12 +251,12 @@ fn lines(track: &Track, event: Event<'_>, is_trace: bool) -> Vec<String> {
 }
 
 fn summary(track: &Track) -> String {
-    let (file, name) = (track.path.display(), track.name());
-    let (from, to) = (
-        wall_time::show(track.start),
-        wall_time::show(track.replayed_until()),
-    );
-    let (steps, decisions) = (track.steps, track.decisions);
+    let file = track.path.display();
+    let name = track.name();
+    let from = wall_time::show(track.start);
+    let to = wall_time::show(track.replayed_until());
+    let steps = track.steps;
+    let decisions = track.decisions;
     let end = track.end.as_ref().map(End::text).unwrap_or_default();
     if track.start > track.wall() && steps == 0 {
         return format!("{file}: it begins at {from}, after --to");
@@ -262,16 +266,15 @@ fn summary(track: &Track) -> String {
         end.lines().next().unwrap_or_default()
     );
     if let (Some(_), Some(end)) = (&track.rest, track.last_end()) {
-        let (read, to, end) = (
-            track.steps_read(),
-            wall_time::show(track.wall()),
-            end.text(),
-        );
+        let read = track.steps_read();
+        let to = wall_time::show(track.wall());
+        let end = end.text();
         text += &format!(
             "\n  only inputs are shown from there on: {read} steps in all, to {to}; {name} {end}"
         );
     }
-    let (version, rules) = (track.replay.version(), track.replay.rules());
+    let version = track.replay.version();
+    let rules = track.replay.rules();
     if (version, rules) != (env!("CARGO_PKG_VERSION"), RULES) {
         text += &format!("\n  doyen-sim {version} with rules {rules} repeats its decisions");
     }

@@ -365,7 +365,8 @@ impl Progress {
         let elapsed = self.started.elapsed();
         let position = self.time_limit.map_or(counts.trials, |_| elapsed.as_secs());
         let per_second = u128::from(counts.trials) * 1_000 / elapsed.as_millis().max(1);
-        let (schedules, failed) = (counts.trials, failures(counts));
+        let schedules = counts.trials;
+        let failed = failures(counts);
         let message = format!("{schedules} schedules, {per_second}/s, {failed} failed");
         if self.bar.is_hidden() && self.printed.elapsed() >= PROGRESS_INTERVAL {
             self.printed = Instant::now();

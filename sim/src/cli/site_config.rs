@@ -208,7 +208,9 @@ fn within_limits(name: &str, value: Setting) -> Setting {
         _ => return value,
     };
     if nearest != value {
-        let (name, value, nearest) = (SETTINGS.clear(name), json!(value), json!(nearest));
+        let name = SETTINGS.clear(name);
+        let value = json!(value);
+        let nearest = json!(nearest);
         note(&format!("{name} = {value} is simulated as {nearest}"));
     }
     nearest

@@ -11,7 +11,8 @@ use doyen_core::records::job::JobState;
 pub(super) fn restart_point(change: &Change, facts: &Facts) -> Option<CoveragePoint> {
     let (point, is_reached) = match change {
         Change::Context(_, step) => {
-            let (old, new) = (step.was()?, step.now()?);
+            let old = step.was()?;
+            let new = step.now()?;
             if old.ending.is_none() && new.ending == Some(ContextState::Error) {
                 let has_run = matches!(old.state, ContextState::Running | ContextState::Restarting);
                 let is_spent = has_run && new.restart_policy().is_some();

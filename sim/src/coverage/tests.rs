@@ -27,7 +27,8 @@ fn words_and_sentences_are_all_different() {
 
 #[test]
 fn counters_of_runs_are_added() {
-    let (mut one, mut other) = (Counters::default(), Counters::default());
+    let mut one = Counters::default();
+    let mut other = Counters::default();
     one.note(CoveragePoint::Founded);
     other.note(CoveragePoint::Founded);
     other.note(CoveragePoint::Left);

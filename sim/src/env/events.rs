@@ -336,13 +336,14 @@ mod tests {
     fn events_come_in_order_however_far_ahead_they_were_planned() {
         let mut queue = Queue::<Infallible>::default();
         let mut random = Random::new(7);
-        let (mut now, mut planned, mut seen) = (0, BTreeSet::new(), 0_usize);
+        let mut now = 0;
+        let mut planned = BTreeSet::new();
         for round in 0..3_000_usize {
             let ahead = [3, 50, 5_000][round % 3];
             // As many are planned as taken, but for the first and the last thousand.
             for _ in 0..[2, 1, 0][round / 1_000] {
                 let at = now + random.below(ahead);
-                let number = planned.len() + seen;
+                let number = planned.len() + round;
                 planned.insert((at, number));
                 queue.push(Time::from_millis(at), Event::Ask(number));
             }
@@ -352,7 +353,6 @@ mod tests {
             };
             now = at.as_millis();
             assert_eq!(planned.pop_first(), Some((now, number)));
-            seen += 1;
         }
         assert!(queue.pop_until(Time::from_millis(now + 5_000)).is_none());
     }

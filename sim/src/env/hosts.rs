@@ -232,11 +232,13 @@ impl Hosts {
 
     /// A driver takes its lock (E2); `false` when another process of the host holds it.
     pub(crate) fn take_lock(&mut self, id: AttemptId) -> bool {
-        let (context, host) = (self[id].context.clone(), self[id].host);
+        let context = self[id].context.clone();
+        let host = self[id].host;
         let free = self[id].without_lock || !self.is_locked(host, &context);
         self[id].driver_lives = free;
         if free {
-            let (volume, driver) = (self.hosts[host.0].volume, self[id].driver);
+            let volume = self.hosts[host.0].volume;
+            let driver = self[id].driver;
             self.hosts[volume.0].signatures.push(driver);
         } else {
             self.forget_pid(id);
@@ -270,7 +272,8 @@ impl Hosts {
 
     /// A driver process is gone; its pid is free.
     pub(crate) fn forget_pid(&mut self, id: AttemptId) {
-        let (host, pid) = (self[id].host, self[id].process.pid);
+        let host = self[id].host;
+        let pid = self[id].process.pid;
         let processes = &mut self.hosts[host.0].processes;
         if processes.get(&pid).is_some_and(|(_, of)| *of == Some(id)) {
             processes.remove(&pid);
@@ -279,7 +282,8 @@ impl Hosts {
 
     /// The pid of a driver that is gone is given to another process of its host.
     pub(crate) fn reuse_pid(&mut self, now: Time, id: AttemptId) {
-        let (host, pid) = (self[id].host, self[id].process.pid);
+        let host = self[id].host;
+        let pid = self[id].process.pid;
         let start = now.as_millis() / 10 + 1;
         self.hosts[host.0].processes.insert(pid, (start, None));
     }
@@ -332,7 +336,8 @@ impl Hosts {
 
     /// Where a driver ran, as seen from this host.
     fn place(&self, host: HostId, owner: &Owner) -> Place {
-        let (here, process) = (&self.hosts[host.0], &owner.process);
+        let here = &self.hosts[host.0];
+        let process = &owner.process;
         let is_this_kernel = process.boot.split('/').next() == Some(&boot_id(here));
         #[cfg(feature = "planted")]
         if is_planted(Bug::ContainerIsHere) && is_this_kernel {
@@ -443,7 +448,8 @@ mod tests {
     fn one_lock_admits_one_attempt_and_its_child_keeps_it() {
         let mut hosts = Hosts::default();
         let host = hosts.add("h1");
-        let (one, other) = (attempt(&mut hosts, host, 1), attempt(&mut hosts, host, 2));
+        let one = attempt(&mut hosts, host, 1);
+        let other = attempt(&mut hosts, host, 2);
         assert!(hosts.take_lock(one));
         assert!(!hosts.take_lock(other));
         let owner = owner(&hosts, one);
@@ -496,7 +502,8 @@ mod tests {
     #[test]
     fn another_host_cannot_tell_and_another_boot_proves_death() {
         let mut hosts = Hosts::default();
-        let (host, other) = (hosts.add("h1"), hosts.add("h2"));
+        let host = hosts.add("h1");
+        let other = hosts.add("h2");
         let one = attempt(&mut hosts, host, 1);
         assert!(hosts.take_lock(one));
         let owner = owner(&hosts, one);

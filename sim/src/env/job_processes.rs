@@ -261,7 +261,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     fn job_runs(&mut self, id: AttemptId, job: JobId) {
         let host_error = self.host_error(id, LaunchFault::NoRoom);
         let attempt = &mut self.hosts[id];
-        let (driver, node) = (attempt.driver, attempt.node);
+        let driver = attempt.driver;
+        let node = attempt.node;
         let running = attempt
             .engine
             .as_mut()
@@ -283,7 +284,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return self.report_to_driver(id, Duration::from_micros(200), refused(job));
         }
         running.runs = true;
-        let (lasts, has_log) = (Duration::from_micros(running.lasts), running.uses_objects);
+        let lasts = Duration::from_micros(running.lasts);
+        let has_log = running.uses_objects;
         let deed = Deed::JobStarted {
             job: job.clone(),
             driver,
@@ -325,7 +327,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// A job is not in its engine any more.
     fn job_gone(&mut self, id: AttemptId, job: &JobId) -> Option<RunningJob> {
         let attempt = &mut self.hosts[id];
-        let (driver, node) = (attempt.driver, attempt.node?);
+        let driver = attempt.driver;
+        let node = attempt.node?;
         let running = attempt.engine.as_mut()?.jobs.remove(job)?;
         if running.runs {
             let job = job.clone();

@@ -110,7 +110,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     ) {
         let view = X::view(self, id);
         let node = &mut self.nodes[id];
-        let (life, took) = (node.life, node.random.launch.micros(1_000, 8_000));
+        let life = node.life;
+        let took = node.random.launch.micros(1_000, 8_000);
 
         let known = view.and_then(|view| Some((view.cluster?, view.members)));
         let reason = if self.launch_fault(id, LaunchFault::Failing) {
@@ -166,7 +167,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// Starts a driver on the launching server's host.
     fn launch_here(&mut self, launch: &Submission) -> AttemptId {
-        let (id, context) = (launch.by.node, &launch.context);
+        let id = launch.by.node;
+        let context = &launch.context;
         let late = self.launch_fault(id, LaunchFault::Late);
         let orphans = self.launch_fault(id, LaunchFault::Orphaned);
         let node = &mut self.nodes[id];
@@ -298,7 +300,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         response: Response,
     ) {
         let node = &mut self.nodes[id];
-        let (life, took) = (node.life, node.random.launch.micros(1_000, 5_000));
+        let life = node.life;
+        let took = node.random.launch.micros(1_000, 5_000);
         let deed = Deed::Verified {
             context: context.clone(),
             driver,
@@ -326,7 +329,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         response: Response,
     ) {
         let node = &self.nodes[id];
-        let (life, host) = (node.life, node.host);
+        let life = node.life;
+        let host = node.host;
         // The handle is opened before the process is verified: pid and start time must fit.
         let found = self.hosts.find(host, &owner);
         let hit = found.filter(|one| self.hosts[*one].driver_lives);

@@ -241,10 +241,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return;
         };
         let segment = Segment::new(attempt.intent, 0, 1);
-        let (object, key) = (
-            segment.object(job.as_str()),
-            self.layout(cluster.id).log(job.as_str()),
-        );
+        let object = segment.object(job.as_str());
+        let key = self.layout(cluster.id).log(job.as_str());
         self.put_object(&object, job.as_str());
         let digits = job.as_str().get(job.as_str().len().saturating_sub(2)..);
         let shard = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());

@@ -94,7 +94,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// A process has reached a crash point with this output.
     pub(crate) fn trigger(&mut self, id: NodeId, output: Output, point: CrashPoint) {
-        let (life, fault) = (self.nodes[id].life, point.fault);
+        let life = self.nodes[id].life;
+        let fault = point.fault;
         match point.what {
             Accident::KillBefore => {
                 self.nodes[id].process.outputs.push_front(output);

@@ -251,7 +251,8 @@ impl Paths {
     }
 
     fn bad_latency(&mut self, from: Side, to: Side) -> Duration {
-        let (mut total, mut lost) = (Duration::ZERO, 0);
+        let mut total = Duration::ZERO;
+        let mut lost = 0;
         for quality in self.qualities(from, to) {
             while lost < RETRANSMITS_MAX && self.is_lost(from, to, &quality) {
                 lost += 1;

@@ -80,7 +80,8 @@ impl Network<'_> {
         for (index, one) in ring.iter().enumerate() {
             for distance in 1..count {
                 // Next, before, second next, second before, and so on.
-                let (ahead, behind) = (distance * 2 - 1, (count - distance) * 2);
+                let ahead = distance * 2 - 1;
+                let behind = (count - distance) * 2;
                 let is_near = ahead.min(behind) <= others;
                 if let Some(other) = ring.get((index + distance) % count)
                     && !is_near

@@ -185,7 +185,8 @@ mod tests {
         assert!(all_of(&picture, 85_001, 90_000));
         let writes = |item: &&Item| item.kind == ItemKind::Accepted;
         assert_eq!(picture.items.iter().filter(writes).count(), 900);
-        let (messages, others) = (0, 0);
+        let messages = 0;
+        let others = 0;
         let routine = 70_000;
         let left_out = LeftOut {
             routine,

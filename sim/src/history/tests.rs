@@ -138,7 +138,8 @@ fn results_and_attempts_reach_the_oracle() {
 
 #[test]
 fn a_bom_crlf_and_blank_lines_keep_the_line_numbers() {
-    let (first, second) = (accepted(0, "a"), not_found(20));
+    let first = accepted(0, "a");
+    let second = not_found(20);
     let text = format!("\u{feff}{HEADER}\r\n\r\n{first}\r\n  \n{second}");
     let violation = check("h", text.as_bytes()).unwrap().violation;
     assert_eq!(violation.unwrap().1, Some(5));

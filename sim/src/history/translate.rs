@@ -37,7 +37,8 @@ enum Kind {
 
 impl Event {
     pub(super) fn seen(&self) -> Seen<'_> {
-        let (node, request) = (NODE, RequestId(self.line));
+        let node = NODE;
+        let request = RequestId(self.line);
         match &self.kind {
             Kind::Run(deed) => Seen::Deed { node, deed },
             Kind::Sent { what, key, job } => Seen::Asked {
@@ -65,7 +66,8 @@ pub(super) fn events(entries: &[(u64, Entry)]) -> Vec<Event> {
     for (line, entry) in entries {
         let (sent, answered) = entry.times().unwrap_or_default();
         for kind in kinds(*line, entry, &refused_runs) {
-            let (is_sent, line) = (matches!(kind, Kind::Sent { .. }), *line);
+            let is_sent = matches!(kind, Kind::Sent { .. });
+            let line = *line;
             let at = Time::from_millis(if is_sent { sent } else { answered });
             events.push(Event { at, line, kind });
         }
@@ -114,7 +116,8 @@ fn kinds(line: u64, entry: &Entry, refused_runs: &BTreeMap<&str, &str>) -> Vec<K
             // The request that stored this job. It has no answer: a proxy may have repeated a
             // client's request, and passed on only the last answer.
             let stored = submission("", job, key.as_deref(), Some(job));
-            let (job, driver) = (JobId::new(job.as_str()), Incarnation(0));
+            let job = JobId::new(job.as_str());
+            let driver = Incarnation(0);
             vec![stored, Kind::Run(Deed::JobStarted { job, driver })]
         }
         Entry::Submit {

@@ -133,11 +133,9 @@ impl Exploration {
         let mut write = |record: [&str; 5]| writer.write_record(record);
         write(["graph", "servers", "broken_links", "variant", "outcome"])?;
         for (graph, outcomes) in self.rows.values() {
-            let (name, servers, links) = (
-                graph.name(),
-                graph.servers.to_string(),
-                graph.broken_links(),
-            );
+            let name = graph.name();
+            let servers = graph.servers.to_string();
+            let links = graph.broken_links();
             for (variant, outcome) in self.variants.iter().zip(outcomes) {
                 write([&name, &servers, &links, variant, outcome.name()])?;
             }

@@ -121,9 +121,11 @@ impl Draw {
             .collect();
         order.sort();
         let order: Vec<Target> = order.into_iter().map(|(_, target)| target).collect();
-        let (target, other) = (order[0].clone(), order[1].clone());
+        let target = order[0].clone();
+        let other = order[1].clone();
         let (left, right) = order.split_at(self.count(1..=servers as u64 - 1));
-        let (left, right) = (left.to_vec(), right.to_vec());
+        let left = left.to_vec();
+        let right = right.to_vec();
         let cut = |topology| FaultKind::Cut {
             topology,
             refuses: false,
@@ -166,7 +168,8 @@ mod tests {
 
     #[test]
     fn scenarios_are_valid_and_cover_all_sizes_and_kinds() {
-        let (mut sizes, mut kinds) = (BTreeSet::new(), BTreeSet::new());
+        let mut sizes = BTreeSet::new();
+        let mut kinds = BTreeSet::new();
         for seed in 0..200 {
             let schedule = generate(seed, None);
             check(&schedule).unwrap();

@@ -73,7 +73,8 @@ impl Case {
     }
 
     fn name(&self) -> String {
-        let (fault, target) = (self.fault.name(), server(self.target));
+        let fault = self.fault.name();
+        let target = server(self.target);
         format!(
             "{}-{fault}-{target}-{}ms",
             self.partition(),
@@ -103,7 +104,8 @@ impl Case {
             &sides,
             times,
         );
-        let (topology, refuses) = (Topology::Sides(sides), false);
+        let topology = Topology::Sides(sides);
+        let refuses = false;
         faults.insert(0, Fault::new(FORMED, FaultKind::Cut { topology, refuses }));
         let heal = last_change(&faults).after(hold);
         schedule(self.name(), self.servers, faults, heal)
@@ -195,8 +197,10 @@ impl Outcomes<'_> {
             "outcome",
         ])?;
         for (case, outcomes) in &self.rows {
-            let (servers, sides) = (case.servers.to_string(), case.partition());
-            let (fault, target) = (case.fault.name(), server(case.target).to_string());
+            let servers = case.servers.to_string();
+            let sides = case.partition();
+            let fault = case.fault.name();
+            let target = server(case.target).to_string();
             let after = case.offset.as_millis().to_string();
             for (variant, outcome) in self.variants.iter().zip(outcomes) {
                 write([

@@ -81,7 +81,8 @@ fn student_t(freedom: usize) -> f64 {
     if let Some(exact) = [12.706, 4.303, 3.182].get(freedom - 1) {
         return *exact;
     }
-    let (square, freedom) = (Z * Z, freedom as f64);
+    let square = Z * Z;
+    let freedom = freedom as f64;
     let first = (square + 1.0) / 4.0;
     let second = ((5.0 * square + 16.0) * square + 3.0) / 96.0;
     let third = (((3.0 * square + 19.0) * square + 17.0) * square - 15.0) / 384.0;

@@ -37,7 +37,8 @@ pub(crate) fn notable_output(output: &Output) -> Option<String> {
         Output::Event(ClusterEvent::Warning { text }) => format!("warns: {text}"),
         Output::Event(event) => describe::event(event),
         Output::Effect(Effect::Launch { context, .. }) => {
-            let (name, id) = (&context.name, &context.id);
+            let name = &context.name;
+            let id = &context.id;
             format!("launches a driver for context {name} ({id})")
         }
         Output::Effect(Effect::Kill { context, .. }) => {
@@ -75,7 +76,8 @@ pub(crate) fn request(command: &Command) -> Option<String> {
 pub(super) fn input_kind(input: &Input) -> String {
     match input {
         Input::Message { from, message } => {
-            let (kind, from) = (describe::message(message), describe::name(&from.address));
+            let kind = describe::message(message);
+            let from = describe::name(&from.address);
             format!("the message {kind} from {from}")
         }
         Input::Beat(beat) => format!("a heartbeat from {}", describe::name(&beat.from.address)),

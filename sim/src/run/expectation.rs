@@ -67,6 +67,7 @@ impl Unmet {
 
 /// Says that a point under `never` was reached so many times.
 pub(super) fn happened(point: CoveragePoint, times: u64) -> String {
-    let (word, sentence) = (point.word(), point.sentence());
+    let word = point.word();
+    let sentence = point.sentence();
     format!("`{word}` happened (count: {times}), and should not: \"{sentence}\"")
 }

@@ -59,7 +59,8 @@ pub(crate) fn measured(
     let mut expected = expected.iter();
     let missed = expected.find(|expected| !expected.allows(amount(&measures, expected.measure)));
     if let (Some(expected), Verdict::Pass) = (missed, &trial.verdict) {
-        let (name, found) = (expected.measure.name(), amount(&measures, expected.measure));
+        let name = expected.measure.name();
+        let found = amount(&measures, expected.measure);
         let what = format!("`{name}` is {found}, and the schedule expects {expected}");
         trial.verdict = Verdict::Violation(if expected.is_exceeded_by(found) {
             let at = exceeded_at(expected, &timeline);
@@ -81,7 +82,8 @@ pub(crate) fn measured(
 /// The first moment at which a measure was above its maximum. No measure ever decreases.
 fn exceeded_at(expected: &Expected, timeline: &Timeline) -> Time {
     let mut part = timeline.clone();
-    let (mut min, mut max) = (timeline.from.as_nanos(), timeline.until.as_nanos());
+    let mut min = timeline.from.as_nanos();
+    let mut max = timeline.until.as_nanos();
     while min < max {
         let middle = min.midpoint(max);
         part.until = Time::from_nanos(middle);

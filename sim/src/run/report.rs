@@ -291,7 +291,8 @@ impl Report {
         if first.is_empty() || first.starts_with('.') {
             first.insert(0, '_');
         }
-        let (mut name, mut number) = (first.clone(), 1_u32);
+        let mut name = first.clone();
+        let mut number = 1_u32;
         while !self.kept.insert(name.to_lowercase()) {
             number = number.saturating_add(1);
             name = format!("{first}-{number}");
@@ -468,7 +469,8 @@ mod tests {
     fn what_never_happened_fails_in_the_report_too() {
         let folder = tempfile::tempdir().unwrap();
         let report = Report::new("direct", Some(folder.path().to_owned())).unwrap();
-        let (took, never) = (Duration::from_secs(1), [CoveragePoint::ZombieStopped]);
+        let took = Duration::from_secs(1);
+        let never = [CoveragePoint::ZombieStopped];
         let line = summary(&report, took, 1, &never);
         assert_eq!(line["never"], json!(["zombie-stopped"]));
         report.finish("suite", took, &line, &never).unwrap();

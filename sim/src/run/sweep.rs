@@ -253,8 +253,10 @@ mod tests {
     /// A server that commits twice and reads once, and a driver that commits twice.
     fn counted() -> Vec<Acts> {
         let mut counter = Counter::default();
-        let (server, driver) = (identity("s1"), identity("driver"));
-        let (s, d) = (NodeId(0), NodeId(1));
+        let server = identity("s1");
+        let driver = identity("driver");
+        let s = NodeId(0);
+        let d = NodeId(1);
         let mut see = |millis: u64, seen: &Seen<'_>| {
             counter.seen(Time::from_millis(1_000 + millis), seen);
         };

@@ -225,7 +225,8 @@ mod tests {
     #[test]
     fn only_what_is_written_counts() {
         let layout = Layout::new(&ClusterId::new("1"));
-        let (context, job) = (ContextId::new("x"), JobId::new("y"));
+        let context = ContextId::new("x");
+        let job = JobId::new("y");
         let transaction = Transaction::new(TransactionId("t".to_owned()))
             .check(layout.singleton(), Version(1))
             .create(layout.job(&context, &job), String::new().into())

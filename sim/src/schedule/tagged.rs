@@ -141,7 +141,8 @@ impl<'de> Deserializer<'de> for Tagged<'_> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Wrong> {
-        let (tag, one_of) = (key_in(&self.table, self.tag), FAULTS.list(variants));
+        let tag = key_in(&self.table, self.tag);
+        let one_of = FAULTS.list(variants);
         let missing = || Wrong(format!("`{tag}` is missing: expected one of {one_of}"));
         let written: String = take(self.tag, &mut self.table)?.ok_or_else(missing)?;
         let name = FAULTS.released(&written).to_owned();
@@ -200,7 +201,8 @@ impl<'de> VariantAccess<'de> for Variant<'_> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Wrong> {
-        let (mut table, mut known) = (self.table, Vec::new());
+        let mut table = self.table;
+        let mut known = Vec::new();
         for field in fields {
             let key = key_in(&table, field);
             match table.remove(key) {

@@ -169,7 +169,8 @@ impl fmt::Display for At {
             _ => ("us", 0),
         };
         let one = 10_u64.pow(digits);
-        let (whole, part) = (self.0 / one, self.0 % one);
+        let whole = self.0 / one;
+        let part = self.0 % one;
         if part == 0 {
             return write!(f, "{whole}{unit}");
         }

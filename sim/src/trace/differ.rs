@@ -103,7 +103,8 @@ pub fn line(at: Time, seen: &Seen<'_>) -> String {
 #[must_use]
 pub fn difference(window: Window, one: &[String], other: &[String]) -> Option<Difference> {
     let equal = one.iter().zip(other).take_while(|(a, b)| a == b).count();
-    let (left, right) = (one.get(equal).cloned(), other.get(equal).cloned());
+    let left = one.get(equal).cloned();
+    let right = other.get(equal).cloned();
     (left.is_some() || right.is_some()).then(|| Difference {
         number: window.from.saturating_add(equal as u64),
         one: left,

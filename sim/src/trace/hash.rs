@@ -34,7 +34,8 @@ impl Hash64 {
         let product = ((self.0 ^ one) as u128).wrapping_mul((other ^ MULTIPLIER) as u128);
         // Use both halves, so that no input bit is lost. The addition keeps the state from staying
         // zero.
-        let (high, low) = ((product >> 64) as u64, (product & u64::MAX as u128) as u64);
+        let high = (product >> 64) as u64;
+        let low = (product & u64::MAX as u128) as u64;
         self.0 = (high ^ low).wrapping_add(SEED).rotate_left(23);
     }
 

@@ -202,7 +202,8 @@ mod tests {
 
     #[test]
     fn one_changed_payload_changes_every_later_checkpoint_and_no_earlier_one() {
-        let (one, other) = (trail(2_500, None), trail(2_500, Some(1_500)));
+        let one = trail(2_500, None);
+        let other = trail(2_500, Some(1_500));
         assert_eq!(one.checkpoints[0], other.checkpoints[0]);
         assert_ne!(one.checkpoints[1], other.checkpoints[1]);
         assert_ne!(one.hash(), other.hash());
@@ -221,7 +222,8 @@ mod tests {
     }
 
     fn telling(gossip: &Arc<Gossip>) -> Output {
-        let (to, gossip) = (server(2, 1), gossip.clone());
+        let to = server(2, 1);
+        let gossip = gossip.clone();
         let message = Message::Gossip {
             to: to.clone(),
             gossip,
@@ -230,7 +232,8 @@ mod tests {
     }
 
     fn told(gossips: &mut Gossips, gossip: &Arc<Gossip>) -> u64 {
-        let (node, output) = (NodeId(1), &telling(gossip));
+        let node = NodeId(1);
+        let output = &telling(gossip);
         gossips.told(&Seen::Output { node, output }).unwrap()
     }
 
@@ -269,7 +272,8 @@ mod tests {
             let mut gossip = Gossip::default();
             gossip.roster.generation.0 = generation;
             let mut tracker = Tracker::default();
-            let (node, output) = (NodeId(1), &telling(&Arc::new(gossip)));
+            let node = NodeId(1);
+            let output = &telling(&Arc::new(gossip));
             tracker.seen(Time::ZERO, &Seen::Output { node, output });
             tracker.trail().hash()
         };

@@ -74,7 +74,8 @@ fn work(store: &StoreModel) -> Vec<String> {
             }
             "job" | "done" => {
                 let job: JobRecord = record(store, key);
-                let (class, context) = (job.main_class, job.context_name);
+                let class = job.main_class;
+                let context = job.context_name;
                 Some(format!("job {class} in {context}: {:?}", job.state))
             }
             _ => None,
@@ -110,7 +111,8 @@ fn a_calm_day_ends_the_same_in_both_engines() {
     "#;
     for store in ["local", "zookeeper"] {
         let schedule: Schedule = toml::from_str(&format!("store = \"{store}\"\n{text}")).unwrap();
-        let (direct, madsim) = (end_of(Direct, &schedule), end_of(Madsim, &schedule));
+        let direct = end_of(Direct, &schedule);
+        let madsim = end_of(Madsim, &schedule);
         assert_eq!(members(&direct).len(), 3);
         assert_eq!(members(&direct), members(&madsim), "{store}");
         assert_eq!(work(&direct).len(), 7, "{:#?}", work(&direct));
@@ -124,7 +126,8 @@ fn generated_schedules_without_their_faults_end_with_the_same_members() {
     for seed in 0..8 {
         let mut schedule = generate(seed, &profile);
         schedule.faults.clear();
-        let (direct, madsim) = (rest_of(Direct, &schedule), rest_of(Madsim, &schedule));
+        let direct = rest_of(Direct, &schedule);
+        let madsim = rest_of(Madsim, &schedule);
         assert_eq!(members(&direct), members(&madsim), "seed {seed}");
     }
 }

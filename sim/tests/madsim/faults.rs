@@ -86,7 +86,9 @@ fn one_seed_is_one_run_and_another_seed_another_one() {
         Fault::new(at(8_000), FaultKind::Crash { target }).until(at(12_000))
     };
     let run = |seed| play(&with(schedule(3, seed, 40), vec![crash()], vec![])).0;
-    let (one, again, other) = (run(7), run(7), run(8));
+    let one = run(7);
+    let again = run(7);
+    let other = run(8);
     let differ = one.lines.iter().zip(&again.lines).position(|(a, b)| a != b);
     if let Some(at) = differ {
         panic!("{at}: {}\nand {}", one.lines[at], again.lines[at]);

@@ -36,7 +36,9 @@ fn seeds() -> std::ops::Range<u64> {
 #[test]
 fn generated_schedules_violate_nothing_and_conform() {
     let profile = Profile::default().validate().unwrap();
-    let (mut passed, mut undecided, mut wrong) = (0, Vec::new(), Vec::new());
+    let mut passed = 0;
+    let mut undecided = Vec::new();
+    let mut wrong = Vec::new();
     for seed in seeds() {
         match judged(&generate(seed, &profile)) {
             Ok((judgement, _)) => match judgement.verdict {

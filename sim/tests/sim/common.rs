@@ -149,14 +149,16 @@ pub(crate) fn taken_by(world: &World) -> Vec<TakenBy> {
 /// A UUID of version 7 of the world's time, which is the store's.
 fn number(world: &World, salt: u64) -> String {
     let millis = 1_700_000_000_000 + world.now().as_millis();
-    let (high, low) = (millis >> 16, millis & 0xffff);
+    let high = millis >> 16;
+    let low = millis & 0xffff;
     let rest = world.now().as_nanos() & 0xffff_ffff_ffff;
     format!("{high:08x}-{low:04x}-7{salt:03x}-8000-{rest:012x}")
 }
 
 pub(crate) fn call(world: &mut World, at: &Address, operation: CallOperation) -> RequestId {
     let id = CallId::new(number(world, 1));
-    let (user, route) = ("anonymous".into(), "contexts".into());
+    let user = "anonymous".into();
+    let route = "contexts".into();
     let call = NewCall {
         id,
         user,
@@ -172,7 +174,8 @@ pub(crate) fn call(world: &mut World, at: &Address, operation: CallOperation) ->
 }
 
 pub(crate) fn create(world: &mut World, at: &Address, name: &str) -> RequestId {
-    let (name, settings) = (name.to_owned(), "{}".to_owned());
+    let name = name.to_owned();
+    let settings = "{}".to_owned();
     call(
         world,
         at,

@@ -39,7 +39,8 @@ fn supervised_applications_violate_no_oracle() {
     let seeds = std::env::var("DOYEN_TEST_SEEDS").unwrap_or_else(|_| "0..20".to_owned());
     let (first, end) = seeds.split_once("..").unwrap();
     let profile = Profile::default().validate().unwrap();
-    let (mut passed, mut violations) = (0, Vec::new());
+    let mut passed = 0;
+    let mut violations = Vec::new();
     for seed in first.parse::<u64>().unwrap()..end.parse().unwrap() {
         let mut schedule = generate(seed, &profile);
         if supervise(&mut schedule) > 0 {

@@ -133,7 +133,8 @@ fn whatever_happens_at_a_point_of_a_story_no_promise_is_broken() {
         ..Plan::default()
     };
     let count = u64::try_from(sweep(&base, &acts, &plan).count()).unwrap();
-    let (mut passed, mut wrong) = (0, Vec::new());
+    let mut passed = 0;
+    let mut wrong = Vec::new();
     for (number, schedule) in (0..).zip(sweep(&base, &acts, &plan)) {
         if mix(number) % count >= JUDGED {
             continue;

@@ -194,7 +194,8 @@ impl Network {
     /// # Errors
     /// `nft` fails.
     pub fn one_way(&mut self, from: usize, to: usize, way: Way) -> Result<()> {
-        let (from, to) = (self.hosts[from].address, self.hosts[to].address);
+        let from = self.hosts[from].address;
+        let to = self.hosts[to].address;
         self.change(|ways| ways.set(from, to, way))
     }
 
@@ -203,7 +204,8 @@ impl Network {
     /// # Errors
     /// `nft` fails.
     pub fn between(&mut self, one: usize, other: usize, way: Way) -> Result<()> {
-        let (one, other) = (self.hosts[one].address, self.hosts[other].address);
+        let one = self.hosts[one].address;
+        let other = self.hosts[other].address;
         self.change(|ways| {
             ways.set(one, other, way);
             ways.set(other, one, way);

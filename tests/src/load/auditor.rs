@@ -125,7 +125,8 @@ async fn audit(api: Api, journal: Journal, every: Duration, mut stopped: oneshot
         }
         let record = journal.record();
         if let Some(job) = pick(&record.jobs, turn, usize::MAX).cloned() {
-            let (api, journal) = (api.clone(), journal.clone());
+            let api = api.clone();
+            let journal = journal.clone();
             flights.spawn(async move { journal.read(&api, &job).await });
         }
         let order = pick(&record.orders, turn, REPEAT_WITHIN);

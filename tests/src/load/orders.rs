@@ -194,7 +194,8 @@ impl Orders {
         load.call_often(start, every, move |number| {
             let order = format!("order-{number}");
             let call = job.submission(&order);
-            let (api, journal) = (client.clone(), journal.clone());
+            let api = client.clone();
+            let journal = journal.clone();
             sample(Kind::Submit, &[202], async move {
                 match journal {
                     Some(journal) => journal.submit(api, order, call).await,

@@ -46,7 +46,8 @@ impl Stream {
     pub async fn start_executable(api: &Api, folder: &Path) -> Result<Self> {
         let file = folder.join("batches");
         api.upload_executable("stream", EXECUTABLE).await?;
-        let (argument, config) = (file.to_string_lossy(), json!({}));
+        let argument = file.to_string_lossy();
+        let config = json!({});
         let job = api.start_job(ORDERS, "stream", &argument, &config).await?;
         Ok(Self { job, file })
     }

@@ -148,10 +148,8 @@ impl Hdfs {
 
     /// Writes the configuration and what each server begins with.
     async fn lay_out(&mut self, options: &Options, say: &mut dyn FnMut(&str)) -> Result<()> {
-        let (names, datanodes) = (
-            1 + usize::from(options.has_standby),
-            options.datanodes.max(1),
-        );
+        let names = 1 + usize::from(options.has_standby);
+        let datanodes = options.datanodes.max(1);
         let free = ports::free(names * 2 + datanodes * 3 + 2)?;
         let (of_names, rest) = free.split_at(names * 2);
         let (of_data, journal) = rest.split_at(datanodes * 3);
@@ -162,7 +160,8 @@ impl Hdfs {
                 http: port[1],
             })
             .collect();
-        let (conf, host) = (self.config_dir(), self.host.address());
+        let conf = self.config_dir();
+        let host = self.host.address();
         say("laying out HDFS");
         // One NameNode is formatted without a journal that runs; a pair begins with the same files.
         layout::configure(&conf, host, &self.names[..1], journal[0], datanodes)?;
@@ -209,7 +208,8 @@ impl Hdfs {
                 ("dfs.datanode.ipc.address", self.local(port[1])),
                 ("dfs.datanode.http.address", self.local(port[2])),
             ];
-            let (address, class) = (self.local(port[0]), "server.datanode.DataNode");
+            let address = self.local(port[0]);
+            let class = "server.datanode.DataNode";
             self.add(Node::Data(index), address, class, &settings);
         }
         Ok(())

@@ -77,7 +77,8 @@ impl Kerberos {
     }
 
     fn configure(&self) -> Result<()> {
-        let (address, folder) = (self.address, self.folder.path().display());
+        let address = self.address;
+        let folder = self.folder.path().display();
         // Names of hosts are taken as they are: what the machine's DNS says is none of our business.
         // By TCP, so that one port is enough.
         let client = format!(

@@ -37,10 +37,8 @@ impl Keycloak {
     /// It cannot be fetched, or does not start.
     pub async fn start(folder: &Path, realm: &Value) -> Result<Self> {
         let archive = fetch(&[DISTRIBUTION], &mut |text| eprintln!("{text}"))?;
-        let (home, name) = (
-            folder.join("keycloak"),
-            realm["realm"].as_str().unwrap_or_default(),
-        );
+        let home = folder.join("keycloak");
+        let name = realm["realm"].as_str().unwrap_or_default();
         let import = home.join("data/import");
         fs::create_dir_all(&import)?;
         fs::write(import.join(format!("{name}-realm.json")), realm.to_string())?;

@@ -160,7 +160,8 @@ impl Admin {
             request = request.json(body);
         }
         let response = request.send().await.map_err(failed)?;
-        let (status, text) = (response.status(), response.text().await.map_err(failed)?);
+        let status = response.status();
+        let text = response.text().await.map_err(failed)?;
         ensure!(status.is_success(), "{method} {path}: {status} {text}");
         Ok(serde_json::from_str(&text).unwrap_or_default())
     }

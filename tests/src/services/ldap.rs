@@ -33,7 +33,8 @@ impl OpenLdap {
         let slapd = tool("slapd", "slapd", &mut |text| eprintln!("{text}"))?;
         // The program is `ROOT/usr/sbin/slapd`.
         let root = slapd.program().ancestors().nth(3).unwrap_or(Path::new("/"));
-        let (config, ldif) = (folder.join("slapd.conf"), folder.join("entries.ldif"));
+        let config = folder.join("slapd.conf");
+        let ldif = folder.join("entries.ldif");
         fs::create_dir_all(folder.join("ldap"))?;
         fs::write(&ldif, entries)?;
         let text = format!(
@@ -64,7 +65,8 @@ impl OpenLdap {
         let free = ports::free(2)?;
         let [plain, secure] =
             [0, 1].map(|index| SocketAddr::from((Ipv4Addr::LOCALHOST, free[index])));
-        let (url, secure_url) = (format!("ldap://{plain}"), format!("ldaps://{secure}"));
+        let url = format!("ldap://{plain}");
+        let secure_url = format!("ldaps://{secure}");
         let mut command = slapd.command();
         command
             .args(["-d", "0", "-h", &format!("{url} {secure_url}"), "-f"])

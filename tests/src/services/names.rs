@@ -176,7 +176,8 @@ pub(crate) fn response_for(query: &[u8], name: &str, address: Ipv4Addr) -> Optio
 impl Zone {
     /// The format is that of RFC 1035, section 4.1.
     fn respond(&mut self, server: usize, query: &[u8]) -> Option<Vec<u8>> {
-        let (mut labels, mut at) = (Vec::new(), HEADER_BYTES);
+        let mut labels = Vec::new();
+        let mut at = HEADER_BYTES;
         while let length @ 1.. = usize::from(*query.get(at)?) {
             labels.push(String::from_utf8_lossy(query.get(at + 1..=at + length)?));
             at += length + 1;

@@ -180,7 +180,8 @@ impl Postgres {
     /// It cannot be had, or does not come up.
     pub async fn pgbouncer_with(&self, mode: &str, lines: &str) -> Result<(Running, u16)> {
         let pgbouncer = tool("pgbouncer", "pgbouncer", &mut |_| ())?;
-        let (port, folder) = (ports::free(1)?[0], self.folder.path());
+        let port = ports::free(1)?[0];
+        let folder = self.folder.path();
         let name = format!("pgbouncer-{port}");
         fs::write(folder.join("users"), "\"doyen\" \"\"\n\"other\" \"\"\n")?;
         let settings = format!(

@@ -113,7 +113,8 @@ async fn serve(
     let Ok(mut server) = TcpStream::connect(server).await else {
         return;
     };
-    let (mut up, mut down) = (vec![0; 64 * 1024], vec![0; 64 * 1024]);
+    let mut up = vec![0; 64 * 1024];
+    let mut down = vec![0; 64 * 1024];
     loop {
         let way = *ways.borrow_and_update();
         if way == Way::Cut {

@@ -239,7 +239,8 @@ impl Worker {
         (url, cores): (&str, u32),
         variables: &[(String, String)],
     ) -> Result<Self> {
-        let (address, port) = (host.address(), ports::free(1)?[0]);
+        let address = host.address();
+        let port = ports::free(1)?[0];
         let mut command = daemon(python, (host, address), folder, "worker.Worker", "")?;
         command.args(["--webui-port", &port.to_string()]);
         command.args([

@@ -168,7 +168,8 @@ mod tests {
 
     #[test]
     fn only_the_holder_writes_contexts_and_epochs_rise() {
-        let (a, b) = ("a:1#000000000000000a", "a:1#000000000000000b");
+        let a = "a:1#000000000000000a";
+        let b = "a:1#000000000000000b";
         let context = |by| write("context/=1", by, "{}");
         let good = [
             vec![office(1, a)],

@@ -67,7 +67,8 @@ impl Step {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }
-        let (name, result) = (&self.name, result.as_ref());
+        let name = &self.name;
+        let result = result.as_ref();
         let colon = if result.is_empty() { "" } else { ": " };
         note(format!(
             "✓ {name}{colon}{result} ({:.1} s)",

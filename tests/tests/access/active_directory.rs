@@ -51,7 +51,8 @@ fn relay(
             }
             BIND => {
                 let mut rest = body.as_slice();
-                let (version, name) = (read(&mut rest)?.1, read(&mut rest)?.1);
+                let version = read(&mut rest)?.1;
+                let name = read(&mut rest)?.1;
                 let name = String::from_utf8_lossy(&name).to_lowercase();
                 let name = name
                     .trim_start_matches("corp\\")
@@ -82,7 +83,8 @@ fn relay(
 fn read_message(stream: &mut TcpStream) -> io::Result<(Vec<u8>, u8, Vec<u8>)> {
     let (_, message) = read(stream)?;
     let mut rest = message.as_slice();
-    let ((_, id), (operation, body)) = (read(&mut rest)?, read(&mut rest)?);
+    let (_, id) = read(&mut rest)?;
+    let (operation, body) = read(&mut rest)?;
     Ok((id, operation, body))
 }
 

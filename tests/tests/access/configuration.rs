@@ -18,7 +18,8 @@ fn check(settings: &str) -> (Option<i32>, Value, String) {
             file.path().to_str().unwrap(),
         ])
     };
-    let (json, text) = (run("--json"), run("--all"));
+    let json = run("--json");
+    let text = run("--all");
     let report = serde_json::from_slice(&json.stdout).unwrap();
     let printed = [json.stdout, json.stderr, text.stdout, text.stderr].concat();
     (
@@ -159,10 +160,8 @@ fn no_secret_is_printed() {
 
 #[test]
 fn an_open_server_beyond_loopback_is_reported() {
-    let (bind, tokens) = (
-        "spark.jobserver.bind-address = \"192.0.2.1\"\n",
-        TokenFile::new(),
-    );
+    let bind = "spark.jobserver.bind-address = \"192.0.2.1\"\n";
+    let tokens = TokenFile::new();
     let notes = |settings: &str| {
         let (code, report, _) = check(settings);
         assert_eq!(code, Some(0));
@@ -180,10 +179,8 @@ fn an_open_server_beyond_loopback_is_reported() {
 #[tokio::test]
 async fn an_open_server_warns_at_start_and_in_readyz() {
     // The short form of 127.0.0.1: the test stays on loopback, and the server takes it for a host name.
-    let (bind, tokens) = (
-        "spark.jobserver.bind-address = \"127.1\"\n",
-        TokenFile::new(),
-    );
+    let bind = "spark.jobserver.bind-address = \"127.1\"\n";
+    let tokens = TokenFile::new();
     for (settings, is_open) in [(bind.to_owned(), true), (tokens.settings() + bind, false)] {
         let server = Server::start(&settings).await;
         let ready = server.stranger().get("/readyz").await.unwrap().json();

@@ -139,7 +139,8 @@ async fn the_cause_of_a_contexts_end_is_told_only_to_those_who_may_see_it() {
         .unwrap();
     let delete = |path: &str| Some(Call::post(format!("{path}_method=DELETE"), ""));
     let reset = Some(Call::post("/contexts?reset=reboot&_method=PUT", ""));
-    let (idle, old) = (("doyen.idle-timeout", "1s"), ("doyen.max-age", "1s"));
+    let idle = ("doyen.idle-timeout", "1s");
+    let old = ("doyen.max-age", "1s");
     let lasting = ("doyen.idle-timeout", "1h");
     for (setting, stop, cause, message) in [
         (idle, None, "idle-timeout", "It was idle for 1 s"),
@@ -217,7 +218,8 @@ async fn a_former_owner_reads_their_context_after_another_user_has_taken_its_nam
         .unwrap()
         .text();
     assert!(!log.is_empty());
-    let (his, token) = (create(&bob).await, tokens.add("alice", &["contexts"]));
+    let his = create(&bob).await;
+    let token = tokens.add("alice", &["contexts"]);
     for has_ended in [false, true] {
         if has_ended {
             end(&bob).await;
@@ -290,10 +292,8 @@ async fn an_owner_shares_a_context_in_the_browser_and_a_job_names_its_version() 
     let server = Server::start(&tokens.settings()).await;
     let groups = ["contexts", "jobs", "binaries", "data"];
     let token = tokens.add("alice", &groups);
-    let (alice, bob) = (
-        server.bearer(&token),
-        server.bearer(&tokens.add("bob", &groups)),
-    );
+    let alice = server.bearer(&token);
+    let bob = server.bearer(&tokens.add("bob", &groups));
     let job_page = format!("/console/jobs/{}", start_private_job(&alice).await);
     let page = async |api: &Api, path: &str| api.get(path).await.unwrap().text();
     assert!(!page(&alice, &job_page).await.contains(">replaced<"));
@@ -318,7 +318,8 @@ async fn an_owner_shares_a_context_in_the_browser_and_a_job_names_its_version() 
     assert!(page(&alice, &file).await.contains(r#"id="share""#));
     assert_eq!(bob.get(&file).await.unwrap().status, 404);
 
-    let (folder, context) = (tempfile::tempdir().unwrap(), "/console/contexts/private");
+    let folder = tempfile::tempdir().unwrap();
+    let context = "/console/contexts/private";
     let browser = Browser::start(folder.path()).await.unwrap();
     let url = alice
         .client()

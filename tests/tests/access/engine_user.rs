@@ -40,7 +40,8 @@ async fn a_job_cannot_read_what_the_server_can() {
     let api = cluster.api(0);
     api.upload_executable("reader", READER).await.unwrap();
     api.create_process_context("c").await.unwrap();
-    let (config, data) = (cluster.server(0).config.clone(), cluster.data_dir());
+    let config = cluster.server(0).config.clone();
+    let data = cluster.data_dir();
     let environment = format!("/proc/{}/environ", cluster.server(0).pid().unwrap());
     let secrets = [
         config.clone(),
@@ -99,10 +100,8 @@ async fn the_search_for_spark_loads_nothing_from_a_requests_python_paths() {
     options.extra = "spark.context-settings.python.executable = /usr/bin/python3".to_owned();
     let cluster = isolated(options).await;
     let folder = tempfile::tempdir().unwrap();
-    let (module, mark) = (
-        folder.path().join("sitecustomize.py"),
-        folder.path().join("ran"),
-    );
+    let module = folder.path().join("sitecustomize.py");
+    let mark = folder.path().join("ran");
     fs::write(module, format!("open({mark:?}, 'w')")).unwrap();
     let api = cluster.api(0);
     let file = applications::upload(&api, "a.py", "").await.unwrap();
@@ -118,7 +117,8 @@ async fn the_search_for_spark_loads_nothing_from_a_requests_python_paths() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_of_another_account_is_killed() {
     let cluster = isolated(Options::new(find_doyen(), 1)).await;
-    let (api, data) = (cluster.api(0), cluster.data_dir());
+    let api = cluster.api(0);
+    let data = cluster.data_dir();
     api.create_process_context("c").await.unwrap();
     api.upload_executable("sleeper", "#!/bin/sh\necho $$ >pid\nexec sleep 600\n")
         .await
@@ -239,7 +239,8 @@ fn with_public_spark(python: &std::path::Path) -> (Options, tempfile::TempDir) {
             .success()
     );
     let mut options = Options::new(find_doyen(), 1);
-    let (spark, jvm) = (public.path().join("spark"), public.path().join("jvm"));
+    let spark = public.path().join("spark");
+    let jvm = public.path().join("jvm");
     options.extra = format!(
         "spark.home = {spark:?}\nspark.context-settings {{ python.executable = /usr/bin/python3, doyen.jvm-dir = {jvm:?}, \
          doyen.class-data-sharing = off }}"

@@ -76,7 +76,8 @@ fn spark_home() -> TempDir {
 }
 
 fn options(home: &TempDir, master: &Master) -> Options {
-    let (path, url) = (home.path().display(), &master.url);
+    let path = home.path().display();
+    let url = &master.url;
     let mut options = Options::new(find_doyen(), 1);
     options.environment = vec![("JAVA_HOME".to_owned(), path.to_string())];
     options.extra = format!(
@@ -134,7 +135,9 @@ async fn delete(cluster: &Cluster, context: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn root_sends_only_the_operators_token_and_only_to_the_operators_master() {
     let refused = async |key: &str, words: &str| {
-        let (home, named, own) = (spark_home(), Master::start(), Master::start());
+        let home = spark_home();
+        let named = Master::start();
+        let own = Master::start();
         let cluster = isolated(options(&home, &named)).await;
         let value = match key {
             TOKEN_FILE => json!(home.path().join("password")),
@@ -148,7 +151,8 @@ async fn root_sends_only_the_operators_token_and_only_to_the_operators_master() 
         stop_clean(cluster, &[]).await;
     };
     let allowed = async {
-        let (home, named) = (spark_home(), Master::start());
+        let home = spark_home();
+        let named = Master::start();
         let cluster = isolated(options(&home, &named)).await;
         let context = restart(&cluster, &home, json!({})).await;
         assert!(named.got("of-the-site"));
@@ -166,7 +170,9 @@ async fn root_sends_only_the_operators_token_and_only_to_the_operators_master() 
 #[needs(Root)]
 #[tokio::test]
 async fn root_does_not_use_the_spark_of_a_context_that_is_older_than_the_account() {
-    let (home, own, master) = (spark_home(), spark_home(), Master::start());
+    let home = spark_home();
+    let own = spark_home();
+    let master = Master::start();
     let mut cluster = Cluster::start(options(&home, &master)).await.unwrap();
     let built = own.path().join("jvm");
     let conf = json!({"spark.home": own.path(), "doyen.jvm-dir": built});
@@ -191,7 +197,9 @@ async fn root_does_not_use_the_spark_of_a_context_that_is_older_than_the_account
 
 #[tokio::test]
 async fn a_driver_is_submitted_to_a_master_only_once_the_configuration_names_it() {
-    let (home, named, own) = (spark_home(), Master::start(), Master::start());
+    let home = spark_home();
+    let named = Master::start();
+    let own = Master::start();
     let tokens = TokenFile::new();
     let token = tokens.add("ann", &["*"]);
     let mut options = options(&home, &named);
@@ -203,7 +211,8 @@ async fn a_driver_is_submitted_to_a_master_only_once_the_configuration_names_it(
         ("spark.submit.deployMode", "cluster"),
         ("spark.kubernetes.namespace", "A"),
     ];
-    let (api, cluster) = (server.bearer(&token), &server.cluster);
+    let api = server.bearer(&token);
+    let cluster = &server.cluster;
     let answer = api.create_context("a", &settings).await.unwrap().text();
     assert!(answer.contains("doyen.allowed-masters"), "{answer}");
 
@@ -223,11 +232,13 @@ async fn a_driver_is_submitted_to_a_master_only_once_the_configuration_names_it(
 #[needs(Root)]
 #[tokio::test]
 async fn a_job_cannot_have_hdfs_read_with_roots_kerberos_login() {
-    let (home, name_node) = (spark_home(), Master::start());
+    let home = spark_home();
+    let name_node = Master::start();
     let site = "<configuration><property><name>hadoop.security.authentication</name>\
                 <value>kerberos</value></property></configuration>";
     fs::write(home.path().join("core-site.xml"), site).unwrap();
-    let (path, mut options) = (home.path().display(), Options::new(find_doyen(), 1));
+    let path = home.path().display();
+    let mut options = Options::new(find_doyen(), 1);
     options.environment = vec![
         ("HADOOP_CONF_DIR".to_owned(), path.to_string()),
         ("KRB5CCNAME".to_owned(), format!("FILE:{path}/token")),

@@ -155,7 +155,8 @@ async fn a_stream_lasts_as_long_as_its_ticket() {
     let config = fs::read_to_string(site.kerberos.config()).unwrap();
     let config = config.replace("[libdefaults]", "[libdefaults]\n clockskew = 10");
     fs::write(site.kerberos.config(), config).unwrap();
-    let (begun, lifetime) = (Instant::now(), Duration::from_secs(20));
+    let begun = Instant::now();
+    let lifetime = Duration::from_secs(20);
     let (code, trace) = site.curl(&site.log_in("alice", lifetime), "/events", &[]);
     assert_eq!(code, 200, "{trace}");
     assert!(trace.contains("curl: (18)"), "not cut short: {trace}");

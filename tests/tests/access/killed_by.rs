@@ -16,10 +16,8 @@ async fn a_job_names_the_user_who_killed_it_or_deleted_its_context() {
         + "spark.jobserver.max-jobs-per-context = 1, doyen.max-queued-jobs-per-context = 5";
     let server = Server::start(&settings).await;
     let token = tokens.add("ann", &["*"]);
-    let (ann, admin) = (
-        server.bearer(&token),
-        server.bearer(&tokens.add("root", &["*"])),
-    );
+    let ann = server.bearer(&token);
+    let admin = server.bearer(&tokens.add("root", &["*"]));
     let long = executable("long_job").unwrap();
     ann.upload_executable("long", long).await.unwrap();
     let delete = async |path: String| {

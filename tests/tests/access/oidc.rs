@@ -65,7 +65,8 @@ impl Provider {
 }
 
 async fn answer(stream: TcpStream, issuer: String, behavior: Behavior) {
-    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    let mut stream = BufReader::new(stream);
+    let mut head = String::new();
     while stream.read_line(&mut head).await.unwrap_or(0) > "\r\n".len() {}
     let body = match behavior {
         Behavior::Hangs => std::future::pending().await,
@@ -140,7 +141,8 @@ async fn only_a_current_token_of_the_issuer_for_this_audience_passes() {
 async fn keys_rotate_and_a_provider_that_fails_gives_503() {
     let provider = Provider::start(Behavior::Closes).await;
     let server = provider.server().await;
-    let (old, new) = (Key::new("old"), Key::new("new"));
+    let old = Key::new("old");
+    let new = Key::new("new");
     let login =
         |key: &Key, user: &str| server.bearer(&key.sign(&provider.claims(&json!({"sub": user}))));
     assert_eq!(status(&login(&old, "alice")).await, 503);

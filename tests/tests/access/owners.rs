@@ -228,10 +228,8 @@ async fn only_its_owner_reads_the_secrets_of_a_job() {
             .start_job("work", "quick", "quick", &config)
             .await
             .unwrap();
-        let (route, page) = (
-            format!("/jobs/{job}/config"),
-            format!("/console/jobs/{job}"),
-        );
+        let route = format!("/jobs/{job}/config");
+        let page = format!("/console/jobs/{job}");
         assert_eq!(get(&alice, &route).await, config);
         let expected = json!({"password": "*********(redacted)", "host": "h"});
         assert_eq!(get(&auditor, &route).await["db"], expected);

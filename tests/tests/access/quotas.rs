@@ -150,8 +150,10 @@ async fn race(
 async fn two_users_at_two_servers_get_exactly_the_places_of_their_role() {
     let quotas = "doyen.quotas.roles.etl { contexts = 1, jobs = 60, bytes = 1 kB }";
     let site = Site::start(&format!("{SHARED}{quotas}")).await;
-    let (ann, bob) = (site.user("ann"), site.user("bob"));
-    let (users, admin) = ([&ann, &bob], site.cluster.api(1));
+    let ann = site.user("ann");
+    let bob = site.user("bob");
+    let users = [&ann, &bob];
+    let admin = site.cluster.api(1);
     site.wait_for_shared().await;
 
     let create = |n| Call::post(format!("/contexts/c{n}"), "");
@@ -443,7 +445,8 @@ fn assert_clients_report_it(site: &Site, user: &User) {
 #[tokio::test]
 async fn the_users_of_a_context_take_turns_without_any_quota() {
     let site = Site::start(SHARED).await;
-    let (ann, bob) = (site.user("ann"), site.user("bob"));
+    let ann = site.user("ann");
+    let bob = site.user("bob");
     site.wait_for_shared().await;
     let mut ids = Vec::new();
     for user in [&ann, &ann, &ann, &bob, &bob] {

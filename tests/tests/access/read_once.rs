@@ -33,7 +33,8 @@ fn shell(site: &Server, script: &str) -> Running {
 }
 
 async fn started(site: &Server, script: &str) -> Running {
-    let (mut running, api) = (shell(site, script), site.stranger());
+    let mut running = shell(site, script);
+    let api = site.stranger();
     let ready = wait::until("the server is ready", SOON, async || {
         assert_eq!(running.ended().unwrap(), None, "{}", running.stderr());
         api.ready().await
@@ -109,7 +110,8 @@ async fn a_job_of_another_account_does_not_inherit_the_configurations_descriptor
     let site = site("doyen.engine-user = nobody\n".to_owned());
     fs::set_permissions(site.cluster.path(), Permissions::from_mode(0o755)).unwrap();
     let _running = started(&site, r#"exec "$0" server --config /dev/fd/8 8<"$1""#).await;
-    let (api, counter) = (site.stranger(), "#!/bin/sh\nwc -c <&8 >&3\n");
+    let api = site.stranger();
+    let counter = "#!/bin/sh\nwc -c <&8 >&3\n";
     api.upload_executable("count", counter).await.unwrap();
     api.create_process_context("c").await.unwrap();
     let bytes = api.run_job("c", "count", "main", &json!({})).await.unwrap();

@@ -180,10 +180,8 @@ async fn two_administrators_at_two_servers_lose_no_change() {
 async fn a_revocation_ends_a_stream_and_reaches_a_server_that_was_paused() {
     let mut site = Site::start(Site::options(2, "doyen.times.downing-delay = 30s")).await;
     let holder = site.cluster.holder().await.unwrap();
-    let (other, ann) = (
-        1 - holder,
-        site.ok(holder, "token create ann -p jobs,events"),
-    );
+    let other = 1 - holder;
+    let ann = site.ok(holder, "token create ann -p jobs,events");
     let request = reqwest::Client::new().get(site.api(other, &ann).client().url("/events"));
     let mut stream = request
         .bearer_auth(&ann)
@@ -377,7 +375,8 @@ async fn nobody_gives_a_token_more_than_they_have() {
 async fn offboard_revokes_her_tokens_and_lists_what_is_hers() {
     let site = Site::start(Site::options(1, "")).await;
     let token = site.ok(0, "token create ann -p binaries,contexts,jobs,data");
-    let (ann, admin) = (site.api(0, &token), site.api(0, &site.admin));
+    let ann = site.api(0, &token);
+    let admin = site.api(0, &site.admin);
     let long = executable("long_job").unwrap();
     ann.upload_executable("long", long).await.unwrap();
     for (api, name) in [(&ann, "etl"), (&ann, "given"), (&admin, "team")] {

@@ -84,7 +84,8 @@ async fn a_large_environment_takes_little_memory() {
     user.write("main.py", USES_ENVIRONMENT);
 
     let server = site.cluster.server(0).pid().unwrap();
-    let (before, start) = (procfs::resident_bytes(server).unwrap(), Instant::now());
+    let before = procfs::resident_bytes(server).unwrap();
+    let start = Instant::now();
     let line = "main.py --archives env.tar.gz#environment \
         --conf spark.pyspark.python=./environment/bin/python";
     let (code, output) = user.run(&line.split(' ').collect::<Vec<_>>()).await;

@@ -108,10 +108,8 @@ async fn failures_have_code_and_cause(api: &Api, jar: &str) {
 }
 
 async fn in_contexts_of_their_own(site: &Site) {
-    let (api, jar) = (
-        &site.api,
-        upload_jar(&site.api, &site.job_api).await.unwrap(),
-    );
+    let api = &site.api;
+    let jar = upload_jar(&site.api, &site.job_api).await.unwrap();
     let ended = check_class(api, &jar, None).await.unwrap();
     ended.has(7, &["failures 9"]);
     assert!(!ended.log.contains("spark.local.dir"), "{}", ended.log);
@@ -120,10 +118,8 @@ async fn in_contexts_of_their_own(site: &Site) {
 }
 
 async fn classes_in_a_shared_context(site: &Site) {
-    let (api, jar) = (
-        &site.api,
-        upload_jar(&site.api, &site.job_api).await.unwrap(),
-    );
+    let api = &site.api;
+    let jar = upload_jar(&site.api, &site.job_api).await.unwrap();
     let ended = check_class(api, &jar, SHARED).await.unwrap();
     let late = "the setting spark.task.maxFailures has no effect";
     ended.has(7, &["failures unset", late, "stop() has no effect"]);

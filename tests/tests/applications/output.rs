@@ -120,7 +120,8 @@ impl Shell {
 
 impl Run {
     async fn ends(mut self, code: i32, errors: &[&str]) -> Self {
-        let (status, said) = (self.0.wait(SOON).await.unwrap(), self.0.stderr());
+        let status = self.0.wait(SOON).await.unwrap();
+        let said = self.0.stderr();
         assert_eq!(status.code(), Some(code), "{}", tail(&said, 40));
         for text in errors {
             assert!(said.contains(text), "no `{text}` in {}", tail(&said, 40));
@@ -224,7 +225,8 @@ async fn a_script_has_the_output_of_its_jvm(api: &Api, shell: &Shell) {
             ],
         )
         .await;
-    let (line, edge) = ("-".repeat(43), "+--------+");
+    let line = "-".repeat(43);
+    let edge = "+--------+";
     let batch =
         format!("{line}\nBatch: 0\n{line}\n{edge}\n|   value|\n{edge}\n|streamed|\n{edge}\n");
     assert_eq!(run.0.stdout(), format!("before\n{batch}\nafter\n"));
@@ -246,7 +248,8 @@ async fn a_script_has_the_output_of_its_jvm(api: &Api, shell: &Shell) {
 
 async fn in_both_kinds_of_context(python: &Path) {
     let site = Site::start(python, 1, "").await;
-    let (api, shell) = (&site.api, Shell::of(&site.cluster, &[0]));
+    let api = &site.api;
+    let shell = Shell::of(&site.cluster, &[0]);
     create_spark_context(api, "shared", &[], SOON)
         .await
         .unwrap();

@@ -14,7 +14,8 @@ const OTHER: u32 = 65_534;
 
 #[tokio::test]
 async fn a_file_that_is_no_whole_backup_is_refused_before_anything_is_written() {
-    let (site, whole) = (empty_site(1, ""), fs::read(golden()).unwrap());
+    let site = empty_site(1, "");
+    let whole = fs::read(golden()).unwrap();
     let mut damaged = whole.clone();
     damaged[whole.len() - 6] ^= 1;
     let mut cases = vec![
@@ -45,7 +46,8 @@ async fn a_file_that_is_no_whole_backup_is_refused_before_anything_is_written() 
 #[tokio::test]
 async fn a_backup_needs_a_site_replaces_no_file_and_reports_what_the_site_lacks() {
     let site = empty_site(1, "");
-    let (file, config) = (site.path().join("a.backup"), &site.server(0).config);
+    let file = site.path().join("a.backup");
+    let config = &site.server(0).config;
     doyen(&site, "backup", &file, &[])
         .await
         .assert(1, &["cannot find the site's data"]);
@@ -93,7 +95,8 @@ async fn a_backup_needs_a_site_replaces_no_file_and_reports_what_the_site_lacks(
 #[tokio::test]
 async fn nobody_writes_to_the_data_folder_of_another_user() {
     let site = empty_site(1, "");
-    let (data, file) = (site.data_dir(), site.path().join("a.backup"));
+    let data = site.data_dir();
+    let file = site.path().join("a.backup");
     fs::create_dir(&data).unwrap();
     chown(&data, Some(OTHER), Some(OTHER)).unwrap();
     let remedy = ["belongs to the user nobody", "sudo -u nobody doyen"];

@@ -97,7 +97,8 @@ async fn a_restored_zookeeper_revives_no_paused_holder_and_is_repaired() {
         .start_job(CONTEXT, "job", "wait", &json!({}))
         .await
         .unwrap();
-    let (data, copy) = (store.servers()[0].data(), site.path().join("copy"));
+    let data = store.servers()[0].data();
+    let copy = site.path().join("copy");
     let old = site.holder().await.unwrap();
     store.fault(0, Fault::Stop).unwrap();
     replace(&copy, &data);
@@ -175,7 +176,8 @@ async fn an_embedded_store_that_went_back_under_stopped_servers_is_repaired_and_
     ];
     let created = api.create_context("stream", &settings).await.unwrap();
     created.expect(&[200]).unwrap();
-    let (data, copy) = (site.data_dir().join("store"), site.path().join("copy"));
+    let data = site.data_dir().join("store");
+    let copy = site.path().join("copy");
     let store = leftovers::with_verb(site.path(), "store")[0].pid;
     send(store, Fault::Stop).unwrap();
     replace(&copy, &data);

@@ -98,14 +98,16 @@ async fn every_end_of_a_job_is_posted_once_signed_and_over_tls() {
     let authority = Authority::new(folder.path(), "ca").unwrap();
     let certificate = authority.issue("receiver").unwrap();
     let web = WebServer::start(Some(&certificate), |_, _| Response::Status(204)).await;
-    let (secret, file) = ([7; 32], folder.path().join("secret"));
+    let secret = [7; 32];
+    let file = folder.path().join("secret");
     std::fs::write(&file, format!("whsec_{}\n", STANDARD.encode(secret))).unwrap();
     let settings = format!(
         "doyen {{ callbacks.secret-file = {file:?}, http-client.ca-file = {:?} }}",
         authority.ca_file()
     );
     let cluster = cluster_with(2, &settings).await;
-    let (api, other) = (cluster.api(0), cluster.api(1));
+    let api = cluster.api(0);
+    let other = cluster.api(1);
     prepare(&api).await;
 
     // A repeated request makes one job and one callback, whose query arrives as it was given.

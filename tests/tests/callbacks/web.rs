@@ -57,13 +57,16 @@ impl WebServer {
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (tls, requests) = (certificate.map(acceptor), Arc::<Requests>::default());
+        let tls = certificate.map(acceptor);
+        let requests = Arc::<Requests>::default();
         let (respond, recorded): (Arc<Respond>, _) = (Arc::new(respond), Arc::clone(&requests));
         let mut task = JoinSet::new();
         task.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
-                let (tls, respond, recorded) = (tls.clone(), respond.clone(), recorded.clone());
+                let tls = tls.clone();
+                let respond = respond.clone();
+                let recorded = recorded.clone();
                 connections.spawn(async move {
                     match tls {
                         Some(tls) => serve(tls.accept(stream).await?, &*respond, &recorded).await,

@@ -67,8 +67,8 @@ async fn cutting_relay(server: SocketAddr) -> (String, Arc<AtomicU32>) {
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
             let mut server = TcpStream::connect(server).await.unwrap();
-            let ((mut requests, mut to_client), (responses, mut to_server)) =
-                (client.split(), server.split());
+            let (mut requests, mut to_client) = client.split();
+            let (responses, mut to_server) = server.split();
             let mut responses = responses.take(500_000);
             tokio::select! {
                 biased;
@@ -85,7 +85,8 @@ async fn cutting_relay(server: SocketAddr) -> (String, Arc<AtomicU32>) {
 #[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_download_that_is_cut_goes_on_at_another_server_or_leaves_no_file() {
-    let (cluster, python) = (cluster(1).await, Need::Clients.python());
+    let cluster = cluster(1).await;
+    let python = Need::Clients.python();
     let (relay, cuts) = cutting_relay(cluster.server(0).http_address()).await;
     let stored = cluster.api(0).call(Call::post("/data/f", content())).await;
     let stored = stored.unwrap().json();

@@ -129,7 +129,8 @@ async fn a_command_whose_response_is_lost_takes_effect_once() {
     assert!(lossy.proxy.sent() > 0);
     assert_eq!(lossy.jobs().await, [job.as_str()]);
 
-    let (kill, rerun) = (format!("kill {job}"), format!("rerun {job}"));
+    let kill = format!("kill {job}");
+    let rerun = format!("rerun {job}");
     let stored = User::new(&[url(&cluster, 0)])
         .run("data upload echo.sh")
         .await;

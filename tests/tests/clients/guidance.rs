@@ -181,7 +181,8 @@ impl Site {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_prefix_counts_only_the_jobs_that_the_caller_may_see() {
     let site = Site::start().await;
-    let (ann, bob) = (site.ann.clone(), site.bob.clone());
+    let ann = site.ann.clone();
+    let bob = site.bob.clone();
     let run = |token: &str, line: &str| site.command(token, line).end();
     let mut jobs = Vec::new();
     for (token, context) in [(&ann, "secret"), (&ann, "secret"), (&bob, "own")] {
@@ -228,7 +229,8 @@ async fn a_prefix_counts_only_the_jobs_that_the_caller_may_see() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refusal_names_its_cause_and_nothing_that_is_hidden() {
     let site = Site::start().await;
-    let (ann, bob) = (site.ann.clone(), site.bob.clone());
+    let ann = site.ann.clone();
+    let bob = site.bob.clone();
     let run = |token: &str, line: &str| site.command(token, line).end();
     let submitter = site.tokens.add("ann", &["jobs:start", "jobs:read"]);
     for (token, line) in [

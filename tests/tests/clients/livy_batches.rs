@@ -104,10 +104,12 @@ fn runs(user: &User, gate: &str) -> usize {
 #[tokio::test]
 async fn bad_requests_get_livys_errors_and_start_nothing() {
     let (cluster, user) = site(1).await;
-    let (api, script) = (cluster.api(0), user.path("jobs/app.py"));
+    let api = cluster.api(0);
+    let script = user.path("jobs/app.py");
     user.write("private.py", "");
     std::os::unix::fs::symlink(user.path("private.py"), user.path("jobs/link.py")).unwrap();
-    let (private, outside) = (user.path("private.py"), "doyen.livy.local-folders");
+    let private = user.path("private.py");
+    let outside = "doyen.livy.local-folders";
     let with_conf =
         |key: &str| json!({"file": script, "conf": {key: format!("{script}, file:{private}")}});
     for (batch, error) in [
@@ -194,7 +196,8 @@ async fn batches_succeed_fail_and_are_deleted_and_their_lines_keep_their_numbers
     let (cluster, user) = site(1).await;
     let api = cluster.api(0);
     let created = start(&api, &user, "good", 250, 0).await;
-    let (mut batch, location) = (created.json(), &created.headers["location"]);
+    let mut batch = created.json();
+    let location = &created.headers["location"];
     assert!(batch["log"].take().is_array() && location == "/batches/0");
     let no_urls = json!({"driverLogUrl": null, "sparkUiUrl": null, "executorLogUrls": null});
     let expected = json!({"id": 0, "name": "good", "owner": null, "proxyUser": null,

@@ -241,7 +241,8 @@ async fn a_session_has_its_files_and_order_and_dies_with_its_interpreter() {
 #[needs(Heavy, Spark, Notebook, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_notebook_keeps_its_variables_when_servers_are_killed() {
-    let (mut cluster, user) = (cluster_with(3, QUICK).await, User::new(&[]));
+    let mut cluster = cluster_with(3, QUICK).await;
+    let user = User::new(&[]);
     let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
     let servers: Vec<_> = (0..3).map(|i| cluster.server(i).http_address()).collect();
     let proxy = HaProxy::start(address, &servers, cluster.path(), &mut |_| ()).await;
@@ -299,7 +300,8 @@ const PROJECT: [(&str, &str); 4] = [
 #[needs(Heavy, Spark, Dbt)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dbt_builds_a_seed_a_model_and_a_test() {
-    let (cluster, user) = (cluster_with(1, QUICK).await, User::new(&[]));
+    let cluster = cluster_with(1, QUICK).await;
+    let user = User::new(&[]);
     for folder in ["seeds", "models"] {
         fs::create_dir(user.path(folder)).unwrap();
     }

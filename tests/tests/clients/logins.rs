@@ -76,10 +76,8 @@ async fn certificates_are_verified_in_both_directions() {
             .contains("server")
     );
 
-    let (certificate, key) = (
-        ("DOYEN_CERT_FILE", "ann.crt"),
-        ("DOYEN_KEY_FILE", "ann.key"),
-    );
+    let certificate = ("DOYEN_CERT_FILE", "ann.crt");
+    let key = ("DOYEN_KEY_FILE", "ann.key");
     let distrust = ("DOYEN_CA_FILE", "other.crt");
     let cases: &[Case<'_>] = &[
         (&[certificate, key], None),

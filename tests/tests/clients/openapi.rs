@@ -10,7 +10,8 @@ use hyper::Method;
 async fn schemathesis(arguments: &str) {
     let python = Need::Clients.python();
     let mut cluster = cluster_with(1, "spark.context-settings.doyen.engine = process").await;
-    let (api, url) = (cluster.api(0), url(&cluster, 0));
+    let api = cluster.api(0);
+    let url = url(&cluster, 0);
     let quick = executable("quick_job").unwrap();
     api.upload_executable("quick", quick).await.unwrap();
     let user = User::new(&[]);

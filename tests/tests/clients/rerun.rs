@@ -48,7 +48,8 @@ async fn a_job_runs_again_with_its_version_and_context_or_not_at_all() {
         ("sync", "true"),
     ];
     let first = api.submit(&query, &config).await.unwrap();
-    let (job, result) = (id(&first), json!([1, "m", config]));
+    let job = id(&first);
+    let result = json!([1, "m", config]);
     upload(&api, 2).await;
     let keyed = || Call::post(format!("/jobs/{job}/rerun"), "").header("idempotency-key", "k");
     let second = api.call(keyed()).await.unwrap();

@@ -46,7 +46,8 @@ impl Site {
             fs::write(&path, text).unwrap();
             fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
         }
-        let (path, seconds) = (home.path().display(), INIT_TIMEOUT.as_secs());
+        let path = home.path().display();
+        let seconds = INIT_TIMEOUT.as_secs();
         let mut options = Options::new(find_doyen(), 1);
         let variables = ["SPARK_HOME", "JAVA_HOME"].map(|name| (name.to_owned(), path.to_string()));
         options.environment.extend(variables);

@@ -60,11 +60,14 @@ async fn resetting(first: u8, greeting: &'static [u8]) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_url_of_anything_but_the_rest_api_gets_one_clear_line() {
     let ports = ports::free(2).unwrap();
-    let (ui, connect) = (ports[0], ports[1]);
+    let ui = ports[0];
+    let connect = ports[1];
     let settings = format!("doyen.spark-ui.port = {ui}\ndoyen.connect.port = {connect}");
     let cluster = cluster_with(1, &settings).await;
-    let (rest, members) = (url(&cluster, 0), cluster.server(0).address());
-    let (html, json) = ("Content-Type: text/html", "Content-Type: application/json");
+    let rest = url(&cluster, 0);
+    let members = cluster.server(0).address();
+    let html = "Content-Type: text/html";
+    let json = "Content-Type: application/json";
     for (url, words) in [
         (format!("http://127.0.0.1:{ui}"), "a web page"),
         (

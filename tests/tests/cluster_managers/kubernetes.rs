@@ -67,7 +67,8 @@ impl Site {
             let values = words.find_map(|word| word.strip_prefix(flag));
             values.unwrap().split(',').collect()
         };
-        let (verbs, resources) = (list("--verb="), list("--resource="));
+        let verbs = list("--verb=");
+        let resources = list("--resource=");
         let rule = json!({"apiGroups": [""], "verbs": verbs, "resources": resources});
         let rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/spark";
         let role = json!({"metadata": {"name": "doyen"}, "rules": [rule]});
@@ -254,7 +255,8 @@ async fn a_restart_waits_for_the_kubelet_to_end_the_old_executors() {
         !processes.iter().any(|one| is_jvm(&one.command)),
         "Spark started too early"
     );
-    let (path, at_once) = (path_of(&old), json!({"gracePeriodSeconds": 0}));
+    let path = path_of(&old);
+    let at_once = json!({"gracePeriodSeconds": 0});
     let removed = site.kubernetes.call(Method::DELETE, &path, Some(&at_once));
     removed.await.unwrap();
     wait_for_report(api, "client", &["RUNNING", "restartCause"]).await;

@@ -217,7 +217,8 @@ async fn scala_and_python_jobs_run_in_one_application_although_its_submitter_was
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doyen_and_not_yarn_restarts_a_killed_driver_and_no_application_is_forgotten() {
     let site = Site::start().await;
-    let (api, name) = (&site.api, "supervised");
+    let api = &site.api;
+    let name = "supervised";
     let queue = [("spark.yarn.queue", "nowhere")];
     assert_refused(api, "queue", &queue, "unknown queue: nowhere").await;
     let supervise = [("spark.driver.supervise", "true")];

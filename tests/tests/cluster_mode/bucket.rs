@@ -17,7 +17,8 @@ use std::path::Path;
 type Variables = Vec<(String, String)>;
 
 async fn site(python: &Path, extra: &str, of_server: Variables, of_worker: &Variables) -> Site {
-    let (folder, host) = (tempfile::tempdir().unwrap(), Host::local());
+    let folder = tempfile::tempdir().unwrap();
+    let host = Host::local();
     let spark = Standalone::start_with(python, &host, folder.path(), of_worker).await;
     let spark = spark.unwrap();
     let mut options = options(
@@ -45,7 +46,8 @@ async fn site(python: &Path, extra: &str, of_server: Variables, of_worker: &Vari
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_driver_uses_the_role_of_its_worker_and_not_that_of_its_server() {
     let python = Need::Spark.python();
-    let (minio, folder) = (Minio::start().await.unwrap(), tempfile::tempdir().unwrap());
+    let minio = Minio::start().await.unwrap();
+    let folder = tempfile::tempdir().unwrap();
     let agent = Stub::start(|_| async {
         let keys = json!({"AccessKeyId": KEY_ID, "SecretAccessKey": SECRET, "Token": "",
             "Expiration": "2200-01-01T00:00:00Z"});
@@ -55,7 +57,8 @@ async fn a_driver_uses_the_role_of_its_worker_and_not_that_of_its_server() {
     let role = |name: &str| -> Variables {
         let file = folder.path().join(name);
         fs::write(&file, format!("token-of-{name}")).unwrap();
-        let (url, file) = (format!("http://{}/{name}", agent.address), file.display());
+        let url = format!("http://{}/{name}", agent.address);
+        let file = file.display();
         let variables = [
             ("AWS_CONTAINER_CREDENTIALS_FULL_URI", url),
             ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", file.to_string()),
@@ -88,7 +91,8 @@ async fn a_driver_uses_the_role_of_its_worker_and_not_that_of_its_server() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_driver_follows_the_workers_own_file_of_keys_and_takes_the_servers_proxy() {
     let python = Need::Spark.python();
-    let (minio, folder) = (Minio::start().await.unwrap(), tempfile::tempdir().unwrap());
+    let minio = Minio::start().await.unwrap();
+    let folder = tempfile::tempdir().unwrap();
     // MinIO accepts requests that are meant for a proxy.
     let closed = Proxy::start(minio.address).await.unwrap();
     closed.set(Way::Cut);

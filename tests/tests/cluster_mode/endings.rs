@@ -72,7 +72,8 @@ async fn restarts(python: &Path) {
         .unwrap()
         .jar(EXAMPLES)
         .unwrap();
-    let (zookeeper, certificates) = (zookeeper().await, tempfile::tempdir().unwrap());
+    let zookeeper = zookeeper().await;
+    let certificates = tempfile::tempdir().unwrap();
     let extra = on_zookeeper(&zookeeper.connection_string());
     let site = Site::start(
         python,

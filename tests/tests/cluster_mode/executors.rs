@@ -84,7 +84,8 @@ async fn warnings(site: &Site) -> Value {
 
 async fn executors_end_with_their_attempt(python: &Path, mode: &str) {
     let site = Site::start(python, 1, "").await;
-    let (api, package) = (site.api(), tempfile::tempdir().unwrap());
+    let api = site.api();
+    let package = tempfile::tempdir().unwrap();
     fs::write(package.path().join("writes.py"), JOB).unwrap();
     let wheel = wheel::build(package.path(), "writes", "1.0").unwrap();
     api.upload_wheel("writes", wheel).await.unwrap();

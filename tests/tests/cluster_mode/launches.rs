@@ -145,12 +145,11 @@ async fn neither_a_lost_answer_nor_a_dead_server_leaves_a_second_application() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn contexts_run_and_start_while_the_active_master_is_replaced() {
     let python = Need::Spark.python();
-    let (folder, zookeeper) = (tempfile::tempdir().unwrap(), zookeeper().await);
-    let (host, ports, servers) = (
-        Host::local(),
-        Ports::free().unwrap(),
-        zookeeper.connection_string(),
-    );
+    let folder = tempfile::tempdir().unwrap();
+    let zookeeper = zookeeper().await;
+    let host = Host::local();
+    let ports = Ports::free().unwrap();
+    let servers = zookeeper.connection_string();
     let start = async |last: u8| {
         let place = (&host, [127, 0, 0, last].into());
         let master = Master::start_at(&python, place, folder.path(), ports, Some(&servers));
@@ -202,8 +201,10 @@ async fn contexts_run_and_start_while_the_active_master_is_replaced() {
 async fn the_embedded_store_is_refused_for_workers_on_other_hosts() {
     let python = Need::Spark.python();
     let network = Network::create(2).unwrap();
-    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::free().unwrap());
-    let (here, there) = (network.host(0), network.host(1));
+    let folder = tempfile::tempdir().unwrap();
+    let ports = Ports::free().unwrap();
+    let here = network.host(0);
+    let there = network.host(1);
     let master = Master::start(&python, here, folder.path(), ports, None)
         .await
         .unwrap();

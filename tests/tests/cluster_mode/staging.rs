@@ -40,7 +40,8 @@ impl Detour {
             }
         });
         let staging = staging.await;
-        let (master, proxy) = (site.spark.master.rest_address(), staging.address);
+        let master = site.spark.master.rest_address();
+        let proxy = staging.address;
         let rest = Stub::start(move |mut call: Call| {
             let body = String::from_utf8_lossy(&call.body);
             call.body = body.replace(&server.to_string(), &proxy.to_string()).into();
@@ -56,7 +57,8 @@ impl Detour {
     /// Creates a context while these files are altered; returns the state that it reaches.
     async fn create(&self, site: &Site, name: &str, altered: &'static [&'static str]) -> String {
         *self.altered.lock().unwrap() = altered;
-        let (api, port) = (site.api(), self.rest.address.port().to_string());
+        let api = site.api();
+        let port = self.rest.address.port().to_string();
         let settings = [("spark.master.rest.port", port.as_str())];
         api.create_context(name, &settings).await.unwrap();
         let reached = api.wait_context(name, &["RUNNING", "ERROR"], SOON);

@@ -26,10 +26,12 @@ impl Stub {
         answer: impl Fn(Call) -> Answer + Clone + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, calls) = (listener.local_addr().unwrap(), Arc::default());
+        let address = listener.local_addr().unwrap();
+        let calls = Arc::default();
         let seen: Arc<Mutex<Vec<String>>> = Arc::clone(&calls);
         let service = service_fn(move |request: Request<Incoming>| {
-            let (answer, seen) = (answer.clone(), Arc::clone(&seen));
+            let answer = answer.clone();
+            let seen = Arc::clone(&seen);
             async move {
                 let (head, body) = request.into_parts();
                 let mut call = Call::new(head.method, head.uri.to_string());

@@ -71,7 +71,8 @@ impl Site {
         let folder = tempfile::tempdir().unwrap();
         let spark = Standalone::start(python, &Host::local(), folder.path()).await;
         let spark = spark.unwrap();
-        let (url, ports) = (spark.address(), spark.master.ports);
+        let url = spark.address();
+        let ports = spark.master.ports;
         let mut options = options(python, servers, url, ports, folder.path());
         options.extra.push_str(extra);
         Self {

@@ -38,7 +38,8 @@ struct Site {
 impl Site {
     /// One server with logins and the cluster's TLS.
     async fn start(extra: &str) -> Self {
-        let (folder, tokens) = (tempfile::tempdir().unwrap(), TokenFile::new());
+        let folder = tempfile::tempdir().unwrap();
+        let tokens = TokenFile::new();
         let mut options = mock::options(folder.path(), 1);
         let tls = cluster_tls(&Authority::new(folder.path(), "ca").unwrap());
         options.extra += &[&tokens.settings(), &tls, extra].concat();
@@ -98,7 +99,8 @@ impl Site {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_need_a_login_the_permission_and_the_context_and_are_bound_to_the_user() {
     let site = Site::start("").await;
-    let (al, bo) = (site.user("al"), site.user("bo"));
+    let al = site.user("al");
+    let bo = site.user("bo");
     let without = site.tokens.add("al", &["contexts", "jobs"]);
     site.create(&al, "own", &[]).await;
     let stranger = Channel::open(site.gateway).await;
@@ -253,7 +255,8 @@ async fn bad_messages_and_stalled_clients_reach_no_driver_and_hold_up_nobody() {
     let large = framed(&[&b"\x1a\x80\x80\xc0\x01"[..], &vec![7; 3 << 20]].concat());
     let echoed = other.send("AnalyzePlan", whole(large.clone())).await;
     assert!(echoed.bytes[5..].starts_with(&large[5..]));
-    let (mut body, mut read) = (unread.into_body(), 0);
+    let mut body = unread.into_body();
+    let mut read = 0;
     while read < 3 * held {
         let frame = body.frame().await.unwrap().unwrap();
         read += frame.into_data().unwrap().len();
@@ -295,13 +298,15 @@ async fn clients_wait_for_a_start_and_a_restart_and_follow_no_name_to_another_us
     let port = ports::free(1).unwrap()[0];
     let one_port = format!("{SHORT_TIMES}doyen.connect.driver-ports = \"{port}-{port}\"\n");
     let site = Site::start(&one_port).await;
-    let (al, bo) = (site.user("al"), site.user("bo"));
+    let al = site.user("al");
+    let bo = site.user("bo");
     let gate = site.folder.path().join("gate");
     let settings = [
         ("spark.mock.gate", gate.to_str().unwrap()),
         ("launcher.spark.driver.supervise", "true"),
     ];
-    let (api, channel) = (site.api(&al), site.channel(&al, "own").await);
+    let api = site.api(&al);
+    let channel = site.channel(&al, "own").await;
     tokio::join!(site.create(&al, "own", &settings), async {
         api.wait_context("own", &["STARTED"], SOON).await.unwrap();
         let held = channel.call("Config", "s").await;
@@ -344,7 +349,8 @@ async fn clients_wait_for_a_start_and_a_restart_and_follow_no_name_to_another_us
 async fn a_connected_client_keeps_its_context_from_the_idle_timeout() {
     let site = Site::start("").await;
     let al = site.user("al");
-    let (api, channel) = (site.api(&al), site.channel(&al, "own").await);
+    let api = site.api(&al);
+    let channel = site.channel(&al, "own").await;
     let idle = [("doyen.idle-timeout", "3s")];
     site.create(&al, "own", &idle).await;
     channel.call("Config", "s").await.is(0, "");
@@ -377,7 +383,8 @@ async fn a_context_that_is_older_than_the_gateway_is_refused_with_the_remedy() {
     let api = cluster.api(0);
     create_spark_context(&api, "old", &[], SOON).await.unwrap();
     cluster.stop(0).await.unwrap();
-    let (port, config) = (ports::free(1).unwrap()[0], &cluster.server(0).config);
+    let port = ports::free(1).unwrap()[0];
+    let config = &cluster.server(0).config;
     let before = fs::read_to_string(config).unwrap();
     fs::write(config, format!("{before}doyen.connect.port = {port}\n")).unwrap();
     cluster.start_server(0).unwrap();

@@ -34,7 +34,8 @@ pub(crate) async fn start_with_port(options: Options, key: &str) -> (Cluster, Ve
 
 fn cluster_tls(authority: &Authority) -> String {
     let own = authority.issue("member").unwrap();
-    let (files, ca_file) = (own.settings("doyen.cluster-tls"), authority.ca_file());
+    let files = own.settings("doyen.cluster-tls");
+    let ca_file = authority.ca_file();
     format!("{files}doyen.cluster-tls.ca-file = {ca_file:?}\n")
 }
 

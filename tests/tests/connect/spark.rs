@@ -95,7 +95,8 @@ impl Users {
         };
         self.at("direct", tell_port).await;
         let run_job = async {
-            let (api, config) = (cluster.api(0), json!({}));
+            let api = cluster.api(0);
+            let config = json!({});
             api.upload("job", "text/x-python", JOB).await.unwrap();
             let job = api.start_job(CONTEXT, "job", "job.Job", &config).await;
             api.wait_job(&job.unwrap(), "FINISHED", SOON).await.unwrap()
@@ -126,7 +127,8 @@ async fn start(
 }
 
 async fn behind_haproxy(python: PathBuf) {
-    let (folder, tokens) = (tempfile::tempdir().unwrap(), TokenFile::new());
+    let folder = tempfile::tempdir().unwrap();
+    let tokens = TokenFile::new();
     let mut options = Options::new(find_doyen(), 2);
     options.python = Some(python.clone());
     let settings = [
@@ -176,10 +178,12 @@ async fn behind_haproxy(python: PathBuf) {
 }
 
 async fn on_a_worker_with_tls(python: PathBuf) {
-    let (folder, tokens) = (tempfile::tempdir().unwrap(), TokenFile::new());
+    let folder = tempfile::tempdir().unwrap();
+    let tokens = TokenFile::new();
     let spark = Standalone::start(&python, &Host::local(), folder.path()).await;
     let spark = spark.unwrap();
-    let (url, ports) = (spark.address(), spark.master.ports);
+    let url = spark.address();
+    let ports = spark.master.ports;
     let mut options = in_cluster_mode(&python, 1, url, ports, folder.path());
     let authority = Authority::new(folder.path(), "ca").unwrap();
     options.extra += &cluster_tls(&authority);

@@ -76,7 +76,8 @@ impl Connection {
     /// The message of one attempt, and the server that has made it, which still runs.
     pub(super) async fn fail(self, target: &Target) -> (String, Option<Cluster>) {
         let folder = tempfile::tempdir().unwrap();
-        let (address, url) = (target.address(), target.url("http"));
+        let address = target.address();
+        let url = target.url("http");
         let message = match self {
             Self::Ldap | Self::Keycloak => return log_in(self, target).await,
             Self::Callback | Self::JobFile => return run_job(self, target).await,

@@ -38,7 +38,8 @@ impl Visitor {
 async fn a_job_shows_its_queue_attempts_and_callback_and_its_context_every_end() {
     let cluster = cluster_with(1, ONE_SLOT).await;
     let visitor = Visitor::of(cluster.api(0)).await;
-    let (api, gate) = (&visitor.api, visitor.folder.path().join("gate"));
+    let api = &visitor.api;
+    let gate = visitor.folder.path().join("gate");
     api.upload_executable("report", SCRIPT).await.unwrap();
     create(api, "etl", ("doyen.idle-timeout", "1s")).await;
     api.wait_context("etl", &["FINISHED"], SOON).await.unwrap();
@@ -107,7 +108,8 @@ async fn a_job_shows_its_queue_attempts_and_callback_and_its_context_every_end()
 async fn terminal_output_is_readable_and_a_job_is_found_counted_and_run_again() {
     let cluster = cluster(1).await;
     let visitor = Visitor::of(cluster.api(0)).await;
-    let (api, gate) = (&visitor.api, visitor.folder.path().join("gate"));
+    let api = &visitor.api;
+    let gate = visitor.folder.path().join("gate");
     api.create_process_context("etl").await.unwrap();
     api.upload_executable("colourful", COLOURFUL).await.unwrap();
     api.upload_executable("report", SCRIPT).await.unwrap();

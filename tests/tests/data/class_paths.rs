@@ -60,7 +60,8 @@ async fn a_binary_comes_over_https_from_a_trusted_server_only() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_uri_that_names_no_server_is_malformed() {
-    let (mut options, empty) = (Options::new(find_doyen(), 1), tempfile::tempdir().unwrap());
+    let mut options = Options::new(find_doyen(), 1);
+    let empty = tempfile::tempdir().unwrap();
     let folder = empty.path().display().to_string();
     options.environment.push(("HADOOP_CONF_DIR".into(), folder));
     let cluster = Cluster::start(options).await.unwrap();

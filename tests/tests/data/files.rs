@@ -53,7 +53,8 @@ fn objects(cluster: &Cluster) -> Vec<PathBuf> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_outlives_its_server_and_reaches_other_servers_and_jobs() {
     let mut cluster = cluster(2).await;
-    let (api, other) = (cluster.api(0), cluster.api(1));
+    let api = cluster.api(0);
+    let other = cluster.api(1);
     let content: Vec<u8> = (0..=250).cycle().take(300_000).collect();
     let name = upload(&other, "größe [1] $(x).csv", content.clone()).await;
     assert!(name.starts_with("größe [1] $(x).csv-20") && name.ends_with("Z.dat"));

@@ -62,7 +62,8 @@ async fn keeping_connections() -> (SocketAddr, JoinHandle<()>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let address = listener.local_addr().unwrap();
     let serve = async |stream: TcpStream, alive: Weak<()>| {
-        let (mut stream, mut head) = (BufReader::new(stream), String::new());
+        let mut stream = BufReader::new(stream);
+        let mut head = String::new();
         while !head.to_lowercase().contains("connection: close") {
             head.clear();
             while stream.read_line(&mut head).await? > 2 {}
@@ -88,9 +89,10 @@ async fn keeping_connections() -> (SocketAddr, JoinHandle<()>) {
 #[needs(Heavy, NewNginx)]
 #[tokio::test]
 async fn no_request_waits_on_an_old_connection_to_a_silent_host() {
-    let ((healthy, _task), (dying, task)) =
-        (keeping_connections().await, keeping_connections().await);
-    let (servers, [http, ui]) = ([healthy, dying], [free_address(), free_address()]);
+    let (healthy, _task) = keeping_connections().await;
+    let (dying, task) = keeping_connections().await;
+    let servers = [healthy, dying];
+    let [http, ui] = [free_address(), free_address()];
     let folder = tempfile::tempdir().unwrap();
     let _proxy = Nginx::start_new((http, &servers), (ui, &servers), folder.path())
         .await

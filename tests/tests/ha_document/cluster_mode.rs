@@ -76,7 +76,8 @@ impl Gate {
 
 impl Scene {
     async fn start() -> Self {
-        let (python, network) = (Need::Spark.python(), Network::create(9).unwrap());
+        let python = Need::Spark.python();
+        let network = Network::create(9).unwrap();
         let job_api = JobApi::install(find_doyen(), &python).unwrap();
         let jar = job_api.jar(ORDERS_SOURCE).unwrap();
         let spark = SparkCluster::start(&python, network.host(MASTER), &network.hosts()[WORKERS]);
@@ -89,7 +90,8 @@ impl Scene {
         );
         let site = Site::start(network, &python, Some(spark.address()), &extra).await;
         site.all_up().await;
-        let (address, folder) = (site.proxy.address(), site.folder.path());
+        let address = site.proxy.address();
+        let folder = site.folder.path();
         let proxy = Api::new(Client::new(address));
         let known = wait::until("the proxy knows a server", SOON, async || {
             proxy.ready().await
@@ -117,7 +119,8 @@ impl Scene {
     async fn assert_undisturbed(&self) {
         self.stream.next_batch(SPARK_SOON).await.unwrap();
         assert_eq!(self.stream.drivers().len(), 1);
-        let (context, job) = (self.context().await, self.proxy.job(&self.stream.job).await);
+        let context = self.context().await;
+        let job = self.proxy.job(&self.stream.job).await;
         for (report, field) in [(context, "state"), (job.unwrap(), "status")] {
             assert_eq!(report[field], "RUNNING", "{report:#}");
             assert_eq!(report["attempt"], 1, "{report:#}");

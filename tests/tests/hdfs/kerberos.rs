@@ -52,7 +52,8 @@ impl Secured {
 
     /// The keys that say that we are `doyen`, whose key is there.
     fn keys(&self, keytab: &Path) -> String {
-        let (principal, keytab) = (self.kerberos.principal("doyen"), keytab.display());
+        let principal = self.kerberos.principal("doyen");
+        let keytab = keytab.display();
         format!(
             "doyen.hdfs {{ kerberos-principal = \"{principal}\", kerberos-keytab = \"{keytab}\" }}\n"
         )
@@ -77,9 +78,11 @@ impl Secured {
 
     fn wrong_logins_are_told(&self) {
         let ticket = self.kerberos.ticket("doyen", &self.ours).unwrap();
-        let (none, nowhere) = (Path::new("/no/ticket"), Path::new("/no/hadoop"));
+        let none = Path::new("/no/ticket");
+        let nowhere = Path::new("/no/hadoop");
         let conf = self.hdfs.config_dir();
-        let (ours, others) = (self.keys(&self.ours), self.keys(&self.others));
+        let ours = self.keys(&self.ours);
+        let others = self.keys(&self.others);
         for (keys, ticket, hadoop, remedy) in [
             (ours.as_str(), none, conf.as_path(), None),
             ("", &ticket, &conf, None),
@@ -114,7 +117,8 @@ async fn servers_and_drivers_are_who_their_keytab_says() {
     prepare_process_context(&cluster.api(0)).await.unwrap();
     // Too large for a record: it lies with the binaries, too.
     let large = json!({"text": "x".repeat(200_000)});
-    let (first, second) = (cluster.api(0), cluster.api(1));
+    let first = cluster.api(0);
+    let second = cluster.api(1);
     let job = second.start_job(CONTEXT, "quick", "quick", &large).await;
     let job = job.unwrap();
     first.wait_job(&job, "FINISHED", SOON).await.unwrap();

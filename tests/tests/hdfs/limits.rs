@@ -32,7 +32,8 @@ async fn with_small_folders() -> Hdfs {
 #[tokio::test]
 async fn objects_are_stored_found_and_deleted_beyond_the_limit_of_a_folder() {
     let hdfs = with_small_folders().await;
-    let (one, other) = (store(&hdfs, "/full"), store(&hdfs, "/full"));
+    let one = store(&hdfs, "/full");
+    let other = store(&hdfs, "/full");
     let names: Vec<String> = (10..70).map(|number| format!("object-{number}")).collect();
     for name in &names {
         keep(&one, name).await;

@@ -25,7 +25,8 @@ async fn servers_share_binaries_in_hdfs_and_wait_for_it() {
     prepare_process_context(&cluster.api(0)).await.unwrap();
     // Too large for a record: it lies with the binaries, too.
     let large = json!({"text": "x".repeat(200_000)});
-    let (first, second) = (cluster.api(0), cluster.api(1));
+    let first = cluster.api(0);
+    let second = cluster.api(1);
     let job = second.start_job(CONTEXT, "quick", "quick", &large).await;
     let job = job.unwrap();
     let report = first.wait_job(&job, "FINISHED", SOON).await.unwrap();
@@ -48,7 +49,8 @@ async fn servers_share_binaries_in_hdfs_and_wait_for_it() {
     hdfs.kill(Node::Name(0)).unwrap();
     cluster.kill(1).await.unwrap();
     cluster.start_server(1).unwrap();
-    let (waiting, starting) = (cluster.api(0), cluster.api(1));
+    let waiting = cluster.api(0);
+    let starting = cluster.api(1);
     let upload = upload_late(&waiting);
     let meanwhile = async {
         wait::until("the server to say what is missing", SOON, async || {

@@ -44,11 +44,15 @@ fn script() -> Vec<u8> {
 
 /// Times are written as JDBC writes them: in the JVM's zone, which the column drops.
 async fn fill(client: &tokio_postgres::Client) {
-    let (script, time) = (script(), |hours| iso(ago(hours)));
+    let script = script();
+    let time = |hours| iso(ago(hours));
     let name = storage_id(&script);
     let hash = format!("{}{name}", "0".repeat(name.len() % 2));
     let [one, two, three, four] = [1, 2, 3, 4].map(id);
-    let (long_ago, before, started, ended) = (time(900), time(5), time(3), time(2));
+    let long_ago = time(900);
+    let before = time(5);
+    let started = time(3);
+    let ended = time(2);
     let rows = format!(
         r#"{SCHEMA};
         INSERT INTO "BINARIES" VALUES (1, 'it''s', 'Egg', '{long_ago}', '\xab'),

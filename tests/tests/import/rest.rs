@@ -21,7 +21,8 @@ pub(super) async fn serve(responses: BTreeMap<String, (u16, String)>) -> String 
     let url = format!("http://{}/sjs/", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
-            let (mut socket, mut head) = (BufReader::new(socket), String::new());
+            let mut socket = BufReader::new(socket);
+            let mut head = String::new();
             while socket.read_line(&mut head).await.unwrap_or(0) > 2 {}
             let path = head
                 .strip_prefix("GET /sjs")
@@ -77,8 +78,10 @@ fn responses() -> BTreeMap<String, (u16, String)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_come_through_the_interface_and_binaries_from_the_cache() {
-    let (url, cluster) = (serve(responses()).await, cluster(1).await);
-    let (cache, jar) = (tempfile::tempdir().unwrap(), jar(1_000));
+    let url = serve(responses()).await;
+    let cluster = cluster(1).await;
+    let cache = tempfile::tempdir().unwrap();
+    let jar = jar(1_000);
     let format =
         format_description!("[year][month][day]_[hour][minute][second]_[subsecond digits:3]");
     let cached = |time: time::OffsetDateTime| {

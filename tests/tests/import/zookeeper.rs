@@ -178,7 +178,8 @@ fn large_config() -> String {
 }
 
 async fn assert_history_arrived(cluster: &Cluster, site: &OldSite) {
-    let (uploaded, sha256) = (shown(ago(100)), super::hex(&Sha256::digest(&site.jar)));
+    let uploaded = shown(ago(100));
+    let sha256 = super::hex(&Sha256::digest(&site.jar));
     let binaries =
         json!({"count": {"binary-type": "Jar", "upload-time": uploaded, "sha256": sha256}});
     assert_eq!(get(cluster, "/binaries").await, binaries);
@@ -319,7 +320,8 @@ async fn serve_results_from_memory() -> String {
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_release_keeps_in_memory_is_reported_and_then_taken_from_its_server() {
-    let (site, cluster) = (OldSite::start().await, cluster(1).await);
+    let site = OldSite::start().await;
+    let cluster = cluster(1).await;
     for number in 2..=7 {
         let job = site.job(number, "FINISHED", number.into());
         site.set_job(number, &job).await;

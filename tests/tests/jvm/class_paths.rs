@@ -79,10 +79,8 @@ impl Probes {
 
     /// The result and the log of a job that must finish.
     async fn run(&self, cp: &str, package: &str, action: &str, with: &str) -> (Value, String) {
-        let (class, config) = (
-            format!("{package}.Probe"),
-            json!({"do": action, "with": with}),
-        );
+        let class = format!("{package}.Probe");
+        let config = json!({"do": action, "with": with});
         let (_, report) = self.context.outcome(cp, &class, config).await;
         assert_eq!(report["status"], "FINISHED", "{cp} {action}: {report:#}");
         let log = self.context.log(report["jobId"].as_str().unwrap());

@@ -222,7 +222,8 @@ async fn session_factories_have_hive_and_its_tables_outlive_the_context() {
 #[needs(Spark, Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_server_runs_both_sparks_and_names_a_jar_of_the_wrong_scala() {
-    let (three, four) = (Spark::three(), Spark::four());
+    let three = Spark::three();
+    let four = Spark::four();
     let cluster = three.server().await;
     let old = Context::create(&cluster, "three", &[]).await;
     // Its Python has PySpark 3.5, so Python jobs must take that of Spark's home.

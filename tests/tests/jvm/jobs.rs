@@ -224,7 +224,8 @@ async fn named_objects_are_shared(context: &Context) {
 }
 
 async fn added_files_harm_no_later_job(context: &Context) {
-    let (class, content) = ("trials.AddsFile", |text: &str| json!({"content": text}));
+    let class = "trials.AddsFile";
+    let content = |text: &str| json!({"content": text});
     assert_eq!(context.result("trials", class, content("one")).await, "one");
     let error = context.error("trials", class, content("two")).await;
     has(

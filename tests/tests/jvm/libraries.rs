@@ -45,7 +45,8 @@ fn uris(jars: &[PathBuf]) -> String {
 fn entries(jar: &Path) -> Classes {
     let mut archive = zip::ZipArchive::new(File::open(jar).unwrap()).unwrap();
     let entry = |index| {
-        let (mut entry, mut content) = (archive.by_index(index).ok()?, Vec::new());
+        let mut entry = archive.by_index(index).ok()?;
+        let mut content = Vec::new();
         entry.read_to_end(&mut content).unwrap();
         Some((entry.name().to_owned(), content))
     };
@@ -63,7 +64,8 @@ struct Site {
 
 impl Site {
     async fn start(settings: &[(&str, &str)]) -> Self {
-        let (spark, folder) = (Spark::three(), tempfile::tempdir().unwrap());
+        let spark = Spark::three();
+        let folder = tempfile::tempdir().unwrap();
         let standalone = Standalone::start(&spark.python, &Host::local(), folder.path()).await;
         let standalone = standalone.unwrap();
         let mut options = spark.options(1);
@@ -159,10 +161,8 @@ async fn python_reads_the_delta_and_iceberg_tables_that_scala_writes() {
 #[needs(Heavy, Spark, Jdk, Postgres, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_read_postgresql_and_s3() {
-    let (postgres, s3) = (
-        Postgres::start().await.unwrap(),
-        Minio::start().await.unwrap(),
-    );
+    let postgres = Postgres::start().await.unwrap();
+    let s3 = Minio::start().await.unwrap();
     postgres
         .sql("CREATE TABLE orders AS VALUES ('tea'), ('milk')")
         .unwrap();

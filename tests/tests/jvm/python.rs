@@ -177,7 +177,8 @@ async fn a_job_ends_by_pythons_own_exit(context: &Context) {
         let folder = tempfile::tempdir().unwrap();
         let config = json!({"folder": folder.path(), "hangs": hangs});
         let job = context.start("job", "job.Job", config).await;
-        let (report, log) = (context.end(&job).await, context.log(&job));
+        let report = context.end(&job).await;
+        let log = context.log(&job);
         assert_eq!(report["status"], "FINISHED", "{report:#}");
         for name in ["child", "pool", "thread", "log", "hook"] {
             let text = std::fs::read_to_string(folder.path().join(name)).unwrap_or_default();

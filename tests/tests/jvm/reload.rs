@@ -11,7 +11,8 @@ const VERSIONED: &str = "tests/jobs/Versioned.scala";
 
 /// Uploads the jar with another text in one of its classes; that text.
 async fn upload(context: &Context, name: &str, classes: &Classes, version: usize) -> String {
-    let (old, new) = (b"version-000", format!("version-{version:03}"));
+    let old = b"version-000";
+    let new = format!("version-{version:03}");
     let mut classes = classes.clone();
     for (_, bytes) in &mut classes {
         if let Some(at) = bytes.windows(old.len()).position(|window| window == old) {

@@ -304,7 +304,8 @@ async fn statements_share_variables_and_a_lost_session_says_so() {
 #[needs(Heavy, Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statements_run_on_the_executors_of_spark_4() {
-    let (spark, folder) = (Spark::four(), tempfile::tempdir().unwrap());
+    let spark = Spark::four();
+    let folder = tempfile::tempdir().unwrap();
     let workers = Standalone::start(&spark.python, &Host::local(), folder.path()).await;
     let workers = workers.unwrap();
     let cluster = spark.server().await;

@@ -24,7 +24,8 @@ async fn so_they_do_on_spark_4() {
 async fn all(spark: &Spark) {
     let jar = spark.job_api.jar("tests/jobs/threads").unwrap();
     // Spark does not read Hadoop's file, so it is no configuration of the site's logging.
-    let (hadoop, mut options) = (tempfile::tempdir().unwrap(), spark.options(1));
+    let hadoop = tempfile::tempdir().unwrap();
+    let mut options = spark.options(1);
     std::fs::write(hadoop.path().join("log4j.properties"), "").unwrap();
     let variable = ("HADOOP_CONF_DIR".into(), text(hadoop.path()).into());
     options.environment.push(variable);

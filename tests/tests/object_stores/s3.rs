@@ -46,7 +46,8 @@ async fn it_passes_the_conformance_suite() {
 #[tokio::test]
 async fn uploads_are_whole_or_absent_and_errors_name_the_remedy() {
     let server = Minio::start().await.unwrap();
-    let (one, other) = (store(&server, BUCKET), store(&server, BUCKET));
+    let one = store(&server, BUCKET);
+    let other = store(&server, BUCKET);
     check_a_put_outlives_a_concurrent_sweep(&one, &other).await;
 
     let large = || stream::iter([Ok(vec![7; 9 << 20].into())]);

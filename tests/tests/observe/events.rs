@@ -25,7 +25,8 @@ async fn run_quick(api: &Api) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transitions_reach_the_subscribers_of_another_server_once_and_filtered() {
     let cluster = prepared(2, "").await;
-    let (api, other) = (cluster.api(0), cluster.api(1));
+    let api = cluster.api(0);
+    let other = cluster.api(1);
     let mut jobs = subscribe(&other, "type=job").await;
     let mut failures = subscribe(&other, "status=error,killed&context=work").await;
     let mut contexts = subscribe(&other, "type=context&context=second").await;
@@ -76,7 +77,8 @@ async fn a_cursor_leads_through_all_jobs_at_any_server_while_new_ones_come() {
     for _ in 0..6 {
         expected.insert(0, run_quick(&api).await);
     }
-    let (mut found, mut cursor) = (Vec::new(), String::new());
+    let mut found = Vec::new();
+    let mut cursor = String::new();
     for server in [0, 1, 0] {
         let path = format!("/jobs?limit=3&context={CONTEXT}&since=2020-01-01{cursor}");
         let page = get(&cluster.api(server), path).await;

@@ -10,7 +10,8 @@ use std::time::Duration;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_is_read_in_parts_at_any_server_after_its_driver_and_its_files_are_gone() {
     let cluster = prepared(2, "").await;
-    let (api, other) = (cluster.api(0), cluster.api(1));
+    let api = cluster.api(0);
+    let other = cluster.api(1);
     let script = r"seq 100000; printf 'caf\351' >&2";
     let job = start_script(&cluster, "counts", script).await;
     let quiet = start_script(&cluster, "quiet", "").await;
@@ -104,7 +105,8 @@ async fn a_follower_outlasts_the_request_timeout_and_resumes_elsewhere_when_its_
 async fn a_gibibyte_of_output_with_a_stalled_follower_is_bounded_in_store_and_server() {
     let extra = "doyen.max-log-size = 2m\nakka.http.server.idle-timeout = 600s";
     let cluster = prepared(1, extra).await;
-    let (api, server) = (cluster.api(0), cluster.server(0).pid().unwrap());
+    let api = cluster.api(0);
+    let server = cluster.server(0).pid().unwrap();
     let script = "echo first; gate a; yes 'all the same' | head -c 1073741824; echo; echo last";
     let job = start_script(&cluster, "floods", script).await;
     let path = format!("/jobs/{job}/log");
@@ -168,7 +170,8 @@ async fn the_log_of_a_killed_driver_keeps_what_was_stored_and_says_that_its_end_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_end_of_an_application_waits_for_its_output_while_the_store_is_away() {
     let cluster = prepared(1, "").await;
-    let (api, gate) = (cluster.api(0), cluster.path().join("gate-a"));
+    let api = cluster.api(0);
+    let gate = cluster.path().join("gate-a");
     let script = format!(
         "#!/bin/sh\necho begun; until [ -e {gate:?} ]; do sleep 0.1; done; seq 100000; echo null >&3"
     );
@@ -180,10 +183,8 @@ async fn the_end_of_an_application_waits_for_its_output_while_the_store_is_away(
     let path = format!("/jobs/{job}/log");
     let followed = Follower::open(&api, &format!("{path}?follow=true")).await;
     followed.unwrap().read_until("begun\n").await.unwrap();
-    let (store, away) = (
-        cluster.data_dir().join("binaries"),
-        cluster.data_dir().join("away"),
-    );
+    let store = cluster.data_dir().join("binaries");
+    let away = cluster.data_dir().join("away");
     std::fs::rename(&store, &away).unwrap();
     std::fs::write(&store, "").unwrap();
     open_gate(&cluster, "a");

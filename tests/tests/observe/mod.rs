@@ -20,7 +20,8 @@ async fn prepared(servers: usize, extra: &str) -> Cluster {
 
 /// Starts a shell script as a job. Its `gate NAME` waits for [`open_gate`].
 async fn start_script(cluster: &Cluster, name: &str, script: &str) -> String {
-    let (api, gates) = (cluster.api(0), cluster.path().display());
+    let api = cluster.api(0);
+    let gates = cluster.path().display();
     let gate = format!("gate() {{ until [ -e '{gates}'/gate-$1 ]; do sleep 0.1; done; }}");
     let script = format!("#!/bin/sh\n{gate}\n{script}\necho null >&3\n");
     api.upload_executable(name, script).await.unwrap();

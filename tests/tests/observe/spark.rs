@@ -71,7 +71,8 @@ async fn wait_listed(api: &Api, names: &[&str]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn progress_and_named_objects_are_seen_and_an_object_is_dropped_at_another_server() {
     let cluster = cluster_with(2, "spark.context-settings.context-init-timeout = 300s").await;
-    let (api, other) = (cluster.api(0), cluster.api(1));
+    let api = cluster.api(0);
+    let other = cluster.api(1);
     let upload = Call::post("/binaries/seen", JOBS).header("content-type", "text/x-python");
     api.call(upload).await.unwrap().expect(&[201]).unwrap();
     let created = create_spark_context(&api, CONTEXT, &[], SPARK_SOON).await;

@@ -21,7 +21,8 @@ fn completions(program: &Path, line: &str) -> Vec<String> {
 
 #[test]
 fn bash_completes_commands_and_flags_but_no_internal_command() {
-    let (doyen, sim) = (find_doyen(), built("doyen-sim"));
+    let doyen = find_doyen();
+    let sim = built("doyen-sim");
     assert_eq!(completions(doyen, "doyen k"), ["kill"]);
     assert_eq!(completions(doyen, "doyen contexts cr"), ["create"]);
     assert_eq!(completions(doyen, "doyen config check --al"), ["--all"]);

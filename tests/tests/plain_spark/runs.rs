@@ -14,7 +14,8 @@ async fn whole_runs_agree() {
 #[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whole_runs_agree_with_executors_and_delta() {
-    let (python, folder) = (Need::Connect.python(), tempfile::tempdir().unwrap());
+    let python = Need::Connect.python();
+    let folder = tempfile::tempdir().unwrap();
     let standalone = spark::Standalone::start(&python, &Host::local(), folder.path()).await;
     let standalone = standalone.unwrap();
     let master = format!("--master={}", standalone.address());

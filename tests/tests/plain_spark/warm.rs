@@ -91,7 +91,8 @@ async fn nothing_is_left_and_misfits_start_cold() {
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_library_that_keeps_the_warm_up_is_refused() {
-    let (folder, python) = (tempfile::tempdir().unwrap(), Need::Spark.python());
+    let folder = tempfile::tempdir().unwrap();
+    let python = Need::Spark.python();
     let job_api = JobApi::without_archive(find_doyen(), &python).unwrap();
     let mut files = job_api.compile("tests/jobs/Keeper.java").unwrap();
     let codecs = "META-INF/services/org.apache.hadoop.io.compress.CompressionCodec";

@@ -96,7 +96,8 @@ async fn max_connections_is_named_in_a_cluster() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_limits_of_pgbouncer_are_named() {
     for limit in ["default_pool_size", "max_client_conn"] {
-        let (server, line) = (server().await, format!("{limit} = 2"));
+        let server = server().await;
+        let line = format!("{limit} = 2");
         let (_pooler, port) = server.pgbouncer_with("session", &line).await.unwrap();
         overfill(site(&server.url(port), 1).await, limit).await;
     }
@@ -106,7 +107,8 @@ async fn the_limits_of_pgbouncer_are_named() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_store_of_binaries_is_a_warning_and_refuses_no_context() {
     let server = server().await;
-    let (mut options, url) = (Options::new(find_doyen(), 1), ordinary_user(&server));
+    let mut options = Options::new(find_doyen(), 1);
+    let url = ordinary_user(&server);
     options.extra = format!("doyen {{ binary-store = postgres, postgres.url = \"{url}\" }}\n");
     server.sql("ALTER ROLE site CONNECTION LIMIT 1").unwrap();
     let cluster = Cluster::start(options).await.unwrap();

@@ -87,7 +87,8 @@ async fn pgbouncer_works_in_session_mode_and_is_refused_in_transaction_mode() {
     reports(&store(&server, port, SHORT), "pool_mode = session").await;
 
     let (_sessions, port) = server.pgbouncer("session").await.unwrap();
-    let (writer, watcher) = (store(&server, port, SOON), store(&server, port, SOON));
+    let writer = store(&server, port, SOON);
+    let watcher = store(&server, port, SOON);
     commit(&watcher, "connected").await;
     let changes = watcher.watch().await;
     commit(&writer, "a").await;

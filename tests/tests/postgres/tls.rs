@@ -40,9 +40,11 @@ async fn each_sslmode_checks_what_libpq_checks() {
     let rules = "hostssl all doyen 127.0.0.1/32 trust\nhostssl all alice 127.0.0.1/32 cert\n";
     server.sql("CREATE ROLE alice LOGIN SUPERUSER").unwrap();
     server.use_tls(&ours, rules).await.unwrap();
-    let (good, bad) = (ours.ca_file().display(), other.ca_file().display());
+    let good = ours.ca_file().display();
+    let bad = other.ca_file().display();
     let alice = ours.issue("alice").unwrap();
-    let (certificate, key) = (alice.certificate_file.display(), alice.key_file.display());
+    let certificate = alice.certificate_file.display();
+    let key = alice.key_file.display();
     let port = server.port;
     // The certificate does not have this name.
     let renamed = |mode: &str| {

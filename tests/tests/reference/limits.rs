@@ -61,7 +61,9 @@ fn expression<'a>(source: &'a str, name: &str) -> Option<&'a str> {
 /// The value of `FILE NAME`, or of `FILE NAME UNIT` if neither its name nor its type has the unit.
 fn value(placeholder: &str) -> String {
     let mut words = placeholder.split(' ');
-    let (file, name, unit) = (words.next().unwrap(), words.next().unwrap(), words.next());
+    let file = words.next().unwrap();
+    let name = words.next().unwrap();
+    let unit = words.next();
     let source = fs::read_to_string(root().join(file)).unwrap();
     let expression = expression(&source, name);
     let expression = expression.unwrap_or_else(|| panic!("{file} has no constant {name}"));

@@ -23,7 +23,8 @@ struct Item {
 }
 
 fn items(source: &str) -> Vec<Item> {
-    let (mut items, mut next) = (Vec::<Item>::new(), Item::default());
+    let mut items = Vec::<Item>::new();
+    let mut next = Item::default();
     for line in source.lines() {
         if let Some(inner) = line.strip_prefix("    ") {
             if let Some(last) = items.last_mut().filter(|_| next.attributes.is_empty()) {
@@ -145,7 +146,8 @@ fn section(file: &str, head: &str) -> String {
 
 /// The keys of a request or a fault. The key `tag` holds the field `field`, which names its kind.
 fn tagged(of: &Item, field: &str, tag: &str) -> String {
-    let (keys, members) = (Names::of("KEYS"), of.members());
+    let keys = Names::of("KEYS");
+    let members = of.members();
     let rows = members.iter().map(|member| match member.name() == field {
         true => [keys.cell(tag), member.description().to_owned()],
         false => row(member, &keys),
@@ -155,7 +157,8 @@ fn tagged(of: &Item, field: &str, tag: &str) -> String {
 
 /// The variants of an enum, each with its keys.
 fn kinds(title: &str, of: &Item) -> String {
-    let (names, keys) = (Names::of("FAULTS"), Names::of("KEYS"));
+    let names = Names::of("FAULTS");
+    let keys = Names::of("KEYS");
     let key = |field: &Item| {
         let is_optional = field.attributes.contains("serde(default");
         let mark = if is_optional { ", optional" } else { "" };
@@ -260,7 +263,8 @@ fn values(key: &str, file: &str, head: &str, names: &Names) -> String {
 
 #[test]
 fn schedules() {
-    let (none, actions) = (&Names::NONE, &Names::of("ACTIONS"));
+    let none = &Names::NONE;
+    let actions = &Names::of("ACTIONS");
     let requests = [
         tagged(&item(MODEL, "struct Ask"), "what", "ask"),
         kinds("request", &item(MODEL, "enum Request")),

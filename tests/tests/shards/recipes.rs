@@ -71,7 +71,8 @@ fn the_steps_of_the_workflow_run_new_seeds_on_several_machines_and_merge_them() 
 
 #[test]
 fn the_scripts_of_the_jobs_fail_a_pod_only_if_it_has_no_report() {
-    let ([shard_script], [merge_script]) = (scripts(SHARDS_JOB), scripts(MERGE_JOB));
+    let [shard_script] = scripts(SHARDS_JOB);
+    let [merge_script] = scripts(MERGE_JOB);
     let volume = Machine::with_config("");
     let pod = |index: &str, config: &str| {
         let variables = [
@@ -119,7 +120,8 @@ async fn a_kubernetes_api_server_accepts_the_jobs_as_restricted_pods() {
         cluster.call(Method::GET, &path, None).await.unwrap()["spec"].take()
     };
     let container = |job: &Value| job["template"]["spec"]["containers"][0].clone();
-    let (shards, merge) = (job("doyen-sim-shards").await, job("doyen-sim-merge").await);
+    let shards = job("doyen-sim-shards").await;
+    let merge = job("doyen-sim-merge").await;
     assert_eq!(shards["completionMode"], "Indexed");
     let count = json!({"name": "SHARDS", "value": shards["completions"].to_string()});
     assert!(

@@ -64,7 +64,8 @@ fn every_time_and_the_strategy_reach_core_as_they_do_in_a_server() {
         doyen.access.stored-tokens = on\n"
         .to_owned();
     for (index, row) in (1..).zip(check["understood"].as_array().unwrap()) {
-        let (key, value) = (row["key"].as_str().unwrap(), row["value"].as_str().unwrap());
+        let key = row["key"].as_str().unwrap();
+        let value = row["value"].as_str().unwrap();
         let time = doyen::config::duration(value);
         if let Some(time) = time.filter(|_| value.ends_with('s') || value.ends_with(" h")) {
             let change = 1 + index % 47;

@@ -152,7 +152,8 @@ async fn nobody_reaches_an_unclaimed_spare_and_a_taken_one_is_its_owners() {
     let server = Server::start(&(tokens.settings() + "\n" + POOL)).await;
     let root = server.bearer(&tokens.add("root", &["*"]));
     let user = |name| server.bearer(&tokens.add(name, &["contexts", "jobs", "cluster:read"]));
-    let (alice, bob) = (user("alice"), user("bob"));
+    let alice = user("alice");
+    let bob = user("bob");
     let spares = full_pool(&root, &BTreeSet::new()).await;
     let quick = executable("quick_job").unwrap();
     root.upload_executable("quick", quick).await.unwrap();
@@ -203,7 +204,8 @@ async fn the_owners_policy_and_limits_begin_at_the_hand_out_and_a_dead_spare_is_
     let cluster = cluster_with(1, &format!("{POOL}{defaults}")).await;
     let api = cluster.api(0);
     let first = full_pool(&api, &BTreeSet::new()).await;
-    let (dead, old) = (first.first().unwrap(), first.last().unwrap());
+    let dead = first.first().unwrap();
+    let old = first.last().unwrap();
     kill_driver(&cluster, dead);
     let spares = full_pool(&api, &BTreeSet::from([dead.clone()])).await;
     assert!(spares.contains(old));
@@ -229,7 +231,8 @@ async fn a_pool_follows_a_rolling_change_ends_when_it_is_removed_and_its_recordi
     let recorded = "doyen.recorder.enabled = true\n";
     let mut cluster = cluster_with(2, &format!("{POOL}{secret}{recorded}")).await;
     let holder = cluster.holder().await.unwrap();
-    let (other, fitting) = (1 - holder, [("spark.hadoop.password", "hunter2")]);
+    let other = 1 - holder;
+    let fitting = [("spark.hadoop.password", "hunter2")];
     let old = full_pool(&cluster.api(holder), &BTreeSet::new()).await;
 
     // The holder's template counts, and a server with another one takes no wrong spare.

@@ -39,7 +39,8 @@ async fn server(pool: &str) -> (Cluster, JobApi) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_context_and_a_named_session_get_warm_spares_without_a_trace_of_the_warm_up() {
     let (cluster, job_api) = server("size = 2").await;
-    let (api, jar) = (cluster.api(0), job_api.jar("tests/jobs/Spares.scala"));
+    let api = cluster.api(0);
+    let jar = job_api.jar("tests/jobs/Spares.scala");
     api.upload_jar("jar", jar.unwrap()).await.unwrap();
     let uploaded = api.upload("script", "text/x-python", PYTHON_REPORT).await;
     uploaded.unwrap().expect(&[201]).unwrap();

@@ -121,7 +121,8 @@ impl Case<'_> {
             read_pipe(child.stdout.take().unwrap(), Pace::new(&mut self.rng)),
             read_pipe(child.stderr.take().unwrap(), Pace::new(&mut self.rng))
         )?;
-        let (status, said) = (child.wait().await?, String::from_utf8_lossy(&stderr));
+        let status = child.wait().await?;
+        let said = String::from_utf8_lossy(&stderr);
         let last = &said[said.floor_char_boundary(said.len().saturating_sub(600))..];
         let code = if self.plan.is_killed { 137 } else { 0 };
         ensure!(status.code() == Some(code), "{status}: {last}");
@@ -174,7 +175,9 @@ impl Case<'_> {
         let follow = self.url(&format!("{log}?from={from}&follow=true"));
         let mut response = successful(self.site.http.get(follow).send().await?).await?;
         let tag = self.folder.path().file_name().unwrap().to_str().unwrap();
-        let (expected, mut own, mut unread) = (self.plan.bytes(None), String::new(), String::new());
+        let expected = self.plan.bytes(None);
+        let mut own = String::new();
+        let mut unread = String::new();
         while own.len() < expected.len() {
             let chunk = response.chunk().await?.context("the log has ended")?;
             unread += &String::from_utf8_lossy(&chunk);
@@ -218,7 +221,8 @@ impl Case<'_> {
 
     async fn data_file(&mut self) -> Result<()> {
         let prefix = self.folder.path().file_name().unwrap().to_str().unwrap()[1..].to_owned();
-        let (api, path) = (&self.site.api, format!("/data/{prefix}"));
+        let api = &self.site.api;
+        let path = format!("/data/{prefix}");
         if self.plan.is_killed {
             let broken = stream::iter([Err(io::Error::other("the client has died"))]);
             let body = reqwest::Body::wrap_stream(self.paced(Vec::new()).chain(broken));
@@ -259,7 +263,8 @@ impl Case<'_> {
             .await
             .with("context", SPARK);
         let mut response = channel.begin("AddArtifacts", body).await.into_body();
-        let (mut found, mut pace) = (Vec::new(), Pace::new(&mut self.rng));
+        let mut found = Vec::new();
+        let mut pace = Pace::new(&mut self.rng);
         while let Some(frame) = response.frame().await {
             found.extend_from_slice(frame?.data_ref().map_or(&[], |bytes| bytes));
             pace.after_read().await;
@@ -306,7 +311,8 @@ impl Case<'_> {
     }
 
     async fn start_job(&self, context: &str, binary: &str, path: Path) -> Result<String> {
-        let (class, config) = (format!("{path:?}"), json!({"args": self.arguments()}));
+        let class = format!("{path:?}");
+        let config = json!({"args": self.arguments()});
         self.site
             .api
             .start_job(context, binary, &class, &config)
@@ -354,7 +360,8 @@ impl Case<'_> {
 
     async fn get(&mut self, path: &str, bytes_max: usize) -> Result<Vec<u8>> {
         let mut response = successful(self.site.http.get(self.url(path)).send().await?).await?;
-        let (mut found, mut pace) = (Vec::new(), Pace::new(&mut self.rng));
+        let mut found = Vec::new();
+        let mut pace = Pace::new(&mut self.rng);
         while found.len() < bytes_max
             && let Some(chunk) = response.chunk().await?
         {
@@ -373,7 +380,8 @@ async fn successful(response: reqwest::Response) -> Result<reqwest::Response> {
 }
 
 async fn read_pipe(mut pipe: impl AsyncRead + Unpin, mut pace: Pace) -> io::Result<Vec<u8>> {
-    let (mut found, mut buffer) = (Vec::new(), vec![0; 50_000]);
+    let mut found = Vec::new();
+    let mut buffer = vec![0; 50_000];
     while let count @ 1.. = pipe.read(&mut buffer).await? {
         found.extend_from_slice(&buffer[..count]);
         pace.after_read().await;

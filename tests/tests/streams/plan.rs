@@ -73,10 +73,12 @@ impl Plan {
     /// Standard error is text, so that it can be found among a command's own lines.
     pub(super) fn new(rng: &mut Rng, alphabet: Alphabet) -> Self {
         let count = if rng.u8(0..20) == 0 { 200 } else { 40 };
-        let (pause_every, error_every) = (rng.u32(1..40), rng.u32(2..40));
+        let pause_every = rng.u32(1..40);
+        let error_every = rng.u32(2..40);
         // A heading wakes the reader, and a table that is larger than the pipe comes while it reads.
         let prints_tables = rng.u8(0..3) == 0;
-        let (mut writes, mut total) = (Vec::new(), 0);
+        let mut writes = Vec::new();
+        let mut total = 0;
         for number in 0..rng.usize(0..=count) {
             let (length, pause_us) = match (prints_tables, number % 2) {
                 (true, 0) => (rng.usize(1..80), 2_000),
@@ -173,7 +175,8 @@ pub(super) fn same(what: &str, found: &[u8], expected: &[u8]) -> anyhow::Result<
         .zip(expected)
         .take_while(|(a, b)| a == b)
         .count();
-    let (found, rest) = (found.len(), String::from_utf8_lossy(&found[equal..]));
+    let rest = String::from_utf8_lossy(&found[equal..]);
+    let found = found.len();
     anyhow::bail!(
         "{what} has {found} bytes of {}, and differs after {equal}: {rest:.200}",
         expected.len()

@@ -68,12 +68,11 @@ impl Site {
             options.extra += THROUGH_SERVERS;
         }
         let (cluster, gateways) = start_servers(options).await;
-        let (api, master) = (cluster.api(0), start_master(program.clone()).await);
+        let api = cluster.api(0);
+        let master = start_master(program.clone()).await;
         let (_, echo_port) = Service::start().await;
-        let (python, port) = (
-            program.display().to_string(),
-            master.address.port().to_string(),
-        );
+        let python = program.display().to_string();
+        let port = master.address.port().to_string();
         let url = format!("spark://{}", master.address);
         let mut settings = vec![("python.executable", &*python), ("echo", &echo_port)];
         if route == Route::Relayed {

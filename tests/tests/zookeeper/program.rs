@@ -132,7 +132,8 @@ async fn missing_from_list(api: &Api, jobs: &[String]) -> (bool, Vec<String>) {
 async fn a_list_lacks_an_acknowledged_job_only_if_it_is_marked_stale() {
     let mut ensemble = servers(1).await;
     let cluster = Cluster::start(options(&ensemble, 2)).await.unwrap();
-    let (writer, reader) = (cluster.api(0), cluster.api(1));
+    let writer = cluster.api(0);
+    let reader = cluster.api(1);
     prepare_process_context(&writer).await.unwrap();
     let start = async || {
         let job = writer.start_job(CONTEXT, "quick", "quick", &Value::Null);

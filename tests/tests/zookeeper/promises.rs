@@ -45,7 +45,8 @@ async fn a_commit_and_a_read_take_so_long() {
     let servers = servers(1).await;
     let store = patient(&servers.connection_string(), "times");
     commit_at_last(&store, "c/1/pulse").await;
-    let (mut commits, mut reads) = (Vec::new(), Vec::new());
+    let mut commits = Vec::new();
+    let mut reads = Vec::new();
     for number in 0..300 {
         let start = Instant::now();
         let put = transaction(&number.to_string());
@@ -66,7 +67,8 @@ async fn a_commit_and_a_read_take_so_long() {
     }
     for (what, mut times) in [("commit", commits), ("barrier and read", reads)] {
         times.sort_unstable();
-        let (p50, p99) = (times[150], times[297]);
+        let p50 = times[150];
+        let p99 = times[297];
         eprintln!("{what}: p50 {p50:?}, p99 {p99:?}");
         assert!(p50 < Duration::from_millis(200), "{what}: p50 {p50:?}");
     }
@@ -111,7 +113,8 @@ async fn a_read_sees_every_commit_that_was_answered_whoever_made_it() {
 async fn who_watches_a_part_is_told_of_that_part_alone_and_reads_everything() {
     let servers = servers(1).await;
     let one = servers.connection_string();
-    let (writer, mut options) = (patient(&one, "part"), ZooKeeperOptions::new(&one, "part"));
+    let writer = patient(&one, "part");
+    let mut options = ZooKeeperOptions::new(&one, "part");
     options.watched = Watched::Part {
         records: vec![Key::new("cluster")],
         folder: Key::new("c/1/job/own"),
@@ -174,7 +177,8 @@ async fn a_page_of_a_large_folder_shows_each_change_of_another_client() {
 async fn stores_of_different_folders_and_chroots_do_not_see_each_other() {
     let servers = servers(1).await;
     let one = servers.connection_string();
-    let (a, b) = (store(&one, "a"), store(&one, "b"));
+    let a = store(&one, "a");
+    let b = store(&one, "b");
     commit_at_last(&a, "cluster").await;
     assert!(record(&b, "cluster").await.is_none());
     assert_ne!(a.store_id().await, b.store_id().await);

@@ -101,7 +101,8 @@ mod tests {
     fn a_dead_link_or_anchor_in_the_built_book_fails_the_check() {
         let tools = Tools::find().unwrap().unwrap();
         let folder = tempfile::tempdir().unwrap();
-        let (source, built) = (folder.path().join("docs"), folder.path().join("out/html"));
+        let source = folder.path().join("docs");
+        let built = folder.path().join("out/html");
         fs::create_dir_all(source.join("src")).unwrap();
         fs::write(source.join("lib.rs"), "").unwrap();
         fs::write(source.join("src/SUMMARY.md"), "[A](a.md)\n[B](b.md)\n").unwrap();

@@ -213,7 +213,8 @@ pub(crate) fn test(options: &TestOptions) -> Result<Verdict> {
 }
 
 fn summarised(work: impl FnOnce(&mut Steps) -> Result<()>) -> Result<Verdict> {
-    let (start, mut steps) = (Instant::now(), Steps::default());
+    let start = Instant::now();
+    let mut steps = Steps::default();
     let outcome = work(&mut steps);
     steps.done.push(("all".to_owned(), start.elapsed()));
     steps.summary();

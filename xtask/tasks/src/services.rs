@@ -192,7 +192,8 @@ async fn start(
         Service::Kubernetes => Kubernetes::start(folder, say).await.map(Kubernetes::keep),
         Service::HaProxy => {
             let address = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-            let (own, servers) = (address(ports::free(1)?[0]), BACKENDS.map(address));
+            let own = address(ports::free(1)?[0]);
+            let servers = BACKENDS.map(address);
             let started = HaProxy::start(own, &servers, folder, say);
             started.await.map(HaProxy::keep)
         }
@@ -235,7 +236,8 @@ async fn down(name: &str, folder: &Path) -> Result<()> {
 
 /// Lists the servers; good if all of them answer.
 async fn tell(options: &Options, servers: &[Kept]) -> Result<Verdict> {
-    let (mut rows, mut good) = (Vec::new(), true);
+    let mut rows = Vec::new();
+    let mut good = true;
     for server in servers {
         let state = state(server).await;
         good &= state.is_ok();

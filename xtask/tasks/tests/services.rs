@@ -12,7 +12,8 @@ use std::process::Command;
 fn a_service_is_started_once_and_stopped_by_its_own_pid() {
     // A folder of its own, so that a developer's services go on; what was fetched is shared.
     let own = tempfile::tempdir().unwrap();
-    let (jars, linked) = (target().join("services/jars"), own.path().join("services"));
+    let jars = target().join("services/jars");
+    let linked = own.path().join("services");
     std::fs::create_dir_all(&jars).unwrap();
     std::fs::create_dir(&linked).unwrap();
     std::os::unix::fs::symlink(jars, linked.join("jars")).unwrap();

@@ -161,11 +161,13 @@ impl Resolver {
 
     /// Ends the contest and voids the announcement, if they no longer hold.
     pub(super) fn drop_outdated(&mut self, state: &State) {
-        let (generation, is_whole) = (state.generation(), self.since.is_none());
+        let generation = state.generation();
+        let is_whole = self.since.is_none();
         self.contest
             .take_if(|contest| is_whole || contest.generation != generation);
         planted!(AnnouncementNotVoided => let is_whole = false);
-        let (yields, rank) = (state.now < self.yields_until(state), self.rank);
+        let yields = state.now < self.yields_until(state);
+        let rank = self.rank;
         self.announcement.take_if(|own| {
             // Others may have yielded to the side that it names.
             let has_shrunk = rank < own.rank;

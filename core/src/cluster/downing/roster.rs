@@ -128,7 +128,9 @@ impl RosterKeeper {
         let older: Vec<_> = older.take_while(|one| **one != state.me).collect();
         planted!(LeaderAloneLists if !older.is_empty() => return None);
         let turn = ADMISSION_DELAY.saturating_mul(u32::try_from(older.len()).unwrap_or(u32::MAX));
-        let (now, detection, me) = (state.now, state.times().detection, &state.me);
+        let now = state.now;
+        let detection = state.times().detection;
+        let me = &state.me;
         let detector = peers.detector;
         let known = |joiner: &Identity| {
             let theirs = detector.heard(joiner).map(|(_, beat)| beat);

@@ -85,7 +85,8 @@ impl Membership {
         if *to != self.me || !sound() {
             return Received::default();
         }
-        let (mine, theirs) = (self.gossip.roster.generation, gossip.roster.generation);
+        let mine = self.gossip.roster.generation;
+        let theirs = gossip.roster.generation;
         if theirs < mine {
             return Received {
                 reply: true,

@@ -215,7 +215,8 @@ mod tests {
         let listed: Vec<_> = (1..=count).map(id).collect();
         let me = id(1);
         let neighbours = Neighbours::new(&me, &listed, None, 2);
-        let (mut detector, mut table) = (Detector::default(), ReachabilityTable::default());
+        let mut detector = Detector::default();
+        let mut table = ReachabilityTable::default();
         for one in &listed {
             for other in neighbours.of(one) {
                 let cut = broken(one.address.port(), other.address.port());

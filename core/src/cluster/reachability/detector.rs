@@ -348,7 +348,8 @@ mod tests {
     #[test]
     fn two_are_connected_only_if_each_hears_the_other() {
         // Rule R3: one-way loss.
-        let (me, other) = (id(1, 1), id(2, 1));
+        let me = id(1, 1);
+        let other = id(2, 1);
         let mut detector = Detector::default();
         assert!(detector.connected(at(0), DETECTION, &me, &me));
         assert!(!detector.connected(at(0), DETECTION, &me, &other));

@@ -101,7 +101,8 @@ impl Topology {
     }
 
     fn update_connectivity(&mut self, state: &State, detector: &Detector, gossip: &Arc<Gossip>) {
-        let (now, detection) = (state.now, state.times().detection);
+        let now = state.now;
+        let detection = state.times().detection;
         let observed = Observations {
             me: &state.me,
             neighbours: &self.neighbours,
@@ -132,13 +133,15 @@ impl Topology {
         let Some(roster) = state.roster() else {
             return update;
         };
-        let (generation, holder) = (roster.generation, state.holder());
+        let generation = roster.generation;
+        let holder = state.holder();
         let known = self.neighbours_of.as_ref();
         if known.is_some_and(|(of, under)| *of == generation && under.as_ref() == holder) {
             return update;
         }
         update.changed = true;
-        let (me, times) = (&state.me, state.times());
+        let me = &state.me;
+        let times = state.times();
         let new = Neighbours::new(me, &roster.listed, holder, state.limits().monitored_by);
         let old = &self.neighbours;
         let hears = detector.hears(state.now, times.detection);

@@ -17,7 +17,8 @@ pub(crate) fn candidates<'a>(
     let listed = state.roster().map(|roster| roster.listed.as_slice());
     let listed = listed.unwrap_or_default().iter();
     let may = move |one: &&Identity| {
-        let (holder, status) = (state.holder(), peers.membership.status(one));
+        let holder = state.holder();
+        let status = peers.membership.status(one);
         Some(*one) != holder && status < Some(Status::Exiting) && is_alive(state, peers, one)
     };
     let leaves = move |one: &Identity| peers.membership.status(one) == Some(Status::Leaving);

@@ -238,7 +238,8 @@ mod tests {
     const WAIT: Step = Step::Kill(Vec::new());
 
     fn tag(cluster: &str, context: &str, intent: u64) -> Tag {
-        let (cluster, context) = (ClusterId::new(cluster), ContextId::new(context));
+        let cluster = ClusterId::new(cluster);
+        let context = ContextId::new(context);
         Tag::new(&cluster, &context, IntentNumber(intent), Incarnation(7))
     }
 

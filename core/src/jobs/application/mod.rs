@@ -135,7 +135,9 @@ impl Tag {
 
 impl fmt::Display for Tag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (cluster, context, intent) = (self.cluster, self.context, self.intent.0);
+        let cluster = self.cluster;
+        let context = self.context;
+        let intent = self.intent.0;
         write!(
             f,
             "doyen_{cluster:012x}_{context:016x}_{intent:x}_{}",
@@ -190,7 +192,8 @@ mod tests {
     use crate::records::context::{Owner, ProcessId};
 
     fn tag(intent: u64, driver: u64) -> Tag {
-        let (cluster, context) = (ClusterId::new("one"), ContextId::new("c"));
+        let cluster = ClusterId::new("one");
+        let context = ContextId::new("c");
         Tag::new(
             &cluster,
             &context,

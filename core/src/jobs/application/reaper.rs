@@ -86,7 +86,8 @@ impl Reaper {
     }
 
     fn plan_kills(&mut self, owners: Option<Snapshot>) {
-        let (applications, remains) = (take(&mut self.applications), take(&mut self.remains));
+        let applications = take(&mut self.applications);
+        let remains = take(&mut self.remains);
         let earlier = take(&mut self.abandoned);
         planted!(ReapsWithoutRecords => let owners = Some(owners.unwrap_or_default()));
         let Some(owners) = owners else {

@@ -33,7 +33,8 @@ fn listed(applications: &[Application]) -> Response {
 
 /// The records of a context that waits for the driver of this intent.
 fn awaiting(intent: u64) -> Response {
-    let (layout, mut store) = (Layout::new(&cluster()), StoreModel::new());
+    let layout = Layout::new(&cluster());
+    let mut store = StoreModel::new();
     let record = OwnerRecord {
         intent: IntentNumber(intent),
         owner: None,
@@ -75,10 +76,8 @@ fn follow(lists: Vec<(u64, Response)>) -> Step<ManagerRequest, Result<(), Launch
 
 #[test]
 fn a_submission_is_repeated_only_when_the_manager_has_not_listed_it_for_five_seconds() {
-    let (wait, submit) = (
-        Step::Wait(Duration::from_secs(1)),
-        Step::Request(ManagerRequest::Submit),
-    );
+    let wait = Step::Wait(Duration::from_secs(1));
+    let submit = Step::Request(ManagerRequest::Submit);
     let waiting = || listed(&[application(tag(1, 7), State::Waiting)]);
     assert_eq!(follow(vec![(4, listed(&[]))]), wait);
     assert_eq!(follow(vec![(5, listed(&[]))]), submit);
@@ -155,7 +154,8 @@ fn an_application_is_killed_after_two_rounds_in_a_row_that_show_it_abandoned() {
 
 #[test]
 fn an_owner_behind_the_first_page_protects_its_application() {
-    let (layout, mut store) = (Layout::new(&cluster()), StoreModel::new());
+    let layout = Layout::new(&cluster());
+    let mut store = StoreModel::new();
     for context in (0..1_500).map(|n| n.to_string()).chain(["c".to_owned()]) {
         let key = layout.owner(&ContextId::new(context.as_str()));
         let write = Transaction::new(TransactionId(context));
@@ -166,7 +166,8 @@ fn an_owner_behind_the_first_page_protects_its_application() {
     let rounds = [(); 2].map(|()| {
         reaper.next(Time::ZERO, listed(&[awaited.clone(), old.clone()]));
         let remains = ManagerResponse::Remains(Vec::new());
-        let (mut step, mut reads) = (reaper.next(Time::ZERO, Reply::Response(remains)), 0);
+        let mut step = reaper.next(Time::ZERO, Reply::Response(remains));
+        let mut reads = 0;
         while let Step::Read(query) = &step {
             let page = ReadOutcome::Snapshot(store.read(query, Stamp(1)));
             (step, reads) = (reaper.next(Time::ZERO, Reply::Read(page)), reads + 1);
@@ -199,7 +200,8 @@ fn f11_only_the_cluster_that_replaced_another_kills_its_applications() {
     for (former, expected) in [(cluster(), kill), (ClusterId::new("x"), Step::Done(true))] {
         let record = serde_json::json!({"id": "new", "secret": "", "former": [former],
             "roster": {"generation": 0, "listed": []}});
-        let (key, mut store) = (crate::records::layout::cluster_key(), StoreModel::new());
+        let key = crate::records::layout::cluster_key();
+        let mut store = StoreModel::new();
         let write = Transaction::new(TransactionId("repair".into()));
         store.commit(&write.create(key, record.to_string().into()), Stamp(1));
         let mut reaper = Reaper::new(ClusterId::new("new"));

@@ -257,7 +257,8 @@ impl Accountant {
         let stored = found.records.get(&Usage::key());
         let bytes = self.size(Usage::of(found).map_or(0, |usage| usage.bytes));
         let empty = Transaction::new(TransactionId(format!("usage/{:x}", self.ids.next())));
-        let (key, content) = (Usage::key(), encode(&Usage { bytes }));
+        let key = Usage::key();
+        let content = encode(&Usage { bytes });
         self.stage = Stage::Publishing(bytes);
         Step::Commit(match stored {
             Some(stored) => empty.put(key, content, stored.version),

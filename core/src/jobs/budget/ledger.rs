@@ -50,7 +50,8 @@ impl Ledger {
             self.bytes -= u64::from(earlier.bytes);
         }
         if let Some(stored) = stored {
-            let (bytes, scan) = (size(key, stored), self.scan);
+            let bytes = size(key, stored);
+            let scan = self.scan;
             self.entries.insert(digest, Entry { bytes, scan });
             self.bytes += u64::from(bytes);
         }

@@ -124,7 +124,8 @@ impl Site {
     }
 
     fn step(&mut self, index: usize) {
-        let (fails, reason) = (self.fails(), String::new());
+        let fails = self.fails();
+        let reason = String::new();
         let host = &mut self.hosts[index];
         let step = host
             .accountant

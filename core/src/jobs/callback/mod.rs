@@ -200,7 +200,8 @@ impl Delivery {
     /// The records that [`Self::next`] needs.
     #[must_use]
     pub fn query(&self) -> Query {
-        let (layout, job) = (&self.layout, &self.job);
+        let layout = &self.layout;
+        let job = &self.job;
         let live = self.context.iter().map(|context| layout.job(context, job));
         Query::keys(live.chain([self.key(), layout.done(job), layout.job_context(job)]))
     }
@@ -226,7 +227,8 @@ impl Delivery {
         let Some(callback) = read::<CallbackRecord>(found, &self.key(), "a callback")? else {
             return Ok(Step::Done);
         };
-        let (now, transaction) = (found.stamp, Transaction::new(id));
+        let now = found.stamp;
+        let transaction = Transaction::new(id);
         let progress = self.progress(found, &callback)?;
         // A delayed attempt of the creation can bring the record back after its delivery (K5).
         let has_report =
@@ -276,7 +278,8 @@ impl Delivery {
         found: &Snapshot,
         callback: &Versioned<CallbackRecord>,
     ) -> Result<Progress, RecordError> {
-        let (layout, id) = (&self.layout, &self.job);
+        let layout = &self.layout;
+        let id = &self.job;
         if let Some(error) = &callback.value.refusal {
             return Ok(Progress::Refused(error.clone(), callback.modified));
         }

@@ -42,7 +42,8 @@ impl World {
     }
 
     fn submit(&mut self) {
-        let (layout, job) = (&self.layout, &self.job);
+        let layout = &self.layout;
+        let job = &self.job;
         let context = job.context.clone();
         let transaction = Transaction::new(id())
             .create(layout.job(&context, &job.id), encode(job))
@@ -55,7 +56,8 @@ impl World {
 
     fn finish(&mut self) {
         self.job.state = JobState::Finished;
-        let (layout, job) = (&self.layout, &self.job);
+        let layout = &self.layout;
+        let job = &self.job;
         let transaction = Transaction::new(id())
             .delete_any(layout.job(&job.context, &job.id))
             .delete_any(layout.job_context(&job.id))
@@ -68,7 +70,8 @@ impl World {
             attempts_max: 3,
             ..RetryPolicy::default()
         };
-        let (layout, job) = (self.layout.clone(), self.job.id.clone());
+        let layout = self.layout.clone();
+        let job = self.job.id.clone();
         Delivery::new(layout, job, policy, name.to_owned())
     }
 
@@ -203,7 +206,8 @@ fn a_server_that_was_paused_after_its_claim_does_not_send() {
 fn after_a_take_over_a_late_failure_is_dropped_and_a_late_success_counts() {
     for (status, is_pending) in [(410, true), (200, false)] {
         let mut world = World::finished();
-        let (mut slow, mut other) = (world.server("a"), world.server("b"));
+        let mut slow = world.server("a");
+        let mut other = world.server("b");
         world.send(&mut slow);
         world.wait(&mut other, 0);
         world.send(&mut other);

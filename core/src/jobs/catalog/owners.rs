@@ -103,7 +103,8 @@ impl Decide for OwnFiles {
         found: &Snapshot,
         transaction: Transaction,
     ) -> Result<Decision, ChangeError> {
-        let (query, folder) = (self.query(layout), layout.data_files());
+        let query = self.query(layout);
+        let folder = layout.data_files();
         for key in query.keys.iter().filter(|key| key.is_in(&folder)) {
             let Some(stored) = found.records.get(key) else {
                 continue;
@@ -174,7 +175,8 @@ impl Decide for SameBinary {
         found: &Snapshot,
         transaction: Transaction,
     ) -> Result<Decision, ChangeError> {
-        let (key, empty) = (deletions_key(layout), encode(&Rest::new()));
+        let key = deletions_key(layout);
+        let empty = encode(&Rest::new());
         let Some(deletions) = &self.deletions else {
             let stored = found.records.get(&key);
             let version = stored.map(|stored| Deletions::Stored(stored.version));

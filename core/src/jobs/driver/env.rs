@@ -81,7 +81,9 @@ impl Keys {
 
     /// The records from which a driver learns whether it owns its context.
     pub(super) fn standing(&self) -> [Key; 4] {
-        let (context, owner, life) = (&self.context, &self.owner, &self.life);
+        let context = &self.context;
+        let owner = &self.owner;
+        let life = &self.life;
         [cluster_key(), context.clone(), owner.clone(), life.clone()]
     }
 

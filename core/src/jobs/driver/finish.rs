@@ -209,7 +209,9 @@ fn terminal_record(job: &Job, outcome: Outcome, env: &Env) -> JobRecord {
 }
 
 fn move_to_done(record: &JobRecord, job: &Job, fence: Version, env: &mut Env) -> Transaction {
-    let (context, layout, owner) = (&env.launch.context, &env.layout, &env.keys.owner);
+    let context = &env.launch.context;
+    let layout = &env.layout;
+    let owner = &env.keys.owner;
     let transaction = env
         .outbox
         .transaction()

@@ -43,7 +43,8 @@ impl Attempt {
             return job.back_off(&policy, env);
         };
         // The last failure ends the job here, where its exit code is known.
-        let (past, now) = (context.restarts(), env.stamp());
+        let past = context.restarts();
+        let now = env.stamp();
         if env
             .policy
             .is_none_or(|policy| policy.is_spent(policy.counted(&past, now)))

@@ -191,7 +191,8 @@ impl Taking {
         life: Versioned<LifeRecord>,
         env: &mut Env,
     ) {
-        let (launch, keys) = (&env.launch, &env.keys);
+        let launch = &env.launch;
+        let keys = &env.keys;
         let driver = launch.identity.incarnation;
         let owned = OwnerRecord {
             owner: Some(Owner {

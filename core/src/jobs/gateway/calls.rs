@@ -145,7 +145,8 @@ impl CallRequest {
             CommitOutcome::Committed { .. } => {
                 self.stage = Stage::Waiting;
                 if let Some(holder) = node.holder().filter(|holder| **holder != *node.me()) {
-                    let (holder, call) = (holder.clone(), self.watched.clone());
+                    let holder = holder.clone();
+                    let call = self.watched.clone();
                     node.send(&holder, Message::CallHint { call });
                 }
                 Next::AwaitChange
@@ -313,7 +314,8 @@ impl CallRequest {
                         found.records.contains_key(&key)
                     });
                     let transaction = node.transaction();
-                    let (version, outcome) = (known.version, CallOutcome::Expired);
+                    let version = known.version;
+                    let outcome = CallOutcome::Expired;
                     Next::Withdraw(settle(transaction, layout, &record, version, outcome))
                 }
             },

@@ -588,7 +588,8 @@ impl JobRequest {
                 self.refusal = Some(refusal);
                 // Only a job's own request knows whether a write of it is in doubt.
                 let again = self.should_resubmit(context) && self.watched == self.job.id;
-                let (job, version) = (&live.value, live.version);
+                let job = &live.value;
+                let version = live.version;
                 Next::Withdraw(withdraw(node, layout, job, version, again))
             }
             JobState::Finished | JobState::Error | JobState::Killed => {

@@ -235,7 +235,8 @@ impl Gateway {
         };
         if let Some(mut call) = call.filter(|_| held.wrote && held.settings_bytes > 0) {
             call.abandon();
-            let (kind, abandoned) = (Request::Call(call), true);
+            let kind = Request::Call(call);
+            let abandoned = true;
             self.held.insert(
                 request,
                 HeldRequest {

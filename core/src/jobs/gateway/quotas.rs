@@ -180,7 +180,8 @@ impl Gateway {
             operations: admission.operations().to_vec(),
         });
         // The job was not written, so no driver needs a hint.
-        let (drivers, write) = (Contacts::default(), GatewayOp::Write(request));
+        let drivers = Contacts::default();
+        let write = GatewayOp::Write(request);
         self.committed(node, &drivers, &write, transaction.as_ref(), outcome);
     }
 }

@@ -77,7 +77,8 @@ impl Acting {
         mut report: Box<Report>,
         job: PlannedJob,
     ) -> Decided {
-        let (policy, number) = (writer.policy, report.object.statements.next);
+        let policy = writer.policy;
+        let number = report.object.statements.next;
         if self.in_doubt.is_some_and(|tried| tried < number) {
             match report.statements.first() {
                 Some(found) if found.planned.id == job.id => return Ok(Decision::Done(report)),
@@ -89,7 +90,8 @@ impl Acting {
             return Err(OperationError::NotReady(report.state));
         }
         let attempt = scene.attempt().filter(|_| report.state == State::Idle);
-        let (record, max) = (&mut report.object, policy.statements_waiting_max);
+        let record = &mut report.object;
+        let max = policy.statements_waiting_max;
         let statements = &mut record.statements;
         if number > NUMBER_MAX || (attempt.is_none() && number - statements.submitted >= max) {
             let limit = format!("{max} statements are waiting in this session");

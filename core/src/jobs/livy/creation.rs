@@ -160,7 +160,8 @@ impl Decide for Creation {
         found: &Snapshot,
         writer: &mut Writer,
     ) -> Result<Decision, OperationError> {
-        let (kind, layout) = (self.new.kind, writer.layout.clone());
+        let kind = self.new.kind;
+        let layout = writer.layout.clone();
         let key = layout.livy_counter(kind);
         let stored = find::<CounterRecord>(found, &key, "a counter")?;
         let version = stored.as_ref().map(|counter| counter.version);

@@ -276,7 +276,8 @@ fn expiry(scene: &Scene, observed: Duration) -> Option<(Duration, &'static str)>
 
 /// Stops the context or job of an object that has ended, and then releases the object (L5).
 fn stop(scene: &Scene, writer: &mut Writer, mut record: ObjectRecord) -> Result<Next, RecordError> {
-    let (context, job) = (&scene.context, &scene.job);
+    let context = &scene.context;
+    let job = &scene.job;
     planted!(ReleasesRequested if matches!(context, ContextStatus::Requested) =>
         let context = &ContextStatus::Gone);
     planted!(LeavesStatement => let job = &JobStatus::Gone);
@@ -364,7 +365,8 @@ fn retire(
         let transaction = writer.replace(scene, &record).delete(key, Version(0));
         return Ok(Next::Commit(transaction));
     }
-    let (first, next) = (record.statements.first, record.statements.next);
+    let first = record.statements.first;
+    let next = record.statements.next;
     if first < next {
         record.statements.first = next.min(first + DELETIONS_MAX);
         let transaction = writer.replace(scene, &record);

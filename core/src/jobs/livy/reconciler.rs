@@ -217,7 +217,8 @@ impl Reconciler {
             self.resting.pop_first();
             self.plan(id, now.after(self.delay));
         }
-        let (mut numbers, mut listing) = (BTreeMap::new(), Query::default());
+        let mut numbers = BTreeMap::new();
+        let mut listing = Query::default();
         for (kind, folder) in self.folders.clone() {
             let key = self.writer.layout.livy_counter(kind);
             let counter = find::<CounterRecord>(found, &key, "a counter")?;
@@ -297,7 +298,8 @@ impl Reconciler {
     }
 
     fn wait(&mut self, now: Time, scene: &Scene, awaits_job: bool, wait: Duration) {
-        let (layout, record) = (&self.writer.layout, &scene.object.value);
+        let layout = &self.writer.layout;
+        let record = &scene.object.value;
         let mut keys = context_keys(layout, record);
         let job = record.job.as_ref().filter(|_| awaits_job);
         keys.extend(job.map(|job| layout.done(job)));

@@ -141,7 +141,8 @@ impl Reader {
 
     /// The requested statements that the session still has.
     pub(super) fn kept(&self, record: &ObjectRecord) -> Range<u32> {
-        let (wanted, kept) = (&self.statements, &record.statements);
+        let wanted = &self.statements;
+        let kept = &record.statements;
         wanted.start.max(kept.first)..wanted.end.min(kept.next)
     }
 
@@ -198,7 +199,8 @@ impl Scene {
         if record.released.is_some() {
             return Ok(scene);
         }
-        let (id, call) = (&record.context, CallId::new(record.context.as_str()));
+        let id = &record.context;
+        let call = CallId::new(record.context.as_str());
         let creation = find::<CallRecord>(found, &layout.settled(&call), "a settled call")?;
         let creation = creation.map(|call| call.value);
         let ended = find::<ContextRecord>(found, &layout.ended(id), "a context")?;

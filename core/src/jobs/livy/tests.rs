@@ -96,17 +96,16 @@ impl Site {
 
     /// Runs a new reconciler as the singleton holder for this long.
     fn reconcile(&mut self, seconds: u64) {
-        let (mut reconciler, until) = (
-            Reconciler::new(self.writer()),
-            self.millis + seconds * 1_000,
-        );
+        let mut reconciler = Reconciler::new(self.writer());
+        let until = self.millis + seconds * 1_000;
         self.run(&mut reconciler, |millis, request| {
             let ReconcilerRequest::Await(wait) = request else {
                 panic!("{request:?}");
             };
             let due = Stamp(*millis).after(wait).0;
             *millis = due.min(until);
-            let (changes, is_holder) = (Vec::new(), true);
+            let changes = Vec::new();
+            let is_holder = true;
             (due <= until).then_some(Notifications { changes, is_holder })
         });
     }
@@ -340,7 +339,8 @@ fn a_creation_beyond_a_limit_is_refused() {
         let mut site = Site::new();
         (site.policy.objects_max, site.policy.starting_bytes_max) =
             (objects_max, starting_bytes_max);
-        let (first, second) = (site.batch(None), site.batch(None));
+        let first = site.batch(None);
+        let second = site.batch(None);
         site.create(first).unwrap();
         assert!(matches!(site.create(second), Err(OperationError::Full(_))));
     }

@@ -141,8 +141,10 @@ impl Writer {
         attempt: Attempt,
         job: PlannedJob,
     ) -> Transaction {
-        let (layout, object) = (&self.layout, &scene.object.value);
-        let (context, name) = (object.context.clone(), object.context_name.clone());
+        let layout = &self.layout;
+        let object = &scene.object.value;
+        let context = object.context.clone();
+        let name = object.context_name.clone();
         let record = JobRecord {
             class_path: job.class_path,
             config: job.config,

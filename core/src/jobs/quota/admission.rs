@@ -347,7 +347,8 @@ impl Admission {
             if paths_max == 0 {
                 record.recent.keep_names(0);
             }
-            let (key, record) = (guard.key.clone(), encode(&record));
+            let key = guard.key.clone();
+            let record = encode(&record);
             transaction = match guard.version {
                 Some(version) => transaction.put(key, record, version),
                 None => transaction.create(key, record),
@@ -371,7 +372,8 @@ impl Admission {
                 .index
                 .take_if(|index| Some(index.version) != guard.version);
         }
-        let (user, generation) = (&self.user, self.generation);
+        let user = &self.user;
+        let generation = self.generation;
         let full = self
             .guards
             .iter()
@@ -405,7 +407,8 @@ impl Admission {
 
     /// Decides on the demand. `census` has the counts for the guards without room.
     fn see_count(&mut self, census: &Census) -> Option<Verdict> {
-        let (user, generation) = (&self.user, self.generation);
+        let user = &self.user;
+        let generation = self.generation;
         for guard in self.guards.iter_mut().filter(|one| one.applies_to(user)) {
             if guard.has_room(user, generation) {
                 guard.record.bound += guard.demand.amount;

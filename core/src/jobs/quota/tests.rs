@@ -101,7 +101,8 @@ fn q2_what_a_server_without_the_quota_stored_counts_after_its_restart() {
 #[test]
 fn q4_a_user_counts_for_a_role_from_the_first_request_with_it_until_one_without() {
     let mut site = Site::default();
-    let (member, other) = (|| role(&[], Some(true)), || role(&[], Some(false)));
+    let member = || role(&[], Some(true));
+    let other = || role(&[], Some(false));
     assert_eq!(site.upload("ann", None, 5), Ok(()));
     assert_eq!(site.upload("bob", member(), 1), Ok(()));
     assert_eq!(site.upload("ann", member(), 4), Ok(()));
@@ -160,7 +161,8 @@ fn q10_content_that_is_uploaded_again_and_again_counts_once() {
 
 #[test]
 fn q3_a_spare_counts_for_nobody() {
-    let (mut site, layout) = (Site::default(), Layout::new(&ClusterId::new("one")));
+    let mut site = Site::default();
+    let layout = Layout::new(&ClusterId::new("one"));
     let mut all = Transaction::new(TransactionId("t".into()));
     for (id, user, mark) in [("a", "ann", "later"), ("b", "~spare", "spare")] {
         let mut context = json!({"id": id, "name": id, "settings": "{}", "adhoc": false,

@@ -94,7 +94,8 @@ impl HistoryRecord {
 
     /// Replaces the record that `found` shows.
     pub(super) fn write(&self, found: &Snapshot) -> Operation {
-        let (key, value) = (history_key(), encode(self));
+        let key = history_key();
+        let value = encode(self);
         match found.records.get(&key).map(|old| old.version) {
             None => Operation::Create { key, value },
             version => Operation::Put {

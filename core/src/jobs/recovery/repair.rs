@@ -221,7 +221,8 @@ async fn copy<O>(
     let folders = in_order(&old, target.site.folders(old.root()).await?);
     let (survey, problems) = survey(target, &old, &folders).await?;
     plan.problems.extend(problems);
-    let (contents, unreadable) = (survey.contents(), survey.unreadable().to_vec());
+    let contents = survey.contents();
+    let unreadable = survey.unreadable().to_vec();
     let mut restoration =
         Restoration::new(survey, &plan.from, target.now, &target.id(), target.now)
             .with(options.contexts, options.callbacks)

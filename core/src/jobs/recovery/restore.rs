@@ -70,7 +70,8 @@ impl Restore {
 async fn copy<O>(mut target: Target<'_, O>, backup: Backup) -> Outcome<Restored> {
     // The objects of an interrupted run stay: their names stand for their content.
     target.clear().await?;
-    let (cluster, now) = (target.id(), target.now);
+    let cluster = target.id();
+    let now = target.now;
     let mut restoration = Restoration::new(
         backup.survey,
         &backup.cluster,

@@ -244,7 +244,8 @@ fn at_each_step(check: impl Fn(World, Server)) {
     let steps = World::after_loss().until_admitted(&mut server());
     assert!(steps > 50, "{steps}");
     for steps in 0..steps {
-        let (mut world, mut first) = (World::after_loss(), server());
+        let mut world = World::after_loss();
+        let mut first = server();
         for _ in 0..steps {
             world.step(&mut first, Commit::Answered);
         }
@@ -295,7 +296,8 @@ fn f12_a_second_loss_at_each_step_reuses_no_id() {
     at_each_step(|mut world, mut first| {
         let copy = world.store.clone();
         world.until_admitted(&mut first);
-        let (cluster, batch) = (world.cluster(), world.assert_repaired());
+        let cluster = world.cluster();
+        let batch = world.assert_repaired();
         world.run(&mut first, 10);
         world.store = copy;
         world.find_loss();
@@ -386,7 +388,9 @@ fn f13_another_servers_repair_is_no_heartbeat() {
     let mut forgotten = World::running();
     forgotten.evidence.is_remembered = false;
     for steps in (0..100).step_by(3) {
-        let (mut world, mut waiting, mut repairing) = (forgotten.clone(), server(), server());
+        let mut world = forgotten.clone();
+        let mut waiting = server();
+        let mut repairing = server();
         world.run(&mut waiting, 10);
         world.now = world.now.after(LEASE);
         for _ in 0..steps {
@@ -414,7 +418,8 @@ fn f13_any_sign_of_the_true_history_admits() {
         assert_eq!(world.cluster().unwrap().as_str(), "old", "{index}");
     }
     for heartbeat in [life(), old().pulse()] {
-        let (mut world, mut starting) = (World::running(), server());
+        let mut world = World::running();
+        let mut starting = server();
         world.evidence.is_remembered = false;
         world.run(&mut starting, 100);
         assert!(world.has_reported("does not remember") && !world.has_reported("Admitted"));
@@ -427,7 +432,9 @@ fn f13_any_sign_of_the_true_history_admits() {
 #[test]
 fn f13_only_a_failover_without_a_witness_is_in_doubt() {
     for (has_witness, members) in [(true, 2), (false, 0), (false, 2)] {
-        let (mut world, mut witness, mut starting) = (World::running(), server(), server());
+        let mut world = World::running();
+        let mut witness = server();
+        let mut starting = server();
         world.set_members(members);
         world.run(&mut witness, 3);
         world.evidence.history.lineage = on_timeline(2);
@@ -455,7 +462,8 @@ fn f13_only_a_failover_without_a_witness_is_in_doubt() {
 #[test]
 fn f13_an_emptied_store_is_in_doubt_for_those_who_knew_it() {
     for is_remembered in [true, false] {
-        let (mut world, mut starting) = (World::default(), server());
+        let mut world = World::default();
+        let mut starting = server();
         world.evidence.is_remembered = is_remembered;
         world.evidence.history.lineage = on_timeline(1);
         // Another server has written the first record.

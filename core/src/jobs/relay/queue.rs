@@ -207,7 +207,8 @@ mod tests {
 
     #[test]
     fn a_driver_has_one_read_in_flight_during_an_outage() {
-        let (now, timeout) = (Time::ZERO, Duration::from_secs(1));
+        let now = Time::ZERO;
+        let timeout = Duration::from_secs(1);
         let mut queue = Queue::new();
         for number in 0..32 {
             let turn = Turn::Of(Incarnation(1));

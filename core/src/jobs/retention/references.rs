@@ -65,7 +65,8 @@ impl ReferenceSearch {
                 of_owner.insert(object.clone());
             }
         }
-        let (data, others) = (DataSuspects::of(&objects), Suspects::of(objects));
+        let data = DataSuspects::of(&objects);
+        let others = Suspects::of(objects);
         let pages = |folder| Query::default().with_page(folder, page_records);
         let mut reads = VecDeque::from([(Source::DataFiles, pages(layout.data_files()))]);
         reads.extend(segments.keys().map(|owner| {

@@ -166,7 +166,8 @@ impl ReportCleanup {
 /// The keys under which a report's job or context may be stored.
 fn owner_keys(layout: &Layout, report: &Report) -> [Key; 4] {
     let owner = owner_of_report(&report.key);
-    let (job, context) = (JobId::new(owner), ContextId::new(owner));
+    let job = JobId::new(owner);
+    let context = ContextId::new(owner);
     [
         layout.job_context(&job),
         layout.done(&job),

@@ -119,7 +119,8 @@ impl Sweep {
         objects: Vec<(String, Duration)>,
         next: Option<String>,
     ) -> Next {
-        let (round, policy) = (&mut self.round, &self.policy);
+        let round = &mut self.round;
+        let policy = &self.policy;
         let old = objects
             .into_iter()
             .filter(|(_, age)| *age >= policy.age_min);
@@ -134,7 +135,8 @@ impl Sweep {
     }
 
     fn begin_search(&mut self, now: Time) -> Next {
-        let (layout, suspects) = (self.layout.clone(), take(&mut self.round.suspects));
+        let layout = self.layout.clone();
+        let suspects = take(&mut self.round.suspects);
         let search = ReferenceSearch::new(layout, suspects, self.policy.page_records);
         self.search(now, Box::new(search))
     }

@@ -43,7 +43,8 @@ fn one_cleanup_deletes_all_orphaned_reports_of_its_folder() {
 
 #[test]
 fn f11_a_cleanup_deletes_nothing_once_a_repair_has_begun() {
-    let (mut store, marker) = (StoreModel::new(), r#"{"restoring":"two"}"#);
+    let mut store = StoreModel::new();
+    let marker = r#"{"restoring":"two"}"#;
     let repair = Transaction::new(TransactionId("repair".into()));
     store.commit(&repair.create(cluster_key(), marker.into()), Stamp(1));
     assert_eq!(clean_up(&mut store), 0);

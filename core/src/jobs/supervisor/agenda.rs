@@ -116,7 +116,8 @@ impl Supervisor {
 
     #[cfg(debug_assertions)]
     fn may_rest(&self, id: &ContextId, drivers: &Contacts) -> bool {
-        let (context, owner) = (self.view.contexts.get(id), self.view.owners.get(id));
+        let context = self.view.contexts.get(id);
+        let owner = self.view.owners.get(id);
         let owner = owner.and_then(|record| record.value.owner.as_ref());
         let contact = owner.and_then(|owner| drivers.get(owner.driver));
         context.is_some_and(|context| context.value.state == ContextState::Running)

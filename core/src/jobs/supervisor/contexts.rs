@@ -142,7 +142,8 @@ impl Supervisor {
         match (records.owner.value.owner.clone(), records.launch()) {
             (Some(owner), _) => self.owned(node, id, &records, &owner, drivers),
             (None, Some((intent, launcher))) => {
-                let (intent, launcher) = (intent.clone(), launcher.clone());
+                let intent = intent.clone();
+                let launcher = launcher.clone();
                 self.untaken(node, id, &records, &intent, &launcher);
             }
             // The attempt is over, or a stop arrived before any driver took the context.
@@ -452,7 +453,8 @@ impl Supervisor {
                 records.context.version,
             );
         // C2: after a lost response, the view may still show the creation as open.
-        let (creation, calls) = (context.creation(), &self.view.calls);
+        let creation = context.creation();
+        let calls = &self.view.calls;
         if calls.get(&creation).is_some() && !calls.is_accepted(&creation) {
             transaction = transaction.check_absent(layout.call(&creation));
         }

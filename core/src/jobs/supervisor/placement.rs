@@ -92,7 +92,8 @@ impl Supervisor {
         context: &ContextRecord,
         placement: &str,
     ) -> &'a Identity {
-        let (busy, live) = (&self.busy_calls, &self.view.contexts);
+        let busy = &self.busy_calls;
+        let live = &self.view.contexts;
         let is_pending =
             |id: &ContextId| busy.contains_key(&CallId::new(id.as_str())) && !live.contains_key(id);
         self.placer.pending.retain(|id, _| is_pending(id));
@@ -211,7 +212,8 @@ impl Supervisor {
         records: &ContextRecords,
         launcher: &Identity,
     ) -> Option<Time> {
-        let (context, intent) = (&records.context.value, records.owner.value.intent);
+        let context = &records.context.value;
+        let intent = records.owner.value.intent;
         let now = node.now();
         // If all hosts are slow and the holder cannot launch, some launch needs the whole timeout.
         let is_patient = first_late(node, &context.failed_hosts()).is_some();
@@ -255,7 +257,8 @@ impl Supervisor {
         records: &ContextRecords,
         launcher: &Identity,
     ) {
-        let (context, now) = (&records.context.value, node.now());
+        let context = &records.context.value;
+        let now = node.now();
         let local = self.local(&context.id);
         let had_store = node
             .store_reachable_since()
@@ -358,7 +361,8 @@ impl Supervisor {
         owner: &Owner,
         kill: Option<IntentNumber>,
     ) {
-        let (context, owner) = (id.clone(), owner.clone());
+        let context = id.clone();
+        let owner = owner.clone();
         let record = self.view.contexts.get(id);
         if let Some(server) = record.and_then(|record| record.value.server()) {
             let mut members = node.members().to_vec();
@@ -371,7 +375,8 @@ impl Supervisor {
             }
             members.retain(|member| member != node.me());
             for member in members {
-                let (context, owner) = (context.clone(), owner.clone());
+                let context = context.clone();
+                let owner = owner.clone();
                 let request = Placement::Verify {
                     context,
                     owner,

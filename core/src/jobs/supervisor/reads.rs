@@ -194,7 +194,8 @@ impl Supervisor {
     }
 
     fn next_read(&mut self, layout: &Layout, limits: &Limits, kind: Kind) -> Option<Query> {
-        let (reads, scan) = (&mut self.reads, &mut self.scan);
+        let reads = &mut self.reads;
+        let scan = &mut self.scan;
         match kind {
             Kind::Relist => take(&mut reads.wants_relist).then(|| {
                 let mut contexts = scan.next_query(layout, limits, reads.halvings);

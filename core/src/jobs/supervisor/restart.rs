@@ -70,7 +70,8 @@ pub(super) fn conclude_attempt(
             context.set_restarts(&restarts);
             context.given_up.clone_from(&records.owner.value.given_up);
             context.url = None;
-            let (attempt, delay) = (context.attempt(), backoff(context));
+            let attempt = context.attempt();
+            let delay = backoff(context);
             format!("{why}; attempt {attempt} starts in {delay:?}")
         }
         Sequel::GiveUp(restarts) => {

@@ -125,7 +125,8 @@ impl Supervisor {
             let context = self.view.contexts.get(id)?;
             let spare = context.value.spare();
             planted!(SpareGivenTwice => let spare = spare.or_else(|| {
-                let (pool, fit) = (context.value.hand_out()?.pool, fit_of(&context.value.settings)?);
+                let pool = context.value.hand_out()?.pool;
+                let fit = fit_of(&context.value.settings)?;
                 Some(Spare { pool, fit })
             }));
             let spare = spare.filter(|_| self.drains.of(&context.value).is_none())?;
@@ -268,11 +269,13 @@ impl Supervisor {
         let mut spares: BTreeMap<String, Context> = spares
             .map(|context| (context.value.name.clone(), Arc::clone(context)))
             .collect();
-        let (now, contexts) = (node.now(), &self.view.contexts);
+        let now = node.now();
+        let contexts = &self.view.contexts;
         self.spares
             .unread
             .take_if(|(id, until)| contexts.contains_key(id) || now >= *until);
-        let (mut names, mut unwanted) = (BTreeSet::new(), Vec::new());
+        let mut names = BTreeSet::new();
+        let mut unwanted = Vec::new();
         for pool in Arc::clone(&self.pools).iter() {
             let mut kept = Vec::new();
             for name in slot_names(&pool.name, pool.size) {
@@ -370,7 +373,8 @@ impl Supervisor {
     }
 
     fn stop_spare(&mut self, node: &mut NodeHandle<'_>, spare: &Context) {
-        let (id, now) = (&spare.value.id, node.now());
+        let id = &spare.value.id;
+        let now = node.now();
         let is_ending = spare.value.state == ContextState::Stopping || spare.value.ending.is_some();
         let is_promised = self.spares.is_promised(id);
         let local = self.local(id);

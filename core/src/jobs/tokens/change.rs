@@ -89,7 +89,8 @@ async fn change(
     timeout: Duration,
 ) -> Result<Vec<TokenRecord>, TokenError> {
     let deadline = host.now().after(timeout);
-    let (mut attempt, mut has_written) = (0_u64, false);
+    let mut attempt = 0_u64;
+    let mut has_written = false;
     loop {
         attempt += 1;
         let reason = match read(&host, &layout).await {

@@ -56,7 +56,8 @@ async fn compare(
     let differing: Vec<_> = differing.collect();
     if !is_reported {
         record.digests.push(own);
-        let (transaction, value) = (Transaction::new(id), encode(&record));
+        let transaction = Transaction::new(id);
+        let value = encode(&record);
         // The next comparison finds out whether it was committed.
         host.commit(match stored {
             Some(stored) => transaction.put(key, value, stored.version),

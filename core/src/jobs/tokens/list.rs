@@ -132,7 +132,8 @@ impl Head {
         id: TransactionId,
         tokens: &[TokenRecord],
     ) -> Transaction {
-        let (key, empty) = (self.layout.token_changes(), encode(&Rest::new()));
+        let key = self.layout.token_changes();
+        let empty = encode(&Rest::new());
         let transaction = Transaction::new(id).check(cluster_key(), self.cluster);
         let transaction = match &self.last_change {
             Some(stored) => transaction.put(key, stored.value.clone(), stored.version),

@@ -99,7 +99,8 @@ impl Site {
         &mut self,
         mut task: T,
     ) -> T::Outcome {
-        let (mut reply, mut now) = (Reply::Resumed, Time::ZERO);
+        let mut reply = Reply::Resumed;
+        let mut now = Time::ZERO;
         loop {
             now = now.after(Duration::from_millis(1));
             reply = match self.reply(task.next(now, reply)) {
@@ -150,7 +151,9 @@ fn race(
     (fault, fault_at, second_at): (Fault, usize, usize),
 ) -> Option<Result<Vec<TokenRecord>, TokenError>> {
     let mut task = site.task(first);
-    let (mut reply, mut second, mut late) = (Reply::Resumed, Some(second), None);
+    let mut reply = Reply::Resumed;
+    let mut second = Some(second);
+    let mut late = None;
     let mut outcome = None;
     for index in 0..100 {
         let step = task.next(Time::ZERO, reply);
@@ -221,7 +224,8 @@ fn an_acknowledged_revocation_is_whole_and_loses_no_other_change() {
         before.change(TokenEdit::Add(token(number, "ann"))).unwrap();
     }
     for schedule in schedules() {
-        let (mut site, bobs) = (before.clone(), token(99, "bob"));
+        let mut site = before.clone();
+        let bobs = token(99, "bob");
         let edits = [revoke_user("ann", &[]), TokenEdit::Add(bobs.clone())];
         let outcome = race(&mut site, edits, schedule);
         let valid = site.valid(&[]);
@@ -262,7 +266,8 @@ fn a_hash_keeps_its_user() {
 
 #[test]
 fn the_first_tokens_enter_only_a_store_that_never_had_any() {
-    let (mut site, first) = (Site::new(), [token(1, "admin")]);
+    let mut site = Site::new();
+    let first = [token(1, "admin")];
     assert_eq!(site.valid(&first), first);
     site.change(revoke_user("admin", &[])).unwrap();
     site.now = site.now.after(DAY * 31);
@@ -301,7 +306,8 @@ fn limits_refuse_a_creation_and_no_revocation() {
 
 #[test]
 fn a_revocation_that_the_store_has_lost_holds_and_is_stored_again() {
-    let (empty, first) = (Site::new(), [token(0, "ann")]);
+    let empty = Site::new();
+    let first = [token(0, "ann")];
     let mut site = empty.clone();
     site.check(&Arc::default(), &first);
     for number in 1..20 {
@@ -347,7 +353,8 @@ fn a_lost_revocation_is_stored_although_the_roster_changes_meanwhile() {
 
 #[test]
 fn a_damaged_record_admits_nobody_and_hides_no_other() {
-    let (mut site, damaged) = (Site::new(), token(1, "ann").sha256);
+    let mut site = Site::new();
+    let damaged = token(1, "ann").sha256;
     site.put(layout().tokens().child(&damaged), "{".into());
     site.change(TokenEdit::Add(token(2, "bob"))).unwrap();
     let list = site.check(&Arc::default(), &[]);
@@ -388,7 +395,9 @@ fn only_the_files_of_current_members_are_compared() {
         let differing = site.run(task).unwrap().into_iter();
         differing.map(|it| it.port()).collect::<BTreeSet<_>>()
     };
-    let (a, b, restarted) = (server(1, 1), server(2, 1), server(2, 2));
+    let a = server(1, 1);
+    let b = server(2, 1);
+    let restarted = server(2, 2);
     assert!(compare(&a, "new", &b).is_empty());
     assert_eq!(compare(&b, "old", &a), [1].into());
     assert_eq!(compare(&a, "new", &b), [2].into());

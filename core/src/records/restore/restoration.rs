@@ -171,7 +171,9 @@ impl Restoration {
     /// The records that follow all others: the last context of each name, and a singleton that
     /// nobody holds. Under an empty roster, the first server takes it at once (F5).
     pub fn finish(mut self) -> impl Iterator<Item = (Key, Content)> {
-        let (layout, epoch, rest) = (self.layout, Epoch(0), Rest::new);
+        let layout = self.layout;
+        let epoch = Epoch(0);
+        let rest = Rest::new;
         let singleton = SingletonRecord {
             epoch,
             holder: Identity::new(Address::new("nobody.invalid", 0), Incarnation(0)),
@@ -203,7 +205,8 @@ impl Restoration {
 
     /// Whether a record that points to another one has nothing to point to, or is made again here.
     fn is_void(&self, record: &SavedRecord) -> bool {
-        let (survey, name) = (&self.survey, record.name());
+        let survey = &self.survey;
+        let name = record.name();
         match record.kind() {
             "key" => record
                 .value
@@ -300,7 +303,8 @@ impl Restoration {
     /// A context that waits for its launch (E12). Folders and locks on a host are named by a
     /// context's id, and the original's driver may still hold them, so it gets a new one.
     fn successor(&self, old: &ContextRecord) -> Vec<(Key, Content)> {
-        let (high, low) = (self.now.0 >> 16, self.now.0 & 0xffff);
+        let high = self.now.0 >> 16;
+        let low = self.now.0 & 0xffff;
         let random = old.id.as_str().get(13..).unwrap_or(old.id.as_str());
         let id = ContextId::new(format!("{high:08x}-{low:04x}{random}"));
         let mut context = ContextRecord {

@@ -14,7 +14,8 @@ const HOUR: u64 = 500_000;
 
 /// An id of the hour of the backup.
 fn id(number: u8) -> String {
-    let (high, low) = (TAKEN.0 >> 16, TAKEN.0 & 0xffff);
+    let high = TAKEN.0 >> 16;
+    let low = TAKEN.0 & 0xffff;
     format!("{high:08x}-{low:04x}-7000-8000-{number:012}")
 }
 
@@ -64,7 +65,8 @@ fn restore_with(
     let records: Vec<SavedRecord> = records.iter().map(saved).collect();
     let mut survey = Survey::default();
     records.iter().for_each(|record| survey.see(record));
-    let (old, new) = (ClusterId::new("old"), ClusterId::new("new"));
+    let old = ClusterId::new("old");
+    let new = ClusterId::new("new");
     let mut restoration =
         Restoration::new(survey, &old, TAKEN, &new, NOW).with(contexts, callbacks);
     let placed: Vec<_> = records

@@ -107,18 +107,21 @@ pub fn encode_message(message: &Message) -> Vec<u8> {
             frames::Contact { seeds }.encode_to_vec()
         }
         Message::ContactAck { seeds, generation } => {
-            let (seeds, generation) = (seeds.clone(), generation.0);
+            let seeds = seeds.clone();
+            let generation = generation.0;
             frames::ContactAck { seeds, generation }.encode_to_vec()
         }
         Message::ContactNack { seeds, reason } => {
-            let (seeds, reason) = (seeds.clone(), nack_number(*reason));
+            let seeds = seeds.clone();
+            let reason = nack_number(*reason);
             frames::ContactNack { seeds, reason }.encode_to_vec()
         }
         Message::Join {
             generation,
             version,
         } => {
-            let (generation, version) = (generation.0, version.clone());
+            let generation = generation.0;
+            let version = version.clone();
             frames::Join {
                 generation,
                 version,
@@ -135,7 +138,8 @@ pub fn encode_message(message: &Message) -> Vec<u8> {
             frames::CallHint { call }.encode_to_vec()
         }
         Message::JobHint { context, job } => {
-            let (context, job) = (context.as_str().to_owned(), job.as_str().to_owned());
+            let context = context.as_str().to_owned();
+            let job = job.as_str().to_owned();
             frames::JobHint { context, job }.encode_to_vec()
         }
         Message::DriverBeat {

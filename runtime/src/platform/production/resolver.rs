@@ -300,7 +300,9 @@ impl Resolver {
         let is_due = !known.has_finished_within(REUSE_FOR);
         if is_due && known.running_since.is_none() {
             name.send_modify(|name| name.running_since = Some(Instant::now()));
-            let (ask, host, shared) = (self.ask, host.to_owned(), name.clone());
+            let ask = self.ask;
+            let host = host.to_owned();
+            let shared = name.clone();
             let spawned = thread::Builder::new()
                 .name("look-up".to_owned())
                 .spawn(move || {

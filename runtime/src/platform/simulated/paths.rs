@@ -107,7 +107,8 @@ impl Paths {
             return Fate::Arrives(LOOPBACK_NANOS);
         }
         let (path, random) = self.entry(from, to);
-        let (low, high) = (nanos(path.shortest), nanos(path.longest));
+        let low = nanos(path.shortest);
+        let high = nanos(path.longest);
         let delay = random.between(low, high);
         let lost =
             path.lost_per_mille > 0 && random.between(0, 1_000) < u64::from(path.lost_per_mille);

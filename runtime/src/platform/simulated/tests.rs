@@ -40,7 +40,8 @@ impl World {
                 net.add_host(node.id(), name);
                 node
             };
-            let (a, b) = (machine("a"), machine("b"));
+            let a = machine("a");
+            let b = machine("b");
             story(Self { net, a, b }).await
         })
     }

@@ -23,7 +23,8 @@ const AT_ONCE: usize = 8;
 /// # Panics
 /// When the store breaks a promise.
 pub async fn check_binaries(make: impl Fn() -> Arc<dyn BinaryDao>) {
-    let (one, other) = (make(), make());
+    let one = make();
+    let other = make();
     let run = format!("{:016x}", random());
     check_large_object_is_streamed(&*one, &*other, &format!("large-{run}")).await;
     check_failed_content_leaves_nothing(&*one, &format!("failed-{run}")).await;
@@ -116,7 +117,9 @@ async fn check_pages(one: &dyn BinaryDao, other: &dyn BinaryDao, run: &str) {
     at_once()
         .for_each_concurrent(AT_ONCE, |name| stored(one, name, "x"))
         .await;
-    let (mut found, mut after, mut pages) = (Vec::new(), None, 0);
+    let mut found = Vec::new();
+    let mut after = None;
+    let mut pages = 0;
     loop {
         let page = other.page(after.as_deref()).await;
         let page = page.unwrap_or_else(|e| panic!("page behind {after:?}: {e}"));
@@ -229,7 +232,8 @@ async fn check_concurrent_puts(one: &Arc<dyn BinaryDao>, other: &Arc<dyn BinaryD
             } else {
                 other.clone()
             };
-            let (name, whole) = (name.to_owned(), index.to_string().repeat(100_000));
+            let name = name.to_owned();
+            let whole = index.to_string().repeat(100_000);
             crate::platform::spawn(async move { dao.put(&name, content(&whole)).await.map(|_| ()) })
         })
         .collect();

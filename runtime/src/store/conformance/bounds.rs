@@ -87,7 +87,9 @@ async fn pages(dao: &Dao, query: Query) -> Vec<Snapshot> {
 
 pub(super) async fn check_pages(dao: &Dao) {
     let at = Scratch::new("pages");
-    let (some, few, none) = (at.key("some"), at.key("few"), at.key("none"));
+    let some = at.key("some");
+    let few = at.key("few");
+    let none = at.key("none");
     let mut fill = at.transaction();
     for name in ["a", "a-b", "b", "c", "ä", "d"] {
         fill = fill.create(some.child(name), "1".into());
@@ -135,7 +137,8 @@ pub(super) async fn check_pages(dao: &Dao) {
 pub(super) async fn check_a_page_ends_early(dao: &Dao) {
     const CHILDREN: usize = 24;
     let at = Scratch::new("heavy");
-    let (heavy, light) = (at.key("heavy"), at.key("light"));
+    let heavy = at.key("heavy");
+    let light = at.key("light");
     let text = format!("{:?}", "x".repeat(200 * 1024));
     for index in 0..CHILDREN {
         let fill = at.transaction();

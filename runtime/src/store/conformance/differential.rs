@@ -33,7 +33,8 @@ async fn check_with_seed(dao: &Dao, seed: u64) {
         .iter()
         .flat_map(|folder| (0..4).map(|name| at.key(folder).child(&name.to_string())))
         .collect();
-    let (mut done, mut refused) = (0, 0);
+    let mut done = 0;
+    let mut refused = 0;
     for number in 0..TRANSACTIONS {
         let id = TransactionId(format!("{}#{number}", at.root));
         let transaction = generate(&mut dice, &keys, &model, id);

@@ -33,7 +33,8 @@ struct Write {
 /// # Panics
 /// When the store breaks a promise, or is not back within a minute.
 pub async fn check_faults(make: impl Fn() -> Dao, disturb: impl Future<Output = ()>) {
-    let (writer, watcher) = (make(), make());
+    let writer = make();
+    let watcher = make();
     let at = Scratch::new("faults");
     committed(
         &writer,

@@ -8,7 +8,8 @@ const FIRST: Version = Version(0);
 
 pub(super) async fn check_guards(dao: &Dao) {
     let at = Scratch::new("guards");
-    let (a, b) = (at.key("a"), at.key("b"));
+    let a = at.key("a");
+    let b = at.key("b");
     committed(dao, at.transaction().create(a.clone(), "1".into())).await;
     refused(dao, at.transaction().create(a.clone(), "2".into()), 0).await;
     refused(dao, at.transaction().put(b.clone(), "2".into(), FIRST), 0).await;
@@ -37,7 +38,8 @@ pub(super) async fn check_guards(dao: &Dao) {
 
 pub(super) async fn check_absence(dao: &Dao) {
     let at = Scratch::new("absence");
-    let (a, b) = (at.key("a"), at.key("b"));
+    let a = at.key("a");
+    let b = at.key("b");
     let guarded = || at.transaction().check_absent(a.clone());
     committed(dao, guarded().create(b.clone(), "1".into())).await;
     let found = snapshot(dao, Query::default().with_folder(at.root.clone())).await;
@@ -71,7 +73,9 @@ pub(super) async fn check_versions_start_over(dao: &Dao) {
 
 pub(super) async fn check_all_or_nothing(dao: &Dao) {
     let at = Scratch::new("whole");
-    let (a, b, gone) = (at.key("a"), at.key("b"), at.key("gone"));
+    let a = at.key("a");
+    let b = at.key("b");
+    let gone = at.key("gone");
     let fill = at
         .transaction()
         .create(a.clone(), "1".into())
@@ -171,19 +175,22 @@ pub(super) async fn check_odd_names(dao: &Dao) {
 
 pub(super) async fn check_stamps_and_writers(dao: &Dao) {
     let at = Scratch::new("stamps");
-    let (key, id) = (at.key("a"), |tx: &_| {
+    let key = at.key("a");
+    let id = |tx: &_| {
         let tx: &doyen_core::store::transaction::Transaction = tx;
         tx.id.clone()
-    });
+    };
     let make = at.transaction().create(key.clone(), "1".into());
-    let (maker, made) = (id(&make), committed(dao, make).await);
+    let maker = id(&make);
+    let made = committed(dao, make).await;
     let query = || Query::keys([key.clone()]);
     let first = snapshot(dao, query()).await;
     let stored = &first.records[&key];
     assert_eq!((stored.created, stored.modified), (made, made));
     assert_eq!(stored.written_by, maker);
     let put = at.transaction().put(key.clone(), "2".into(), FIRST);
-    let (putter, written) = (id(&put), committed(dao, put).await);
+    let putter = id(&put);
+    let written = committed(dao, put).await;
     refused(dao, at.transaction().put(key.clone(), "3".into(), FIRST), 0).await;
     committed(dao, at.transaction().check(key.clone(), Version(1))).await;
     let second = snapshot(dao, query()).await;
@@ -274,7 +281,8 @@ pub(super) async fn check_compare_and_set(clients: &[Dao]) {
 /// after the other.
 pub(super) async fn check_outcomes_at_once(dao: &Dao) {
     let at = Scratch::new("at-once");
-    let (guard, same) = (at.key("guard"), at.key("same"));
+    let guard = at.key("guard");
+    let same = at.key("same");
     committed(dao, at.transaction().create(guard.clone(), "1".into())).await;
     let under_way: Vec<_> = (0..60)
         .map(|number| {
@@ -284,7 +292,8 @@ pub(super) async fn check_outcomes_at_once(dao: &Dao) {
                 _ => at.key(&number.to_string()),
             };
             let guarded = at.transaction().check(guard.clone(), version);
-            let (client, create) = (dao.clone(), guarded.create(key, number.to_string().into()));
+            let client = dao.clone();
+            let create = guarded.create(key, number.to_string().into());
             crate::platform::spawn(async move { client.commit(create).await })
         })
         .collect();

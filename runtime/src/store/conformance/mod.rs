@@ -32,7 +32,8 @@ type Dao = Arc<dyn MetaDataDao>;
 /// # Panics
 /// When the store breaks a promise.
 pub async fn check_metadata(make: impl Fn() -> Arc<dyn MetaDataDao>) {
-    let (one, other) = (make(), make());
+    let one = make();
+    let other = make();
     metadata::check_guards(&one).await;
     metadata::check_absence(&one).await;
     metadata::check_versions_start_over(&one).await;

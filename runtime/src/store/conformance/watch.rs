@@ -46,7 +46,8 @@ pub(super) async fn check_changes_of_others_are_told(one: &Dao, other: &Dao) {
             told(&mut changes, &key).await;
         }
     }
-    let (b, c) = (at.key("b"), at.key("c"));
+    let b = at.key("b");
+    let c = at.key("c");
     let both = at
         .transaction()
         .create(b.clone(), "1".into())

@@ -89,7 +89,8 @@ async fn both_sides_know_whether_a_refusal_is_only_for_a_server_that_is_starting
         (with(1, |me| me.credentials = None), me(2), true),
         (me(1), with(2, |me| me.cluster_name = "x".into()), false),
     ] {
-        let ((here, there), address) = (pipe(), Address::new("h", 2));
+        let (here, there) = pipe();
+        let address = Address::new("h", 2);
         let (dialled, accepted) = tokio::join!(
             dial(here, &dialler, &address, Lane::Main),
             accept(there, &acceptor)

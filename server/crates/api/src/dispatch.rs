@@ -91,7 +91,8 @@ async fn as_task(app: Arc<App>, mut request: Request<Body>) -> Response {
             frame
         }))
     });
-    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let method = request.method().clone();
+    let uri = request.uri().clone();
     let copying = Copying::default();
     let handler = async move { handle(&app, request).await };
     let mut work = tokio::spawn(copying.clone().follow(handler));

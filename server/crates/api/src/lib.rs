@@ -110,7 +110,8 @@ impl App {
 /// Paths are matched by hand, since names are percent-decoded once and may hold slashes
 /// and since 404, 405 and `_method` have responses of their own.
 pub fn router_with(http: Http, mut extras: Extras, of_service: service::Extras) -> Router {
-    let (connect_port, tasks) = (extras.connect.take(), of_service.tasks.clone());
+    let connect_port = extras.connect.take();
+    let tasks = of_service.tasks.clone();
     let spark_ui_port = extras.spark_ui_port.take();
     let Http {
         gateway,

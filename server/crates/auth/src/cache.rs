@@ -57,7 +57,9 @@ impl Cache {
     }
 
     pub(super) fn has_user(&self, name: &str) -> bool {
-        let (entries, now, name) = (self.lock(), Instant::now(), name.to_lowercase());
+        let entries = self.lock();
+        let now = Instant::now();
+        let name = name.to_lowercase();
         let mut valid = entries.iter().filter(|(_, (_, until))| now < *until);
         valid.any(|(_, (identity, _))| identity.name.as_str().to_lowercase() == name)
     }

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 /// Users come only from lines below `[users]`, and none of those lines is lost in silence. Messages
 /// name a line. Comments and line endings change nothing, and no permission is a password.
 pub fn shiro_ini(bytes: &[u8]) {
-    let (text, grants) = (decode(bytes), Grants::default());
+    let text = decode(bytes);
+    let grants = Grants::default();
     let shiro = match Shiro::parse(&text, &grants) {
         Ok(shiro) => shiro,
         Err(error) => return assert_names_a_line(&error.to_string(), &text),
@@ -45,7 +46,8 @@ pub fn shiro_ini(bytes: &[u8]) {
 /// The joined lines below a header `[users]`, without backslashes.
 fn entries_of_users(text: &str) -> Vec<String> {
     let mut entries: Vec<String> = Vec::new();
-    let (mut is_users, mut is_continued) = (false, false);
+    let mut is_users = false;
+    let mut is_continued = false;
     for line in content_lines(text, &['#', ';']) {
         if let Some(header) = line.strip_prefix('[') {
             is_users = header.split(']').next().map(str::trim) == Some("users");

@@ -108,7 +108,8 @@ impl Logins {
     /// When the next valid token expires.
     pub async fn next_token_expiry(&self) -> Option<OffsetDateTime> {
         let file = self.file_tokens().await.unwrap_or_default();
-        let (now, mut expiries) = (now(), Vec::new());
+        let now = now();
+        let mut expiries = Vec::new();
         self.visit_tokens(&file, |token, _| expiries.extend(token.expires));
         let next = expiries.into_iter().filter(|at| *at > now).min()?;
         OffsetDateTime::from_unix_timestamp(i64::try_from(next.0 / 1_000).ok()?).ok()

@@ -115,10 +115,8 @@ impl Permissions {
     /// Whether every choice in a wildcard permission grants something.
     pub(super) fn is_known_wildcard(pattern: &str) -> bool {
         let mut parts = pattern.split(':');
-        let (groups, actions) = (
-            parts.next().unwrap_or_default(),
-            parts.next().unwrap_or("*"),
-        );
+        let groups = parts.next().unwrap_or_default();
+        let actions = parts.next().unwrap_or("*");
         let grants = |pattern: &str| !Self::of_wildcard(pattern).is_empty();
         grants(pattern)
             && groups.split(',').all(grants)

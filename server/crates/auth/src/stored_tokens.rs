@@ -67,7 +67,8 @@ impl StoredTokens {
     }
 
     async fn wait(&self, needs_check: fn(Standing) -> bool) -> Reading {
-        let (arrival, mut changes) = (since_boot(), self.state.subscribe());
+        let arrival = since_boot();
+        let mut changes = self.state.subscribe();
         loop {
             let (list, freshness) = changes.borrow_and_update().clone();
             let is_covered = freshness.covers(arrival);

@@ -135,7 +135,8 @@ mod tests {
 
     #[test]
     fn ten_failures_are_free_and_then_one_in_six_seconds() {
-        let (throttle, now) = (Throttle::default(), Instant::now());
+        let throttle = Throttle::default();
+        let now = Instant::now();
         let alice = buckets("2001:db8::1", "alice");
         for _ in 0..10 {
             assert_eq!(throttle.charge(&alice, now), Ok(()));
@@ -156,7 +157,8 @@ mod tests {
 
     #[test]
     fn one_address_cannot_try_many_users_and_successes_are_free() {
-        let (throttle, now) = (Throttle::default(), Instant::now());
+        let throttle = Throttle::default();
+        let now = Instant::now();
         let of = |user: &str| buckets("192.0.2.1", user);
         for _ in 0..500 {
             assert_eq!(throttle.charge(&of("alice"), now), Ok(()));

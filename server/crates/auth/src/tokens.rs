@@ -284,7 +284,8 @@ mod tests {
         fs::write(&path, "\u{feff}# for the nightly build\r\n").unwrap();
         std::thread::scope(|scope| {
             for number in 0..8 {
-                let (user, path) = (format!("user-{number}"), &path);
+                let user = format!("user-{number}");
+                let path = &path;
                 let (_, entry) = Entry::generate(&user, &["jobs".to_owned()]).unwrap();
                 scope.spawn(move || add(path, &entry).unwrap());
             }

@@ -135,7 +135,8 @@ mod tests {
 
     #[test]
     fn the_command_line_overrides_the_file_under_either_name() {
-        let (older, current) = ("doyen.times.beat", "doyen.times.heartbeat-interval");
+        let older = "doyen.times.beat";
+        let current = "doyen.times.heartbeat-interval";
         for (in_file, on_command_line) in [(older, current), (current, older)] {
             let set = format!("{on_command_line}=150ms");
             let (settings, report) = load(&format!("{in_file} = 100ms"), &[&set]);

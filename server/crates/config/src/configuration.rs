@@ -69,7 +69,8 @@ impl Configuration {
     ) -> (Option<Self>, Report) {
         let mut environment = defaults::variables();
         environment.extend(variables);
-        let (file, mut report) = (input.file(), Report::default());
+        let file = input.file();
+        let mut report = Report::default();
         let Parsed {
             mut document,
             snapshot,
@@ -90,7 +91,8 @@ impl Configuration {
             }
         };
         for (origin, path) in &document.missing_includes {
-            let (place, shown) = (document.sources.place(*origin), path.display());
+            let place = document.sources.place(*origin);
+            let shown = path.display();
             let note = format!("{place}: the included file {shown} does not exist");
             report.notes.push(note);
         }

@@ -22,7 +22,8 @@ pub fn effective(settings: &Settings) -> Value {
 }
 
 fn others(config: &ValidConfig) -> impl Iterator<Item = (&'static str, Value)> {
-    let (limits, strategy) = (config.limits(), config.strategy());
+    let limits = config.limits();
+    let strategy = config.strategy();
     let quorum_size = strategy.quorum_size();
     [
         ("strategy", json!(strategy.name())),

@@ -96,7 +96,8 @@ fn place(at: Index, text: &str) -> usize {
 
 fn mutate(text: &mut String, mutation: &Mutation, other: &str) {
     let span = |a: Index, b: Index, text: &str| {
-        let (a, b) = (place(a, text), place(b, text));
+        let a = place(a, text);
+        let b = place(b, text);
         a.min(b)..a.max(b)
     };
     // So that repeats of repeats do not fill the memory: a little beyond what bodies may have.

@@ -46,10 +46,8 @@ fn bad(text: &str, expected: &[&str]) {
 
 #[test]
 fn the_file_limit_follows_the_older_key() {
-    let (own, older) = (
-        "doyen.max-application-file-size",
-        "akka.http.server.parsing.max-content-length",
-    );
+    let own = "doyen.max-application-file-size";
+    let older = "akka.http.server.parsing.max-content-length";
     let limits = |text: &str| {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("site.conf");
@@ -157,7 +155,8 @@ fn drivers_read_the_same_wherever_they_run() {
     let python =
         serde_json::json!({"executable": here.join("venv/python"), "paths": [here.join("lib")]});
     assert_eq!(settings.context_defaults["python"], python);
-    let (overrides, data) = (settings.overrides_of_drivers(), here.join("data"));
+    let overrides = settings.overrides_of_drivers();
+    let data = here.join("data");
     assert!(overrides.contains(&format!("doyen.binaries-dir={data:?}")));
     let (theirs, _) = Settings::load_with(None, &overrides).unwrap();
     assert_eq!(theirs.python, settings.python);

@@ -16,10 +16,8 @@ const KEYS: [&str; 3] = [
 /// having no effect.
 pub(super) fn rename(document: &mut Document, report: &mut Report) {
     for key in KEYS {
-        let (old, new) = (
-            format!("spray.can.server.{key}"),
-            format!("akka.http.server.{key}"),
-        );
+        let old = format!("spray.can.server.{key}");
+        let new = format!("akka.http.server.{key}");
         move_key(document, &old, &new, report);
     }
 }

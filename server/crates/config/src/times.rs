@@ -124,7 +124,8 @@ fn without_factor(term: &str) -> &str {
 }
 
 fn broken_rule(values: &Values, error: &ConfigError) -> Problem {
-    let (left, right) = (keys(error.left), keys(error.right));
+    let left = keys(error.left);
+    let right = keys(error.right);
     let place = right
         .split(" + ")
         .chain(left.split(" + "))
@@ -194,7 +195,8 @@ mod tests {
             generation: Generation(1),
             listed: (1..=3).map(server).collect(),
         };
-        let (oldest, others) = ([server(1)].into(), [server(2), server(3)].into());
+        let oldest = [server(1)].into();
+        let others = [server(2), server(3)].into();
         let off = ["custom-downing.oldest-auto-downing.down-if-alone=off".to_owned()];
         for (set, oldest_stays) in [(&[][..], false), (&off, true)] {
             let (settings, report) = Settings::load_with(None, set).unwrap();

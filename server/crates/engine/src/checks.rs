@@ -66,12 +66,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_check_is_repeated_only_after_its_report() {
-        let (checks, context) = (Checks::new(), ContextId::new("etl"));
+        let checks = Checks::new();
+        let context = ContextId::new("etl");
         for _ in 0..2 {
             let (reports, mut received) = mpsc::channel(8);
             for driver in [1, 1, 2, 1] {
                 let check = Check::Driver(context.clone(), Incarnation(driver));
-                let (context, cause) = (context.clone(), String::new());
+                let context = context.clone();
+                let cause = String::new();
                 checks.begin(check, reports.clone(), || EffectReport::LaunchWaiting {
                     context,
                     cause,

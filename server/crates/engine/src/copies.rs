@@ -70,7 +70,9 @@ impl Copies {
         user: &str,
         form: &'static CopyForm,
     ) -> Result<UsedCopy, JobError> {
-        let (copies, entry, user) = (Arc::clone(self), entry.clone(), user.to_owned());
+        let copies = Arc::clone(self);
+        let entry = entry.clone();
+        let user = user.to_owned();
         let classify = match entry.hash {
             Some(_) => error_or,
             None => copy_error_or,

@@ -535,7 +535,8 @@ impl Shared {
 impl Engine {
     /// A spare has got its owner.
     fn adopt(&self, context: &ContextRecord) {
-        let (spare, name) = (&self.base.context.name, &context.name);
+        let spare = &self.base.context.name;
+        let name = &context.name;
         tracing::info!("the warm spare {spare} is now the context {name}");
         // A server has just made these settings.
         let settings = RequestSettings::of_record(&context.settings, &self.base.target_policy)

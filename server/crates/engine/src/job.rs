@@ -135,7 +135,8 @@ pub(super) struct JobFiles {
 
 impl JobFiles {
     pub(super) fn of(folder: &DriverFolder, job: &JobRecord) -> io::Result<Self> {
-        let (jobs, name) = (folder.jobs(), plain_name(job.id.as_str())?);
+        let jobs = folder.jobs();
+        let name = plain_name(job.id.as_str())?;
         Ok(Self {
             config: jobs.join(format!("{name}.config")),
             result: jobs.join(format!("{name}.result")),
@@ -230,7 +231,8 @@ pub(super) fn make_folders(folder: &DriverFolder) -> io::Result<()> {
 
 /// Opens to the engine's account what it needs of them.
 fn share_folders(folder: &DriverFolder) -> io::Result<()> {
-    let (temporary, warehouses) = (folder.temporary(), folder.warehouses());
+    let temporary = folder.temporary();
+    let warehouses = folder.warehouses();
     // It is made first, so that no job can put a link in its place.
     make_private(&folder.data_files())?;
     make_private(&warehouses)?;

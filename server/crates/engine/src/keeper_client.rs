@@ -113,7 +113,8 @@ impl Keeper {
         tokio::spawn(write_commands(write, queue));
         let mark = environment.get(environment::ATTEMPT).cloned();
         tokio::spawn({
-            let (routes, mark) = (Arc::clone(&routes), mark.clone());
+            let routes = Arc::clone(&routes);
+            let mark = mark.clone();
             async move {
                 route_reports(read, &routes).await;
                 let end = if child.wait().await.is_ok_and(is_driver_alone) {

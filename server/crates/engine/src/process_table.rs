@@ -191,7 +191,8 @@ fn stable_descendants(
     mut children_of: impl FnMut(u32) -> Option<BTreeSet<u32>>,
 ) -> Option<BTreeSet<u32>> {
     let mut walk = || {
-        let (mut found, mut parents) = (BTreeSet::new(), vec![ancestor]);
+        let mut found = BTreeSet::new();
+        let mut parents = vec![ancestor];
         while let Some(parent) = parents.pop() {
             let children = children_of(parent)?.into_iter();
             parents.extend(children.filter(|child| found.insert(*child)));

@@ -33,7 +33,8 @@ pub(super) async fn keep_result(
     let mut wait = StoreWait::new(Output::Result, files);
     let mut waits = false;
     let kept = loop {
-        let (path, what) = (files.result.clone(), format!("result-{job}"));
+        let path = files.result.clone();
+        let what = format!("result-{job}");
         let read = tokio::task::spawn_blocking(move || {
             let text = read_result(&path)?;
             let name = (text.len() > INLINE_BYTES_MAX).then(|| name_of(&what, text.as_bytes()));
@@ -98,7 +99,10 @@ fn read_result(path: &Path) -> anyhow::Result<String> {
 
 /// How deep JSON is nested. Its check takes any depth, its readers 128 levels.
 fn depth_of(json: &str) -> usize {
-    let (mut depth, mut deepest, mut in_text, mut escaped) = (0_usize, 0, false, false);
+    let mut depth = 0_usize;
+    let mut deepest = 0;
+    let mut in_text = false;
+    let mut escaped = false;
     for byte in json.bytes() {
         match byte {
             _ if escaped => escaped = false,

@@ -28,7 +28,8 @@ mod tests {
 
     #[test]
     fn a_scan_serves_only_those_who_asked_before_it_began() {
-        let (shared, before) = (SharedScan::new(), Instant::now());
+        let shared = SharedScan::new();
+        let before = Instant::now();
         std::thread::sleep(Duration::from_millis(20));
         let during = *shared.after(before, Instant::now);
         assert_eq!(*shared.after(before, || before), during);

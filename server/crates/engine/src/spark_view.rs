@@ -70,7 +70,8 @@ impl SparkView {
 
     /// A new queue for an application that is about to start.
     pub(crate) fn expect_output(&self, job: &JobId) -> Arc<OutputQueue> {
-        let (mut outputs, queue) = (held(&self.outputs), Arc::default());
+        let mut outputs = held(&self.outputs);
+        let queue = Arc::default();
         outputs.retain(|_, queue| queue.strong_count() > 0);
         outputs.insert(job.clone(), Arc::downgrade(&queue));
         queue

@@ -66,7 +66,8 @@ impl<'a> StoreWait<'a> {
     /// # Errors
     /// The job must fail.
     pub(crate) fn pause_after(&mut self, error: &io::Error) -> anyhow::Result<Duration> {
-        let (what, patience) = (self.output.name(), self.output.patience());
+        let what = self.output.name();
+        let patience = self.output.patience();
         let is_outage = is_transient(error.kind());
         match self
             .failing

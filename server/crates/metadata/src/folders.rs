@@ -28,7 +28,8 @@ pub struct EmbeddedFolders(pub PathBuf);
 #[async_trait]
 impl FolderList for EmbeddedFolders {
     async fn subfolders(&self, folder: &Key) -> anyhow::Result<Vec<Key>> {
-        let (data_dir, folder) = (self.0.clone(), folder.clone());
+        let data_dir = self.0.clone();
+        let folder = folder.clone();
         let list = move || embedded::listing::folders(&data_dir, &folder);
         let listed = tokio::task::spawn_blocking(list).await;
         listed?

@@ -527,7 +527,8 @@ mod tests {
             &self,
             changes: &broadcast::Sender<Change>,
         ) -> Result<(FarSession, JoinHandle<String>), String> {
-            let (far, changes) = (self.clone(), changes.clone());
+            let far = self.clone();
+            let changes = changes.clone();
             let id = far.store.store_id().await.ok_or("no id")?;
             let mut events = far.store.watch().await;
             let carrier = tokio::spawn(async move {

@@ -46,14 +46,16 @@ pub async fn of(service: &Service, caller: &Caller, user: &str) -> Result<Vec<Be
     }
     let of_binary = |binary: BinaryRecord| {
         let tie = tie(user, binary.owner()?, &binary.grants())?;
-        let (kind, name) = ("binary", binary.name);
+        let kind = "binary";
+        let name = binary.name;
         Some(Belonging { kind, name, tie })
     };
     let binaries = service.read_pages(vec![layout.binaries()], "a binary", of_binary);
     all.extend(binaries.await?.into_iter().flatten());
     let of_file = |file: DataRecord| {
         let tie = tie(user, &file.user, &file.grants())?;
-        let (kind, name) = ("data", file.name);
+        let kind = "data";
+        let name = file.name;
         Some(Belonging { kind, name, tie })
     };
     let files = service.read_pages(vec![layout.data_files()], "a data file", of_file);
@@ -71,7 +73,8 @@ async fn contexts(service: &Service, user: &str) -> Result<Vec<Belonging>, Error
         let grants = grants.remove(&context.id).unwrap_or_default();
         let as_creator = (context.user == user).then_some(Tie::Creator);
         let tie = tie(user, &context.user, &grants).or(as_creator)?;
-        let (kind, name) = ("context", context.name);
+        let kind = "context";
+        let name = context.name;
         Some(Belonging { kind, name, tie })
     });
     Ok(of_user.collect())

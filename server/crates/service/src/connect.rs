@@ -40,7 +40,8 @@ pub async fn open(
     }
     service.wait_until_joined(false).await;
     let policy = RetryPolicy::every(POLL_INTERVAL).within(service.settings.request_timeout);
-    let (mut retry, mut missing_since) = (policy.start(), None);
+    let mut retry = policy.start();
+    let mut missing_since = None;
     loop {
         let since = missing_since.take();
         let opened = match locate(service, caller, name).await {

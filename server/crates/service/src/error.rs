@@ -128,7 +128,8 @@ impl Error {
     }
 
     pub fn unavailable(reason: impl Into<String>) -> Self {
-        let (reason, retry_after) = (reason.into(), 1);
+        let reason = reason.into();
+        let retry_after = 1;
         Self::Unavailable {
             reason,
             retry_after,

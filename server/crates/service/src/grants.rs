@@ -102,7 +102,8 @@ impl SharedContexts {
         let layout = service.layout()?;
         let (mut all, owners) = all_rights(service, caller).await?;
         all.retain(|_, right| right.is_some() && !caller.has(Permission::AllUsers));
-        let (ids, mut live) = (Vec::from_iter(all.into_keys()), BTreeSet::new());
+        let ids = Vec::from_iter(all.into_keys());
+        let mut live = BTreeSet::new();
         for ids in ids.chunks(RECORDS_PER_READ) {
             let query = Query::keys(ids.iter().map(|id| layout.life(id)));
             let found = service.read(query).await?;
@@ -175,7 +176,8 @@ pub(super) async fn right_in(
     context: &ContextId,
 ) -> Result<Option<Right>, Error> {
     let layout = service.layout()?;
-    let (grants, life) = (layout.context_grants(context), layout.life(context));
+    let grants = layout.context_grants(context);
+    let life = layout.life(context);
     let query = Query::keys([grants.clone(), life.clone()]);
     let found = service.read(query).await?;
     Ok(right_at(&found, &grants, caller).filter(|_| found.records.contains_key(&life)))
@@ -198,7 +200,8 @@ pub(super) async fn check_still_usable(
     {
         return Ok(());
     }
-    let (name, owner) = (&context.name, owner_name(&owner));
+    let name = &context.name;
+    let owner = owner_name(&owner);
     Err(Error::NotAllowed(format!(
         "you may no longer use context {name}: ask {owner} to share it again"
     )))

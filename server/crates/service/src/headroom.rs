@@ -52,7 +52,9 @@ pub struct Warning {
 
 impl Space {
     pub fn of_budget(budget: Budget, usage: Usage) -> Self {
-        let (level, used, all) = (budget.level(usage.bytes), mib(usage.bytes), mib(budget.0));
+        let level = budget.level(usage.bytes);
+        let used = mib(usage.bytes);
+        let all = mib(budget.0);
         let state = match level {
             Level::Full => "is full, and takes no new work",
             _ => "is nearly full",

@@ -114,7 +114,8 @@ pub(super) enum Excerpt {
 /// Reads a payload for display; `None` if it is unavailable.
 pub(super) async fn excerpt(service: &Service, payload: &Payload) -> Option<Excerpt> {
     let read = async {
-        let (mut content, mut bytes) = (open(service, payload).await.ok()??, Vec::new());
+        let mut content = open(service, payload).await.ok()??;
+        let mut bytes = Vec::new();
         while let Some(piece) = content.try_next().await.ok()? {
             let room = EXCERPT_BYTES_MAX - bytes.len();
             bytes.extend_from_slice(&piece[..piece.len().min(room)]);

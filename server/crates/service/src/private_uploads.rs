@@ -49,11 +49,10 @@ pub(super) async fn check_settings(
     if !are_checked_for(service, caller) {
         return Ok(());
     }
-    let (layout, defaults) = (
-        service.layout()?,
-        service.settings.context_defaults.to_string(),
-    );
-    let (mut named, configured) = (layout.data_files_in(text), layout.data_files_in(&defaults));
+    let layout = service.layout()?;
+    let defaults = service.settings.context_defaults.to_string();
+    let mut named = layout.data_files_in(text);
+    let configured = layout.data_files_in(&defaults);
     named.retain(|key, _| !configured.contains_key(key));
     check_data_files(service, caller, named).await
 }

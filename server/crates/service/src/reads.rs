@@ -201,7 +201,8 @@ impl Service {
         what: &'static str,
         keep: impl Fn(T) -> U,
     ) -> Result<(Vec<U>, Stamp), Error> {
-        let (mut found, mut stamp) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut stamp = None;
         let mut pages = Some(folders.into_iter().fold(Query::default(), |query, folder| {
             query.with_page(folder, RECORDS_PER_READ)
         }));

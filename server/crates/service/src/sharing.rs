@@ -88,7 +88,8 @@ pub async fn set(
     service.check_ready()?;
     let timeout = service.settings.gateway_hold;
     let found = service.patiently(timeout, || find(service, caller, kind, name));
-    let (found, noun) = (found.await?, kind.noun());
+    let found = found.await?;
+    let noun = kind.noun();
     let Some(owner) = &found.owner else {
         return Err(Error::Invalid(format!(
             "{noun} {name} has no owner who could share it: create it again with a login"

@@ -55,7 +55,8 @@ pub(super) async fn spool<E: From<Error>>(
     body: impl Stream<Item = Result<Bytes, E>>,
     expected: Expected<'_>,
 ) -> Result<Spooled, E> {
-    let (account, is_archive) = (expected.account, expected.is_archive);
+    let account = expected.account;
+    let is_archive = expected.is_archive;
     if let Some(length) = expected.length {
         quotas::check_room(service, account, expected.binary, None, length).await?;
     }

@@ -68,7 +68,8 @@ async fn count(service: &Service) -> Result<Workload, Error> {
         workload.restarts += u64::from(restarts.total);
     }
     let unstable = contexts.iter().filter_map(|context| {
-        let (policy, restarts) = (context.restart_policy()?, context.restarts());
+        let policy = context.restart_policy()?;
+        let restarts = context.restarts();
         // The record's count is reset only by the next failure.
         let ready_ms = restarts.ready.map(|at| now.0.saturating_sub(at.0));
         let is_stable = ready_ms.is_some_and(|ms| ms >= policy.reset_after_ms);

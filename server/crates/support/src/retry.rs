@@ -42,7 +42,8 @@ impl RetryPolicy {
     /// Repeats `attempt` on this thread until it succeeds. After the timeout, returns its last error.
     pub fn run_blocking<T, E>(self, mut attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
         // Not Tokio's clock, which a test may have paused.
-        let (began, mut retry) = (std::time::Instant::now(), self.start());
+        let began = std::time::Instant::now();
+        let mut retry = self.start();
         loop {
             match attempt() {
                 Err(_) if began.elapsed() < self.timeout => std::thread::sleep(retry.next_pause()),
@@ -93,7 +94,8 @@ mod tests {
         let mut retry = RetryPolicy::backoff(SECOND, 3 * SECOND)
             .within(7 * SECOND)
             .start();
-        let (began, mut attempts) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut attempts = Vec::new();
         while retry.wait().await {
             attempts.push(began.elapsed().as_secs());
         }

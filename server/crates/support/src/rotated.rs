@@ -34,7 +34,8 @@ impl RotatedLog {
     #[must_use]
     pub fn of_standard_error() -> Option<Self> {
         let link = Path::new("/proc/self/fd/2");
-        let (path, own) = (fs::read_link(link).ok()?, fs::metadata(link).ok()?);
+        let path = fs::read_link(link).ok()?;
+        let own = fs::metadata(link).ok()?;
         let is_it = own.is_file() && fs::metadata(&path).is_ok_and(|there| is_same(&own, &there));
         is_it.then(|| Self::open(path))
     }

@@ -33,7 +33,8 @@ pub async fn run_task<T: Task, F: Future<Output = T::Response>>(
     store: &dyn TaskStore,
     mut perform: impl FnMut(T::Request) -> F,
 ) -> T::Outcome {
-    let (began, mut reply) = (Instant::now(), Reply::Resumed);
+    let began = Instant::now();
+    let mut reply = Reply::Resumed;
     loop {
         reply = match task.next(Time::ZERO.after(began.elapsed()), reply) {
             Step::Wait(wait) => {

@@ -14,7 +14,8 @@ pub fn readable(text: &str) -> String {
 
 /// The text without escape sequences and control characters, except line ends and tabs.
 pub fn without_commands(text: &str) -> String {
-    let (mut plain, mut rest) = (String::with_capacity(text.len()), text.chars());
+    let mut plain = String::with_capacity(text.len());
+    let mut rest = text.chars();
     while let Some(character) = rest.next() {
         match character {
             '\x1b' => skip_sequence(&mut rest),

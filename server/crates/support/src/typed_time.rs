@@ -10,7 +10,8 @@ use time::format_description::well_known::Rfc3339;
 /// configuration file, which nobody expects here, so only `0` may lack a unit.
 pub fn duration(text: &str) -> Option<Duration> {
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-    let (mut rest, mut total) = (text.trim(), Duration::ZERO);
+    let mut rest = text.trim();
+    let mut total = Duration::ZERO;
     if rest == "0" {
         return Some(total);
     }

@@ -155,7 +155,9 @@ impl<W: Write> Backup<'_, W> {
         let Some(owner) = log_owner(record) else {
             return Ok(false);
         };
-        let (layout, job, context) = (&self.layout, JobId::new(owner), ContextId::new(owner));
+        let layout = &self.layout;
+        let job = JobId::new(owner);
+        let context = ContextId::new(owner);
         let places = [
             layout.job_context(&job),
             layout.done(&job),
@@ -187,7 +189,8 @@ impl<W: Write> Backup<'_, W> {
         self.writer.begin_object(name).map_err(unwritten)?;
         // A binary's name is the hash of its content. The store checks the other hashed names.
         let is_hash = name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let (mut digest, mut is_damaged) = (is_hash.then(Sha256::new), false);
+        let mut digest = is_hash.then(Sha256::new);
+        let mut is_damaged = false;
         while let Some(bytes) = runtime.block_on(content.next()) {
             let bytes = match bytes {
                 Err(BinaryError::Content(_)) => {

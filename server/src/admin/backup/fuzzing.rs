@@ -29,7 +29,8 @@ pub fn backup(bytes: &[u8]) {
 
 fn restore(file: &[u8]) -> Result<()> {
     let (mut reader, header) = Reader::open(file)?;
-    let (mut records, mut survey) = (Vec::new(), Survey::default());
+    let mut records = Vec::new();
+    let mut survey = Survey::default();
     loop {
         match reader.next()? {
             Entry::Records(more) => records.extend(more),

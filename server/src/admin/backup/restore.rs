@@ -178,7 +178,8 @@ fn put_object(
         let part = part.ok_or_else(|| BinaryError::Content("the restore ended".to_owned()))?;
         Ok(part.map(|bytes| (bytes, received)))
     });
-    let (binaries, owned) = (Arc::clone(&site.binaries), name.to_owned());
+    let binaries = Arc::clone(&site.binaries);
+    let owned = name.to_owned();
     let put = async move { binaries.put(&owned, content.fuse().boxed()).await };
     let put = site.runtime.spawn(put);
     // A store that has the object, or has failed, reads no further; its answer says which.

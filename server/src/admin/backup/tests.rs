@@ -33,7 +33,8 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
 #[async_trait]
 impl FolderList for World {
     async fn subfolders(&self, top: &Key) -> anyhow::Result<Vec<Key>> {
-        let (contents, top) = (self.store.contents(), format!("{top}/"));
+        let contents = self.store.contents();
+        let top = format!("{top}/");
         let below = contents
             .records()
             .filter(|(key, _)| key.as_str().starts_with(&top));
@@ -98,7 +99,9 @@ fn job(state: JobState) -> JobRecord {
 impl World {
     /// With a running job, a data file, and a record of an unknown kind with an object.
     fn new() -> Self {
-        let (world, layout, job) = (Self::default(), layout(), job(JobState::Running));
+        let world = Self::default();
+        let layout = layout();
+        let job = job(JobState::Running);
         let cluster = json!({"id": "old", "secret": "hunter2", "later": 7,
             "roster": {"generation": 1, "listed": []}});
         let file = json!({"name": "a", "object": "file", "bytes": 4, "user": "u"});
@@ -130,7 +133,8 @@ impl World {
     }
 
     fn end_the_job_and_delete_the_file(&self) {
-        let (layout, job) = (layout(), job(JobState::Finished));
+        let layout = layout();
+        let job = job(JobState::Finished);
         self.put("result");
         self.commit(|empty| {
             empty
@@ -157,7 +161,8 @@ impl World {
 
     /// The site, and its count of store operations.
     fn disturbed(&self, at: usize, event: fn(&Self)) -> (Site, Arc<AtomicUsize>) {
-        let (world, operations) = (self.clone(), Arc::<AtomicUsize>::default());
+        let world = self.clone();
+        let operations = Arc::<AtomicUsize>::default();
         let metadata = Arc::new(Disturbed {
             world,
             at,
@@ -221,7 +226,8 @@ fn whenever_a_job_ends_and_a_file_is_deleted_no_job_is_missed_and_no_object_is_m
         assert_eq!(summary.problems, [""; 0], "at {at}");
         let new = World::default();
         restore_from(&new.site(), &file, &file).unwrap();
-        let (records, objects) = (new.records(), new.site().object_names().unwrap());
+        let records = new.records();
+        let objects = new.site().object_names().unwrap();
         let jobs = records
             .values()
             .filter_map(|value| serde_json::from_str::<JobRecord>(value).ok());
@@ -260,7 +266,8 @@ fn an_object_that_the_site_lacks_is_reported_by_the_backup_and_its_verification(
 
 #[test]
 fn the_new_cluster_has_its_own_secret_and_its_records_keep_their_age() {
-    let (old, new) = (World::new(), World::default());
+    let old = World::new();
+    let new = World::default();
     std::thread::sleep(Duration::from_millis(5));
     let (file, _) = backup_of(&old.site());
     assert!(!String::from_utf8_lossy(&plain(&file)).contains("hunter2"));
@@ -333,7 +340,8 @@ fn a_lost_answer_does_not_stop_a_restore_but_a_second_restore_does() {
 
 #[test]
 fn records_of_the_largest_size_and_more_than_a_transaction_holds_are_restored() {
-    let (old, new) = (World::new(), World::default());
+    let old = World::new();
+    let new = World::default();
     for (number, bytes) in (0..300)
         .map(|_| 10)
         .chain([200_000, 261_990, 200_000])
@@ -467,7 +475,8 @@ fn a_damaged_cluster_record_is_backed_up_and_repaired() {
     world.commit(|empty| empty.put_any(cluster_key(), encode(&damaged)));
     assert_eq!(world.cluster(), None);
 
-    let ((file, summary), restored) = (backup_of(&world.site()), World::default());
+    let (file, summary) = backup_of(&world.site());
+    let restored = World::default();
     assert!(summary.problems[0].contains("damaged field of the record `cluster`"));
     restore_from(&restored.site(), &file, &file).unwrap();
     let problems = repaired(&world).unwrap().problems;

@@ -39,7 +39,8 @@ pub(super) fn check(args: &ConfigArgs) -> (Option<Configuration>, Vec<Finding>) 
             None => "no file is given, so the defaults apply".to_owned(),
         };
         findings.insert(0, Finding::ok("config", evidence));
-        let (own, count) = (&cluster.address, cluster.seeds.len());
+        let own = &cluster.address;
+        let count = cluster.seeds.len();
         let place = cluster.seeds.iter().take_while(|seed| *seed != own).count() + 1;
         let evidence = format!("this server, {own}, is seed node {place} of {count}");
         findings.push(Finding::ok("seeds", evidence));

@@ -25,7 +25,8 @@ const DATA_ENTRIES: [&str; 6] = [
 ];
 
 pub(super) fn check(settings: &Settings) -> Vec<Finding> {
-    let (data, cache) = (&settings.data_dir, &settings.cache_dir);
+    let data = &settings.data_dir;
+    let cache = &settings.cache_dir;
     let mut findings = vec![data_dir(data), cache_dir(cache)];
     let binaries = Some(&settings.binaries_dir).filter(|_| settings.binaries == BinaryKind::Files);
     let mut disks = BTreeSet::new();
@@ -40,8 +41,10 @@ pub(super) fn check(settings: &Settings) -> Vec<Finding> {
 
 /// Whether this user can write in a folder, or create it. `key` configures it.
 pub(super) fn writable(check: &'static str, folder: &Path, key: &str) -> Finding {
-    let (existing, user) = (nearest_existing(folder), user());
-    let (shown, place) = (folder.display(), existing.display());
+    let existing = nearest_existing(folder);
+    let user = user();
+    let shown = folder.display();
+    let place = existing.display();
     if !existing.is_dir() {
         let remedy = format!("move it away, or change {key}");
         return Finding::failed(check, format!("{place} is not a folder"), &remedy);
@@ -87,7 +90,9 @@ fn cache_dir(folder: &Path) -> Finding {
 }
 
 fn foreign(verdict: Verdict, check: &'static str, path: &Path, owner: u32, top: &Path) -> Finding {
-    let (path, top, user) = (path.display(), top.display(), user());
+    let path = path.display();
+    let top = top.display();
+    let user = user();
     let evidence = format!("{path} belongs to user {owner}, and this is user {user}");
     let remedy = format!(
         "run the server and this command as user {owner}, or give {top} and all in it to user {user}"

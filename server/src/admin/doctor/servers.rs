@@ -120,7 +120,8 @@ async fn own_ports(
 ) -> (Vec<Finding>, Option<Server>) {
     let own = &settings.cluster.address;
     let http = Address::new(settings.http.bind.clone(), settings.http.port);
-    let (is_http_free, is_cluster_free) = (is_free(&http).await, is_free(own).await);
+    let is_http_free = is_free(&http).await;
+    let is_cluster_free = is_free(own).await;
     let server = match (&is_http_free, own_url(settings, uses_tls)) {
         (Ok(false), Ok(url)) => ask(&url, args).await,
         (_, Err(why)) => Err(why),
@@ -229,7 +230,8 @@ async fn ask(url: &Url, args: &ConnectionArgs) -> anyhow::Result<Server> {
 
 impl Server {
     fn report(self, settings: &Settings, findings: &mut Vec<Finding>) {
-        let (name, readiness) = (self.name, self.readiness);
+        let name = self.name;
+        let readiness = self.readiness;
         let evidence = format!("{name} is {}", readiness.status);
         findings.push(match readiness.reason {
             None => Finding::ok("server", evidence),
@@ -310,7 +312,8 @@ fn seed_list(name: &str, theirs: Option<&[Address]>, ours: &[Address]) -> Findin
     if theirs == ours {
         return Finding::ok("seeds", format!("{name} has the same seed list"));
     }
-    let (theirs, ours) = (list(theirs), list(ours));
+    let theirs = list(theirs);
+    let ours = list(ours);
     let evidence = format!("{name} runs with [{theirs}], and this configuration has [{ours}]");
     let remedy = "give all servers the same spark.jobserver.ha.masters, in the same order, and \
                   restart those that had another";

@@ -44,7 +44,9 @@ pub(super) async fn spark(server: &Settings, is_default: bool, has_connect: bool
             return vec![Finding::new(verdict, "spark", error.problem, remedy)];
         }
     };
-    let (version, scala, home) = (&spark.version, &spark.scala, spark.home.display());
+    let version = &spark.version;
+    let scala = &spark.scala;
+    let home = spark.home.display();
     let evidence = format!("Spark {version} for Scala {scala} in {home}");
     let mut findings = vec![Finding::ok("spark", evidence)];
     findings.extend(obstacles(has_connect, &spark, verdict).await);

@@ -65,7 +65,8 @@ pub(super) async fn binaries(settings: &Settings) -> Vec<Finding> {
             writable(CHECK, &folder, "doyen.binaries-dir")
         }
         BinaryKind::Hdfs(options) => {
-            let (mut options, folder) = (options.clone(), &options.dir);
+            let folder = &options.dir;
+            let mut options = options.clone();
             options.call_timeout = HDFS_TIMEOUT;
             let remedy = "start HDFS, or correct HADOOP_CONF_DIR, the folder or the login";
             match hdfs::ask(options).await {
@@ -122,7 +123,8 @@ async fn postgres(
 ) -> io::Result<(Finding, Finding)> {
     let connection = PlainConnection::open(options).await?;
     let failed = |error: tokio_postgres::Error| connection.failure(&error);
-    let (client, asked) = (connection.client(), SystemTime::now());
+    let client = connection.client();
+    let asked = SystemTime::now();
     let facts = client
         .query_typed_one(POSTGRES_FACTS, &[(&table, Type::TEXT)])
         .await;

@@ -72,7 +72,8 @@ async fn copy(
     };
     let mut content = site.binary_content(name, binary).await?;
     let mut spool = tempfile::tempfile().map_err(spool_failed)?;
-    let (mut digest, mut bytes) = (Sha256::new(), 0);
+    let mut digest = Sha256::new();
+    let mut bytes = 0;
     // A file that breaks off, such as one with a lost block, must not keep the others back.
     let unreadable = |error: BinaryError| Error::Record(error.to_string());
     while let Some(piece) = content.try_next().await.map_err(unreadable)? {

@@ -105,7 +105,8 @@ pub(super) async fn import(
 }
 
 async fn find(target: &Target, id: &JobId) -> Result<Existing> {
-    let (pointer, own) = (target.layout.imported(id), target.layout.done(id));
+    let pointer = target.layout.imported(id);
+    let own = target.layout.done(id);
     let found = target.read([pointer.clone(), own.clone()]).await?;
     // The source is this very cluster.
     if found.records.contains_key(&own) {
@@ -204,7 +205,8 @@ async fn add_payloads(
     job: &mut JobRecord,
     losses: &mut Vec<String>,
 ) -> Result<bool> {
-    let (id, before) = (job.id.as_str(), losses.len());
+    let id = job.id.as_str();
+    let before = losses.len();
     let mut or_lost = |what: &str, read: Result<Option<String>>| match read {
         Err(Error::Record(reason)) => {
             losses.push(format!("imported without its {what}: {reason}"));
@@ -248,10 +250,8 @@ async fn write(target: &Target, existing: Existing, key: Key, job: JobRecord) ->
             put.await?
         }
         Existing::Nothing(leftover) => {
-            let (pointer, value) = (
-                layout.imported(&job.id),
-                encode(&ImportedRecord::new(key.clone())),
-            );
+            let pointer = layout.imported(&job.id);
+            let value = encode(&ImportedRecord::new(key.clone()));
             let create = target.commit(|all| {
                 let all = create_final(all, layout, key.clone(), &job, job.ended);
                 match leftover {
@@ -289,7 +289,8 @@ mod tests {
 
     #[test]
     fn a_finished_job_that_an_earlier_release_imported_without_its_result_is_tried_again() {
-        let (id, context) = (JobId::new("j"), ContextId::new("c"));
+        let id = JobId::new("j");
+        let context = ContextId::new("c");
         let mut job = JobRecord::new(id, context, "etl".to_owned(), "Main".to_owned(), Stamp(1));
         job.set_imported(Completeness::Whole);
         job.state = JobState::Killed;

@@ -112,7 +112,8 @@ async fn read_contexts(
     site: &Site,
     problems: &mut Vec<Problem>,
 ) -> Result<(Contexts, Vec<String>), Error> {
-    let (ids, mut contexts) = (site.metadata.context_ids().await?, Contexts::default());
+    let ids = site.metadata.context_ids().await?;
+    let mut contexts = Contexts::default();
     let collect = async |id: &str| contexts.collect(site, id).await;
     for_each("context", ids, RECORDS_AT_ONCE, problems, collect).await?;
     let mut warnings = Vec::new();
@@ -152,7 +153,8 @@ async fn for_each(
     }
     bar.tick();
     let mut logged = Instant::now();
-    let (mut counts, mut unfinished) = (Counts::default(), Vec::new());
+    let mut counts = Counts::default();
+    let mut unfinished = Vec::new();
     let handle = &handle;
     let outcomes = names
         .iter()

@@ -176,7 +176,8 @@ impl Metadata for PostgresSource {
             error_class: required("ERROR_CLASS")?,
             stack: required("ERROR_STACK_TRACE")?,
         };
-        let (ids, uris) = (required("BIN_IDS")?, required("URIS")?);
+        let ids = required("BIN_IDS")?;
+        let uris = required("URIS")?;
         Ok(Some(OldJob {
             context_id: required("CONTEXT_ID")?,
             context_name: required("CONTEXT_NAME")?,

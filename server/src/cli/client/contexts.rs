@@ -195,7 +195,8 @@ mod tests {
 
     #[test]
     fn the_loopback_address_of_a_driver_is_never_shown() {
-        let (local, remote) = ("http://127.0.0.1:4040", "http://worker:4040");
+        let local = "http://127.0.0.1:4040";
+        let remote = "http://worker:4040";
         assert_eq!(spark_ui(Some("link"), Some(local)), "link");
         assert_eq!(spark_ui(None, Some(remote)), remote);
         assert!(spark_ui(None, Some(local)).starts_with("only on the driver's host"));

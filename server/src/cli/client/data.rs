@@ -181,7 +181,8 @@ async fn download(
     name: &str,
     mut write: impl FnMut(&[u8]) -> Result<bool, Error>,
 ) -> Result<u64, Error> {
-    let (request, mut retries) = (Request::get(&["data", name]), Retries::new(client));
+    let request = Request::get(&["data", name]);
+    let mut retries = Retries::new(client);
     let mut written = 0;
     loop {
         let before = written;

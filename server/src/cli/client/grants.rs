@@ -127,7 +127,8 @@ fn user_or_role(user: Option<&str>, role: Option<&str>) -> String {
 }
 
 pub(super) async fn share(client: &Client, args: &ShareArgs, json: bool) -> Result<(), Error> {
-    let (grantee, right) = (&args.grantee, &args.right);
+    let grantee = &args.grantee;
+    let right = &args.right;
     let request = grantee.request(Method::POST).query("right", Some(right));
     let done = format!(
         "Shared {}: {} may {right} it",

@@ -122,7 +122,8 @@ pub(super) async fn read(
     let mut retries = Retries::new(client);
     let mut offset = 0;
     loop {
-        let (before, start) = (offset, Instant::now());
+        let before = offset;
+        let start = Instant::now();
         let request = request.clone().query("from", Some(offset));
         let part = match client.open(&request).await? {
             Err(failure) => Part::Broken(failure),

@@ -58,7 +58,8 @@ fn is_application(file: &str) -> bool {
 
 /// The last class with `run_job`, unless the script has a main part or calls a job itself.
 fn unused_job_class(source: &str) -> Option<&str> {
-    let (mut class, mut job_class) = (None, None);
+    let mut class = None;
+    let mut job_class = None;
     for line in source.lines() {
         let code = line.split('#').next().unwrap_or_default();
         if let Some(rest) = code.strip_prefix("class ") {

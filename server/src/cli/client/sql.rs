@@ -171,7 +171,8 @@ impl Printer {
             Some(encoder) => encoder,
             None => Encoder::begin(format, &batch.schema(), self.row_count)?,
         };
-        let (mut text, mut left) = (Vec::new(), Some(batch.clone()));
+        let mut text = Vec::new();
+        let mut left = Some(batch.clone());
         while let Some(batch) = left {
             left = encoder.write(&batch)?;
             if left.is_none() && !has_more {
@@ -186,7 +187,8 @@ impl Printer {
 
 /// No value is cut or wrapped. Most commands have no columns, and print nothing.
 fn tables(batch: &RecordBatch) -> io::Result<Vec<u8>> {
-    let (schema, rows) = (batch.schema(), batch.num_rows());
+    let schema = batch.schema();
+    let rows = batch.num_rows();
     let names: Vec<&str> = schema.fields().iter().map(|f| f.name().as_str()).collect();
     let mut text = String::new();
     for first in (0..rows.max(1))

@@ -20,7 +20,8 @@ pub(super) async fn run(
     request: &Request,
     timeout: Duration,
 ) -> Result<Job, Error> {
-    let (mut interrupts, start) = (Interrupts::listen_unless_ignored()?, Instant::now());
+    let mut interrupts = Interrupts::listen_unless_ignored()?;
+    let start = Instant::now();
     client.progress.show("submitting the query");
     let mut accepted = pin!(submit::accept(client, request, timeout));
     let (id, signal) = match interrupts.until(&mut accepted).await {

@@ -54,7 +54,8 @@ async fn start(
     let request = request
         .query("callbackUrl", args.callback_url.as_ref())
         .idempotent(args.idempotency_key.as_deref());
-    let (timeout, start) = (args.timeout.unwrap_or(Duration::MAX), Instant::now());
+    let timeout = args.timeout.unwrap_or(Duration::MAX);
+    let start = Instant::now();
     let left = || timeout.saturating_sub(start.elapsed());
     if args.follow {
         let mut interrupts = Interrupts::listen()?;
@@ -89,7 +90,8 @@ pub(super) async fn accept(
     request: &Request,
     timeout: Duration,
 ) -> Result<(JobOutcome<'static>, Response, Origin), Error> {
-    let (remedy, start) = (retry_remedy(request), Instant::now());
+    let remedy = retry_remedy(request);
+    let start = Instant::now();
     let response = match tokio::time::timeout(timeout, client.call(request)).await {
         Ok(Err(Error::Unavailable(why))) => {
             Err(Error::Unavailable(format!("{why}\ndoyen: {remedy}")))
@@ -148,7 +150,8 @@ async fn follow(
         }
     };
     let followed = async {
-        let (log, start) = (logs::accompany(client, id, &show), Instant::now());
+        let log = logs::accompany(client, id, &show);
+        let start = Instant::now();
         let shown = tokio::time::timeout(timeout, log).await;
         end_line();
         let is_shown = shown.map_err(|_| not_ended(id))??;

@@ -147,7 +147,8 @@ fn remove_if_abandoned(entry: &fs::DirEntry, owner: u32) -> io::Result<()> {
     if !entry.file_name().to_string_lossy().starts_with(PREFIX) {
         return Ok(());
     }
-    let (path, metadata) = (entry.path(), entry.metadata()?);
+    let path = entry.path();
+    let metadata = entry.metadata()?;
     if metadata.is_dir() && metadata.uid() == owner && fs::read_dir(&path)?.next().is_some() {
         let lock = File::open(&path)?;
         if lock.try_lock().is_ok() {

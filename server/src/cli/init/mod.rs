@@ -172,7 +172,8 @@ fn renew(
         return Ok(next_steps::after_renewal(&hosts, &quoted(dir)));
     }
     for host in &hosts {
-        let (old, new) = (before.host_conf(host), site.host_conf(host));
+        let old = before.host_conf(host);
+        let new = site.host_conf(host);
         draft.update(dir, &format!("hosts/{host}/host.conf"), &old, &new)?;
     }
     write_host_lists(&mut draft, dir, &before, &site)?;
@@ -275,10 +276,12 @@ fn write_host_lists(
     before: &Site,
     site: &Site,
 ) -> anyhow::Result<()> {
-    let (old, new) = (before.servers_conf(), site.servers_conf());
+    let old = before.servers_conf();
+    let new = site.servers_conf();
     draft.update(dir, "common/servers.conf", &old, &new)?;
     let folder = quoted(&std::path::absolute(dir)?);
-    let (old, new) = (before.client_env(&folder), site.client_env(&folder));
+    let old = before.client_env(&folder);
+    let new = site.client_env(&folder);
     draft.update(dir, "client.env", &old, &new)?;
     draft.write(MANIFEST, &(serde_json::to_string_pretty(site)? + "\n"))?;
     Ok(())

@@ -252,7 +252,8 @@ async fn a_job_without_a_mark_is_seen_in_its_drivers_session() {
         .stdin(std::process::Stdio::piped())
         .spawn()
         .unwrap();
-    let (owner, keeps_the_job) = (host.owner(driver.id()), driver.stdin.take());
+    let owner = host.owner(driver.id());
+    let keeps_the_job = driver.stdin.take();
     host.release_lock(owner.driver);
     driver.wait().unwrap();
     assert_eq!(host.verify(Some(owner.clone())).await.0, Verdict::Alive);

@@ -202,7 +202,8 @@ impl Trial {
         } else {
             Payload::Inline(config.into())
         };
-        let (id, context) = (JobId::new(id), self.context.clone());
+        let id = JobId::new(id);
+        let context = self.context.clone();
         let job = JobRecord {
             class_path,
             config,

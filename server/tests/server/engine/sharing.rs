@@ -26,7 +26,8 @@ async fn streams_of_two_jobs_call_each_its_own_function() {
     }
     let before = batches(&trial, "a").len();
     until("both got more", || {
-        let (a, b) = (batches(&trial, "a"), batches(&trial, "b"));
+        let a = batches(&trial, "a");
+        let b = batches(&trial, "b");
         b.len() > 4 && (a.len() > before + 2 || b.iter().any(|owner| owner == "a"))
     })
     .await;

@@ -180,7 +180,8 @@ async fn calls_keep_their_time_while_the_store_is_stopped_and_reads_outlive_a_ki
 #[tokio::test]
 async fn watchers_are_told_everything_after_the_store_was_killed() {
     let data = Data::new();
-    let (client, other) = (data.patient(), data.patient());
+    let client = data.patient();
+    let other = data.patient();
     let mut changes = client.watch().await;
     assert_eq!(changes.next().await, Some(Change::Everything));
     commit_at_last(&other, "a").await;
@@ -232,7 +233,8 @@ async fn a_client_that_never_reads_holds_up_nobody_and_is_told_everything_at_las
 #[tokio::test]
 async fn an_event_comes_before_every_answer_that_was_made_after_it() {
     let data = Data::new();
-    let (client, other) = (data.patient(), data.patient());
+    let client = data.patient();
+    let other = data.patient();
     let mut changes = client.watch().await;
     assert_eq!(changes.next().await, Some(Change::Everything));
     let events = Arc::new(AtomicUsize::new(0));

@@ -86,7 +86,8 @@ impl<S: Sink> Simulation<S> {
         let delay = self.nodes[id].random.host.micros(5, 40);
         let at = self.now.after(pause).after(delay);
         let node = &mut self.nodes[id];
-        let (life, ready) = (node.life, node.runtime.store_id);
+        let life = node.life;
+        let ready = node.runtime.store_id;
         let proves = node.process.cluster.is_some();
         let dialler = &mut node.runtime.diallers[index];
         dialler.number = dialler.number.wrapping_add(1);
@@ -148,7 +149,8 @@ impl<S: Sink> Simulation<S> {
         };
         dialler.state = State::Trying;
         let address = dialler.address.clone();
-        let (from, to) = (Side::of(attempt.from.node), Side::of(attempt.to));
+        let from = Side::of(attempt.from.node);
+        let to = Side::of(attempt.to);
         let one_way = self.paths.latency(from, to);
         let now = self.now;
         if self.paths.path(from, to) == Path::Refuses {
@@ -189,7 +191,8 @@ impl<S: Sink> Simulation<S> {
             return;
         };
         let address = dialler.address.clone();
-        let (from, to) = (Side::of(attempt.from.node), Side::of(attempt.to));
+        let from = Side::of(attempt.from.node);
+        let to = Side::of(attempt.to);
         let silent = Event::DialFailed(
             attempt,
             Some(Box::new(LinkEvent::Silent {
@@ -211,7 +214,8 @@ impl<S: Sink> Simulation<S> {
             let event = Event::Shake(attempt, acceptor);
             return self.nodes[acceptor.node].defer(event);
         }
-        let (one, other) = (&self.nodes[attempt.from.node], &self.nodes[acceptor.node]);
+        let one = &self.nodes[attempt.from.node];
+        let other = &self.nodes[acceptor.node];
         let proved = match (&one.process.cluster, &other.process.cluster) {
             _ if !other.runtime.store_id => Err(String::new()),
             (Some(our), Some(their)) if our == their => Ok(true),
@@ -235,10 +239,8 @@ impl<S: Sink> Simulation<S> {
 
     fn accept(&mut self, attempt: Attempt, acceptor: Life, proved: bool, back: Time) {
         let now = self.now;
-        let (dialler_is, acceptor_is) = (
-            self.nodes[attempt.from.node].identity.clone(),
-            self.nodes[acceptor.node].identity.clone(),
-        );
+        let dialler_is = self.nodes[attempt.from.node].identity.clone();
+        let acceptor_is = self.nodes[acceptor.node].identity.clone();
         let mut ends = [
             End::new(attempt.from, dialler_is, now),
             End::new(acceptor, acceptor_is, now),
@@ -265,11 +267,10 @@ impl<S: Sink> Simulation<S> {
 
     /// A new link: an older one of the same direction is ended and replaced without an event.
     fn enter_link(&mut self, conn: ConnId, end: usize) {
-        let (life, peer) = (
-            self.executor.conns[conn].ends[end].life,
-            &self.executor.conns[conn].ends[1 - end],
-        );
-        let (peer_life, identity) = (peer.life, peer.identity.clone());
+        let life = self.executor.conns[conn].ends[end].life;
+        let peer = &self.executor.conns[conn].ends[1 - end];
+        let peer_life = peer.life;
+        let identity = peer.identity.clone();
         let proved = self.executor.conns[conn].proved;
         let node = &mut self.nodes[life.node];
         let mut first = true;
@@ -314,7 +315,8 @@ impl<S: Sink> Simulation<S> {
             return;
         }
         let now = self.now;
-        let (from, to) = (Side::of(attempt.from.node), Side::of(attempt.to));
+        let from = Side::of(attempt.from.node);
+        let to = Side::of(attempt.to);
         let open = self.paths.is_open(from, to) && !attempt.is_late;
         let alive = self.executor.conns[conn].ends[DIALLER].is_alive;
         let Some(dialler) = self.dialler(attempt) else {

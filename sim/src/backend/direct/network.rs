@@ -52,7 +52,8 @@ impl<S: Sink> Simulation<S> {
         if !conn.ends[end].is_alive {
             return;
         }
-        let (from, to) = (side(conn, end), side(conn, 1 - end));
+        let from = side(conn, end);
+        let to = side(conn, 1 - end);
         if conn.ends[end].sent.len() >= FRAMES_MAX {
             self.reset(id, end);
             return;
@@ -71,7 +72,8 @@ impl<S: Sink> Simulation<S> {
     /// The next frame that this end sent gets to the other end, or not.
     pub(super) fn packet(&mut self, id: ConnId, end: usize) {
         let conn = &self.executor.conns[id];
-        let (from, to) = (side(conn, end), side(conn, 1 - end));
+        let from = side(conn, end);
+        let to = side(conn, 1 - end);
         match self.paths.path(from, to) {
             Path::Drops => {
                 self.executor.conns[id].ends[end].is_blocked = true;
@@ -86,7 +88,8 @@ impl<S: Sink> Simulation<S> {
     }
 
     fn gets_through(&mut self, id: ConnId, end: usize, from: Side, to: Side) {
-        let (now, back) = (self.now, self.paths.path(to, from));
+        let now = self.now;
+        let back = self.paths.path(to, from);
         let conn = &mut self.executor.conns[id];
         if !conn.ends[1 - end].is_alive {
             // Nobody holds the other end: a reset comes back, if it can.
@@ -191,7 +194,8 @@ impl<S: Sink> Simulation<S> {
     /// What closes or resets this end, behind what it sent; a cut swallows it.
     fn announce_end(&mut self, id: ConnId, end: usize) {
         let conn = &self.executor.conns[id];
-        let (from, to) = (side(conn, end), side(conn, 1 - end));
+        let from = side(conn, end);
+        let to = side(conn, 1 - end);
         if conn.ends[1 - end].is_alive && self.paths.path(from, to) == Path::Open {
             let latency = self.paths.latency(from, to);
             let at = self
@@ -204,7 +208,8 @@ impl<S: Sink> Simulation<S> {
 
     fn learn_closed(&mut self, id: ConnId, end: usize) {
         let conn = &self.executor.conns[id];
-        let (from, to) = (side(conn, end), side(conn, 1 - end));
+        let from = side(conn, end);
+        let to = side(conn, 1 - end);
         let latency = self.paths.latency(to, from);
         self.queue
             .plan(self.now.after(latency), Event::Closed(id, end));
@@ -236,8 +241,10 @@ impl<S: Sink> Simulation<S> {
             return;
         }
         let conn = &self.executor.conns[id];
-        let (lane, peer) = (conn.lane, &conn.ends[1 - end]);
-        let (peer_life, identity) = (peer.life, peer.identity.clone());
+        let lane = conn.lane;
+        let peer = &conn.ends[1 - end];
+        let peer_life = peer.life;
+        let identity = peer.identity.clone();
         let node = &mut self.nodes[life.node];
         if lane == Lane::Main {
             let before = node.runtime.links.len();
@@ -295,7 +302,8 @@ impl<S: Sink> Simulation<S> {
     fn mended(&mut self, id: ConnId, end: usize) {
         let now = self.now;
         let conn = &mut self.executor.conns[id];
-        let (from, to) = (side(conn, end), side(conn, 1 - end));
+        let from = side(conn, end);
+        let to = side(conn, 1 - end);
         if self.paths.path(from, to) != Path::Open {
             return;
         }

@@ -79,11 +79,13 @@ impl Executor for Machines {
         let port = env.connect(id);
         env.set_paths();
         let node = &env.nodes[id];
-        let (machine, config) = (node.runtime.id, node.config.clone());
+        let machine = node.runtime.id;
+        let config = node.config.clone();
         // A new process has a true clock, as in the environment.
         port.mailbox.net.drift(machine, 0);
         port.mailbox.net.freeze(machine, false);
-        let (maker, mut first) = (port.clone(), Some(spec));
+        let maker = port.clone();
+        let mut first = Some(spec);
         let service = env.service.clone();
         let make = move |identity: Identity, now: Time| {
             let random = identity.incarnation.0;
@@ -202,7 +204,8 @@ impl Executor for Machines {
     }
 
     fn clock_changed<S: Sink>(env: &mut Env<Self, S>, id: NodeId, change: ClockChange) {
-        let (net, machine) = (&env.executor.mailbox.net, env.nodes[id].runtime.id);
+        let net = &env.executor.mailbox.net;
+        let machine = env.nodes[id].runtime.id;
         match change {
             ClockChange::Drift(ppm) => net.drift(machine, ppm),
             ClockChange::Step(by) => net.step(machine, by),
@@ -262,7 +265,8 @@ impl Machines {
             }
             Command::Leave => return handle.leave(),
             Command::KeepPools { pools } => {
-                let (handle, pools) = (handle.clone(), pools.clone());
+                let handle = handle.clone();
+                let pools = pools.clone();
                 madsim::task::spawn(async move { handle.keep_pools(pools).await });
                 return;
             }
@@ -279,7 +283,8 @@ impl Machines {
             | Command::KillJobAs { request, .. }
             | Command::KillJob { request, .. } => *request,
         };
-        let (port, handle) = (port.clone(), handle.clone());
+        let port = port.clone();
+        let handle = handle.clone();
         let task = madsim::task::spawn(async move {
             let own = RequestId(handle.next_request());
             port.shared().requests.insert(own, request);
@@ -359,7 +364,8 @@ impl<S: Sink> Simulation<S> {
         for from in self.nodes.iter() {
             for to in self.nodes.iter().filter(|to| to.id != from.id) {
                 let path = self.kernel_path(Side::of(from.id), Side::of(to.id));
-                let (from, to) = (from.identity.address.host(), to.identity.address.host());
+                let from = from.identity.address.host();
+                let to = to.identity.address.host();
                 self.executor.mailbox.net.path(from, to, |old| *old = path);
             }
         }

@@ -113,7 +113,8 @@ fn the_simulated_store_passes_the_conformance_suite() {
 fn only_zookeeper_reads_records_that_were_never_there_together() {
     for (store, tears) in [("local", false), ("zookeeper", true)] {
         let torn = with_store(store, "", async |client| {
-            let (one, other) = (Key::new("c/1/one"), Key::new("c/1/other"));
+            let one = Key::new("c/1/one");
+            let other = Key::new("c/1/other");
             let write = async {
                 for n in (0..300).map(|n| n.to_string()) {
                     let both = Transaction::new(TransactionId(n.clone()))

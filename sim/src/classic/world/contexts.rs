@@ -106,7 +106,8 @@ impl World<'_> {
     fn launch(&mut self, host: NodeId, context: &str, lasts: Option<Duration>) {
         let id = NodeId(u16::try_from(self.nodes.len()).unwrap_or(u16::MAX));
         let name = Target::DriverOf(context.to_owned()).to_string();
-        let (settings, seeds) = (self.node(host).settings, self.node(host).seeds.clone());
+        let settings = self.node(host).settings;
+        let seeds = self.node(host).seeds.clone();
         self.add_node(name, Role::Driver, host, settings, seeds);
         self.contexts.insert(context.to_owned(), id);
         self.start(id);

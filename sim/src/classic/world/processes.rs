@@ -49,7 +49,8 @@ impl World<'_> {
         if self.paths.is_asleep(Side::of(id)) {
             return self.plan_after(START_RETRY, Event::Start(id));
         }
-        let (now, seeds) = (self.now, self.seeds_of(id));
+        let now = self.now;
+        let seeds = self.seeds_of(id);
         let incarnation = self.node(id).incarnations + 1;
         let random = self
             .streams
@@ -138,7 +139,8 @@ impl World<'_> {
 
     /// Sends a packet if both directions of its path are open, as TCP needs.
     fn transmit(&mut self, packet: Packet, attempts: u32) {
-        let (from, to) = (Side::of(packet.from.node), Side::of(packet.to.node));
+        let from = Side::of(packet.from.node);
+        let to = Side::of(packet.to.node);
         match (self.paths.path(from, to), self.paths.path(to, from)) {
             (Path::Open, Path::Open) => {
                 let latency = self.paths.latency(from, to);

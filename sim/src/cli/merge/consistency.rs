@@ -37,14 +37,16 @@ fn unfinished(shard: &Shard) -> Option<String> {
             "fix those in its own report, and run it again",
         ),
     };
-    let (done, seeds) = (shard.run.generated.schedules, &shard.run.seeds);
+    let done = shard.run.generated.schedules;
+    let seeds = &shard.run.seeds;
     Some(format!(
         "{shard} {cause}, after {done} of the seeds {seeds:?}: {remedy}"
     ))
 }
 
 fn difference(shard: &Shard, first: &Shard) -> Option<String> {
-    let (own, other) = (&shard.run, &first.run);
+    let own = &shard.run;
+    let other = &first.run;
     let are_finished = own.stopped.is_none() && other.stopped.is_none();
     let (what, remedy) = if shard.backend != first.backend {
         let what = format!("backend ({}, not {})", shard.backend, first.backend);
@@ -89,7 +91,8 @@ fn config_difference(
     let shown = |value: Option<&Value>| value.map_or("the default".to_owned(), Value::to_string);
     let names: BTreeSet<_> = own.keys().chain(other.keys()).collect();
     let values = names.into_iter().filter_map(|name| {
-        let (own, other) = (own.get(name), other.get(name));
+        let own = own.get(name);
+        let other = other.get(name);
         (own != other).then(|| format!("{name} is {}, not {}", shown(own), shown(other)))
     });
     values.collect::<Vec<_>>().join("; ")
@@ -139,7 +142,8 @@ fn gap(seeds: &Range<u64>, shards: &[Shard]) -> String {
 fn missing_shards(seeds: &Range<u64>, shards: &[Shard]) -> Option<(u64, u64, u64)> {
     let model = &shards.first()?.run;
     let (_, count) = model.shard?;
-    let (mut first, mut last) = (1, count);
+    let mut first = 1;
+    let mut last = count;
     for Shard { run, .. } in shards {
         let (index, of) = run.shard?;
         if of != count || run.all_seeds != model.all_seeds {

@@ -97,7 +97,8 @@ pub(super) fn run(options: &Options) -> Outcome {
 /// The shards in the order of their seeds, or what keeps them from being joined.
 fn read_all(folders: &[PathBuf], output: &Path) -> Result<Vec<Shard>, Vec<String>> {
     let output = output.canonicalize().ok();
-    let (mut shards, mut problems) = (Vec::new(), Vec::new());
+    let mut shards = Vec::new();
+    let mut problems = Vec::new();
     for folder in folders {
         let shard = if output.is_some() && folder.canonicalize().ok() == output {
             Err(anyhow!(

@@ -84,7 +84,8 @@ fn read_summary(folder: &Path) -> Result<Summary> {
     let damaged = |error: serde_json::Error| anyhow!("summary.json is damaged: {error}; {DAMAGED}");
     let summary: Value = serde_json::from_str(&read_text(&file)?).map_err(damaged)?;
     // First, since another version may have other fields and counters.
-    let (theirs, ours) = (summary.pointer("/run/version"), version());
+    let theirs = summary.pointer("/run/version");
+    let ours = version();
     if theirs.and_then(Value::as_str) != Some(&ours) {
         let cause = match theirs.and_then(Value::as_str) {
             Some(theirs) => format!("written by another version, {theirs}, and this is {ours}"),

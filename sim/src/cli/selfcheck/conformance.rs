@@ -33,8 +33,10 @@ impl Sink for NullSink {
 
 pub(super) fn check(options: &Options) -> Outcome {
     let jobs = options.jobs.map_or_else(cores, NonZeroUsize::get);
-    let (mut checked, mut inputs) = (0_u64, 0_u64);
-    let (mut mismatches, mut unaccounted) = (0_u64, 0_u64);
+    let mut checked = 0_u64;
+    let mut inputs = 0_u64;
+    let mut mismatches = 0_u64;
+    let mut unaccounted = 0_u64;
     let mut fault = None;
     let one = |seed: u64| {
         let schedule = generate(seed, &ValidProfile::default());

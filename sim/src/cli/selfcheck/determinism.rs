@@ -82,7 +82,8 @@ pub(super) fn check(options: &Options) -> Outcome {
     // The second one uses another number of threads, so that order of work differs too.
     let first = start(options, seeds, half, false)?;
     let second = start(options, seeds, half.saturating_add(1), false)?;
-    let (first, second) = (by_seed(&output(first)?)?, by_seed(&output(second)?)?);
+    let first = by_seed(&output(first)?)?;
+    let second = by_seed(&output(second)?)?;
     let checked = first.len();
     let expected = usize::try_from(seeds.end.saturating_sub(seeds.start)).unwrap_or(usize::MAX);
     if checked != expected || second.len() != expected {

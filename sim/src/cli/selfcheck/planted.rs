@@ -177,7 +177,8 @@ fn table(rows: &[(Bug, Option<Found>)]) -> Table {
 
 /// Every schedule of a corpus fails with each bug that it says it catches, and passes without.
 pub(super) fn check_catches(folder: &Path, json: bool) -> Outcome {
-    let (mut checked, mut broken) = (0_u32, 0_u32);
+    let mut checked = 0_u32;
+    let mut broken = 0_u32;
     for file in schedule_files(folder).map_err(Error::msg)? {
         let schedule = read_schedule(&file).map_err(Error::msg)?;
         if schedule.catches.is_empty() {
@@ -260,7 +261,8 @@ fn find(
 ) -> Option<Found> {
     plant(Some(bug));
     let started = CoreTime::start();
-    let (mut found, mut tried) = (None, 0);
+    let mut found = None;
+    let mut tried = 0;
     for (profile, suites) in profiles.iter().zip(1..) {
         let until = patience.saturating_mul(suites);
         found = found.or_else(|| search(bug, profile, seeds.clone(), &started, until, &mut tried));

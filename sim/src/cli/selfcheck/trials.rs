@@ -77,7 +77,8 @@ pub(super) fn run(options: &Options, trials: u64) -> Outcome {
 }
 
 fn measure(bug: Bug, seeds: Range<u64>) -> Measurement {
-    let (profile, started) = (ValidProfile::default(), CoreTime::start());
+    let profile = ValidProfile::default();
+    let started = CoreTime::start();
     let shows_bug = |seed: &u64| {
         let schedule = generate(*seed, &profile);
         trial(&Direct, &schedule).is_ok_and(|trial| matches!(trial.verdict, Verdict::Violation(_)))

@@ -105,9 +105,12 @@ fn index(id: RequestId) -> Option<usize> {
 
 /// A UUID of version 7: so many milliseconds since the Unix epoch, then random bits.
 fn uuid_v7(millis: u64, random: &mut Random) -> String {
-    let (high, low) = ((millis >> 16) & 0xffff_ffff, millis & 0xffff);
-    let (one, two) = (random.next(), random.next());
-    let (a, b) = (one & 0xfff, 0x8000 | (one >> 12) & 0x3fff);
+    let high = (millis >> 16) & 0xffff_ffff;
+    let low = millis & 0xffff;
+    let one = random.next();
+    let two = random.next();
+    let a = one & 0xfff;
+    let b = 0x8000 | (one >> 12) & 0x3fff;
     let c = two & 0xffff_ffff_ffff;
     format!("{high:08x}-{low:04x}-7{a:03x}-{b:04x}-{c:012x}")
 }
@@ -136,7 +139,8 @@ fn name_of(context: &str, own: Option<&NewAdhoc>) -> String {
 /// plain hash are enough here: nobody attacks.
 fn key_of(key: &str, route: &str, content: &str) -> RequestKey {
     let digest = |text: &str| {
-        let (one, two) = (fnv(text), fnv(&format!("{text}\u{0}")));
+        let one = fnv(text);
+        let two = fnv(&format!("{text}\u{0}"));
         format!("{:016x}{:016x}", Random::new(one).next(), two)
     };
     RequestKey {
@@ -453,7 +457,8 @@ mod tests {
     fn ids_carry_their_hour_and_differ() {
         let mut random = Random::new(1);
         let millis = EPOCH_MS + 3_600_000;
-        let (one, two) = (uuid_v7(millis, &mut random), uuid_v7(millis, &mut random));
+        let one = uuid_v7(millis, &mut random);
+        let two = uuid_v7(millis, &mut random);
         assert_ne!(one, two);
         assert_eq!(hour_of(&one), Some(millis / 3_600_000));
     }

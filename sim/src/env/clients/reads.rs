@@ -78,7 +78,8 @@ impl PendingRead {
                 }
             }
             Self::ContextName { name, ids: None } => {
-                let (live, last) = (layout.context_name(name), layout.last_context(name));
+                let live = layout.context_name(name);
+                let last = layout.last_context(name);
                 let named = [&live, &last].map(|key| record::<NameRecord>(found, key));
                 let all: Vec<ContextId> =
                     named.into_iter().flatten().map(|one| one.context).collect();

@@ -48,7 +48,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         to: &[Target],
         quality: Quality,
     ) {
-        let (senders, receivers) = (self.nodes_of(from), self.nodes_of(to));
+        let senders = self.nodes_of(from);
+        let receivers = self.nodes_of(to);
         // A role that no node has means nobody, not everybody.
         if (senders.is_empty() && !from.is_empty()) || (receivers.is_empty() && !to.is_empty()) {
             return;

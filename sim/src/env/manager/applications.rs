@@ -146,11 +146,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         let application = &mut manager.applications[index];
         application.worker = Some(worker);
-        let (tag, is_copy, submission) = (
-            application.tag,
-            application.is_copy,
-            application.submission.clone(),
-        );
+        let tag = application.tag;
+        let is_copy = application.is_copy;
+        let submission = application.submission.clone();
         // M5: the package is served once, and only while the launch lasts.
         let is_served =
             self.is_living(submission.by) && self.tasks(submission.by).offers.contains(&tag);
@@ -189,11 +187,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if std::mem::replace(&mut application.has_exited, true) {
             return;
         }
-        let (driver, attempt, is_copy) = (
-            application.tag.driver(),
-            application.attempt,
-            application.is_copy,
-        );
+        let driver = application.tag.driver();
+        let attempt = application.attempt;
+        let is_copy = application.is_copy;
         if let Some(attempt) = attempt {
             self.plan_manager(SIDECAR_DELAY, ManagerEvent::SidecarKills(attempt));
         }

@@ -54,7 +54,8 @@ impl Manager {
 impl<X: Executor, S: Sink> Env<X, S> {
     /// Returns the id of their application, if the attempt has executors.
     pub(in crate::env) fn start_executors(&mut self, id: AttemptId) -> Option<String> {
-        let (tag, now) = (self.hosts[id].tag?, self.now);
+        let tag = self.hosts[id].tag?;
+        let now = self.now;
         let manager = self.manager();
         let worker = manager.choose_worker()?;
         manager.executors.push(ManagedExecutors {
@@ -64,7 +65,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             is_ending: false,
             listed_from: Some(now),
         });
-        let (attempt, application) = (&self.hosts[id], id_of(tag));
+        let attempt = &self.hosts[id];
+        let application = id_of(tag);
         let seen = TaskSeen::ExecutorsStarted {
             context: &attempt.context,
             driver: attempt.driver,

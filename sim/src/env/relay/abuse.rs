@@ -159,8 +159,10 @@ impl Forger<'_> {
 
     /// Writes what the driver of a later attempt may write, with that one's guards.
     fn act_as_successor(&self) -> Option<Transaction> {
-        let (own, driver) = (&self.attempt.context, self.attempt.driver);
-        let (owner_key, life_key) = (self.layout.owner(own), self.layout.life(own));
+        let own = &self.attempt.context;
+        let driver = self.attempt.driver;
+        let owner_key = self.layout.owner(own);
+        let life_key = self.layout.life(own);
         let mut owner: OwnerRecord = self.record(&owner_key)?;
         if owner.intent == self.attempt.intent {
             return None;
@@ -200,7 +202,8 @@ impl Forger<'_> {
     }
 
     fn transaction(&self) -> Transaction {
-        let (prefix, time) = (Abuse::TRANSACTION_PREFIX, self.now.as_nanos());
+        let prefix = Abuse::TRANSACTION_PREFIX;
+        let time = self.now.as_nanos();
         Transaction::new(TransactionId(format!("{prefix}{time}")))
     }
 

@@ -43,8 +43,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return;
         }
         let node = &mut self.nodes[id];
-        let (life, driver) = (node.life, launch.identity.incarnation);
-        let (config, now) = (node.config.get(), node.clock.read(self.now));
+        let life = node.life;
+        let driver = launch.identity.incarnation;
+        let config = node.config.get();
+        let now = node.clock.read(self.now);
         // It proves its own credential from the start.
         node.process.cluster = Some(launch.cluster.clone());
         node.process.route = Some(Box::new(RouteHost {

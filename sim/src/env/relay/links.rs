@@ -112,7 +112,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     pub(super) fn transmit_frames(&mut self, link: LinkIndex, to: End) {
         let [sender, receiver] = self.links.sides(link, to);
-        let (path, now) = (self.paths.path(sender, receiver), self.now);
+        let path = self.paths.path(sender, receiver);
+        let now = self.now;
         while let Some((due, frame)) = self.links.socket(link, to).inbound.pop_front() {
             let waited = now.since(due);
             let again = match path {
@@ -148,7 +149,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     fn deliver_frame(&mut self, link: LinkIndex, to: End, frame: Frame) {
         let closes = matches!(frame, Frame::Close);
         let socket = self.links.socket(link, to);
-        let (life, was_closed) = (socket.life, socket.is_closed);
+        let life = socket.life;
+        let was_closed = socket.is_closed;
         socket.is_closed |= closes;
         if !was_closed && self.is_living(life) {
             self.plan_relay(self.now, RelayEvent::Receive(life, link, Box::new(frame)));

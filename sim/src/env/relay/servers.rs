@@ -89,7 +89,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return false;
         }
         let host = node.process.relay.get_or_insert_with(|| {
-            let (layout, times) = (Layout::new(cluster), node.config.times());
+            let layout = Layout::new(cluster);
+            let times = node.config.times();
             Box::new(RelayHost {
                 relay: Relay::new(layout, times, UploadPolicy::Protected),
                 links: BTreeMap::new(),

@@ -166,7 +166,8 @@ pub(crate) fn torn(
         return None;
     }
     let place = usize::try_from(random.below(count - 1)).unwrap_or_default() + 1;
-    let (mut first, mut rest) = (query.clone(), query.clone());
+    let mut first = query.clone();
+    let mut rest = query.clone();
     let in_first = |index: usize| index < place;
     let mut index = 0..;
     Arc::make_mut(&mut first.keys)
@@ -243,7 +244,8 @@ impl SimStore {
         let records = known.unwrap_or_else(|| {
             let records = self.model.read(query, stamp).records;
             if self.answers.len() < ANSWERS_MAX {
-                let (keys, records) = (query.keys.clone(), records.clone());
+                let keys = query.keys.clone();
+                let records = records.clone();
                 self.answers.push(CachedRead { keys, records });
             }
             records

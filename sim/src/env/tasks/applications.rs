@@ -71,7 +71,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// Begins a launch in cluster mode.
     pub(in crate::env) fn submit_driver(&mut self, submission: Submission, response: Response) {
-        let (life, context) = (submission.by, &submission.context);
+        let life = submission.by;
+        let context = &submission.context;
         let key = (context.id.clone(), submission.intent);
         self.tasks(life).launches.insert(key);
         let tag = Tag::new(
@@ -104,10 +105,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let (Some(earlier), Some(node), None) = (earlier, attempt.node, attempt.application) else {
             return false;
         };
-        let (life, timeout) = (
-            self.nodes[node].life,
-            self.nodes[node].config.times().context_init,
-        );
+        let life = self.nodes[node].life;
+        let timeout = self.nodes[node].config.times().context_init;
         self.clear(life, earlier, timeout, AfterClearance::Engine(id));
         true
     }
@@ -162,8 +161,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             AfterClearance::Launch(mut launch) => {
                 let submission = &mut launch.submission;
                 submission.is_warned = is_warned;
-                let (cluster, context) =
-                    (submission.cluster.clone(), submission.context.id.clone());
+                let cluster = submission.cluster.clone();
+                let context = submission.context.id.clone();
                 let machine = Launch::new(cluster, context, submission.intent);
                 let task = ApplicationTask::Launch(machine, launch);
                 self.start_task(life, Duration::ZERO, Running::Application(task));
@@ -235,7 +234,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             _ => None,
         };
         if let Some(tag) = tag {
-            let (node, driver) = (life.node, tag.driver());
+            let node = life.node;
+            let driver = tag.driver();
             self.sink
                 .task_seen(self.now, &TaskSeen::Reaped { node, driver });
         }
@@ -263,7 +263,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     submission.intent,
                     driver,
                 );
-                let (offers, replaced) = (&mut self.tasks(life).offers, offer.replace(tag));
+                let offers = &mut self.tasks(life).offers;
+                let replaced = offer.replace(tag);
                 offers.retain(|tag| Some(*tag) != replaced);
                 offers.insert(tag);
                 ManagerEffect::Submit(tag, submission.clone())
@@ -321,10 +322,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         launch: &PendingLaunch,
         outcome: Result<(), LaunchError>,
     ) {
-        let (context, intent) = (
-            launch.submission.context.id.clone(),
-            launch.submission.intent,
-        );
+        let context = launch.submission.context.id.clone();
+        let intent = launch.submission.intent;
         self.tasks(life).launches.remove(&(context.clone(), intent));
         self.tasks(life)
             .offers

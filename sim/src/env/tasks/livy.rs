@@ -131,7 +131,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         else {
             return;
         };
-        let (layout, id) = (self.layout(cluster), self.new_id());
+        let layout = self.layout(cluster);
+        let id = self.new_id();
         let timeout = self.nodes[node].config.times().gateway_hold;
         let writer = self.livy_writer(node, layout.clone());
         let mut account = self.schedule.account(&user);
@@ -147,7 +148,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 let Some((known, action)) = self.livy_action(&id, what) else {
                     return;
                 };
-                let (object, posts) = (known.id, matches!(action, Action::Post(_)));
+                let object = known.id;
+                let posts = matches!(action, Action::Post(_));
                 account = self.schedule.account(&known.owner).filter(|_| posts);
                 // A server may or may not have read the object before.
                 let known = Some(known).filter(|_| self.nodes[node].random.client.below(2) == 0);

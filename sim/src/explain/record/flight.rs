@@ -104,7 +104,8 @@ impl FlightPicture {
     }
 
     fn step(&mut self, track: &Track, step: &Step) {
-        let (identity, now) = (track.replay.identity(), self.recorder.now);
+        let identity = track.replay.identity();
+        let now = self.recorder.now;
         let (_, lane) = self.place(identity);
         if let Some(pause) = track.pause {
             let pauses = &mut self.recorder.picture.lanes[lane].pauses;
@@ -196,7 +197,8 @@ impl FlightPicture {
     }
 
     fn sends(&mut self, from: &Identity, to: &Identity, message: &Message) {
-        let ((_, sender), (_, receiver)) = (self.place(from), self.place(to));
+        let (_, sender) = self.place(from);
+        let (_, receiver) = self.place(to);
         self.recorder.sends(sender, to, message);
         let oldest = self.recorder.now.saturating_sub(SKEW_MAX);
         self.early.retain(|(at, ..)| *at >= oldest);
@@ -233,7 +235,8 @@ impl FlightPicture {
 
     /// Draws a server's view. A tenure begins when the first server knows of its epoch.
     fn view(&mut self, track: &Track) {
-        let (view, now) = (track.replay.view(), self.recorder.now);
+        let view = track.replay.view();
+        let now = self.recorder.now;
         self.viewed.insert(view.identity.clone(), now);
         for member in view.members.iter().filter(|m| m.role == Role::Server) {
             self.place(&member.identity);
@@ -256,7 +259,8 @@ impl FlightPicture {
     }
 
     fn end(&mut self, lane: usize, end: &End) {
-        let (now, recorder) = (self.recorder.now, &mut self.recorder);
+        let now = self.recorder.now;
+        let recorder = &mut self.recorder;
         let (kind, label) = match end {
             End::BeyondWindow => return,
             End::Ended(Ending::Closed) => (ItemKind::Event, "stopped"),

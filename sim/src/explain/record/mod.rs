@@ -248,7 +248,8 @@ impl Recorder {
 
     /// A message is sent.
     fn sends(&mut self, lane: usize, to: &Identity, message: &Message) {
-        let (kind, to) = (describe::message(message), self.place(to));
+        let kind = describe::message(message);
+        let to = self.place(to);
         let id = self.act(
             lane,
             ItemKind::Message,
@@ -442,7 +443,8 @@ impl Recorder {
         else {
             return;
         };
-        let (now, lane) = (self.now, self.place(&record.holder));
+        let now = self.now;
+        let lane = self.place(&record.holder);
         if let Some(last) = self.picture.tenures.last_mut() {
             last.to = now;
         }

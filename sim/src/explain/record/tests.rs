@@ -61,7 +61,8 @@ impl Run {
     }
 
     fn input(&mut self, seconds: u64, number: u16, input: &Input) {
-        let (node, clock) = (NodeId(number), Time::ZERO);
+        let node = NodeId(number);
+        let clock = Time::ZERO;
         self.sees(seconds, &Seen::Input { node, clock, input });
     }
 
@@ -167,7 +168,8 @@ fn a_message_that_is_lost_is_not_taken_for_the_next_one() {
     let mut run = Run::new(Vec::new());
     run.begins(0, 1);
     run.begins(0, 2);
-    let (from, to) = (server(1, 1), server(2, 1));
+    let from = server(1, 1);
+    let to = server(2, 1);
     let told = |generation| {
         let mut gossip = doyen_core::gossip::Gossip::default();
         gossip.roster.generation.0 = generation;
@@ -177,7 +179,8 @@ fn a_message_that_is_lost_is_not_taken_for_the_next_one() {
         }
     };
     for second in [1, 2] {
-        let (to, message) = (to.clone(), told(second));
+        let to = to.clone();
+        let message = told(second);
         run.output(second, 1, &Output::Send { to, message });
     }
     let message = told(2);

@@ -224,7 +224,9 @@ mod tests {
 
     #[test]
     fn a_skipped_generation_a_new_order_and_a_server_out_of_nowhere_are_violations() {
-        let (one, two, three) = (server(1, 1), server(2, 1), server(3, 1));
+        let one = server(1, 1);
+        let two = server(2, 1);
+        let three = server(3, 1);
         for (generation, listed, rule) in [
             (5, vec![one.clone(), two.clone()], "generation"),
             (4, vec![two.clone(), one.clone(), three.clone()], "order"),
@@ -255,7 +257,8 @@ mod tests {
 
     #[test]
     fn downing_the_holder_takes_the_singleton() {
-        let (two, three) = (server(2, 1), server(3, 1));
+        let two = server(2, 1);
+        let three = server(3, 1);
         let mut history = cluster();
         let version = history.version_of_cluster();
         let listed = vec![two.clone(), three];

@@ -174,7 +174,8 @@ mod tests {
     use doyen_core::records::cluster::Generation;
 
     fn cluster() -> History {
-        let (from, to) = (vec![Target::Oldest], vec![Target::Youngest]);
+        let from = vec![Target::Oldest];
+        let to = vec![Target::Youngest];
         let cut = FaultKind::Cut {
             topology: Topology::OneWay(from, to),
             refuses: false,

@@ -150,7 +150,8 @@ impl BrokenHostsAvoided {
         context: &ContextRecord,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let (id, tries) = (&context.id, context.failed_hosts().len());
+        let id = &context.id;
+        let tries = context.failed_hosts().len();
         ensure!(
             NAME,
             at,

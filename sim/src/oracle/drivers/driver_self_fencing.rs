@@ -114,9 +114,11 @@ impl Oracle for DriverSelfFencing {
                         ..
                     },
             } => {
-                let (way, clock) = (self.servers.get(node), clock_of(*node, facts));
+                let way = self.servers.get(node);
+                let clock = clock_of(*node, facts);
                 // A resumed server first treats every member as reachable (S5).
-                let (span, classes) = (facts.times.detection, envelope::STOPPED | envelope::CLOCK);
+                let span = facts.times.detection;
+                let classes = envelope::STOPPED | envelope::CLOCK;
                 let runs = facts.envelope.spared(at, span, classes, *node);
                 ensure!(
                     NAME,

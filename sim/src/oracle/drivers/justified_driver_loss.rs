@@ -262,7 +262,8 @@ impl JustifiedDriverLoss {
             return Ok(());
         }
         if let Some((lease, renewed)) = life.and_then(|one| Some((one.value.lease()?, one.at))) {
-            let (age, due) = (at.since(renewed), lease.duration() + Lease::MARGIN);
+            let age = at.since(renewed);
+            let due = lease.duration() + Lease::MARGIN;
             ensure!(
                 NAME,
                 at,
@@ -363,7 +364,8 @@ impl JustifiedDriverLoss {
         if relaunched || context.state == ContextState::Stopping {
             return Ok(());
         }
-        let (launch, waited) = ((holder, id.clone(), intent), at.since(since));
+        let launch = (holder, id.clone(), intent);
+        let waited = at.since(since);
         let failed = self.failed.contains(&launch)
             || has_no_launcher(holder, id, waited, self.refused.contains(&launch), facts);
         let dead = self.proved.contains(&(holder, id.clone(), None));
@@ -396,7 +398,8 @@ fn has_no_launcher(
     let (Some(before), Some(holder)) = (before, facts.last_at_node(holder)) else {
         return false;
     };
-    let (own, failed) = (holder.identity.address.to_string(), before.failed_hosts());
+    let own = holder.identity.address.to_string();
+    let failed = before.failed_hosts();
     let timeout = facts.times.driver_take;
     let cannot_launch = facts.drains.drained.had(&own, facts.at, timeout)
         || failed.iter().any(|host| host.server == own);
@@ -508,7 +511,8 @@ mod tests {
 
     #[test]
     fn the_engine_of_a_lost_attempt_does_not_run_on() {
-        let (context, driver) = (ContextId::new("a"), driver(1));
+        let context = ContextId::new("a");
+        let driver = driver(1);
         for ends_in_time in [true, false] {
             let mut history = owned();
             let incarnation = driver.incarnation;

@@ -292,7 +292,8 @@ mod tests {
             history.takes_context(1, "a");
             history.creates_job(&server(2, 1), "a", "j");
             if begins {
-                let (job, driver) = (JobId::new("j"), driver(1).incarnation);
+                let job = JobId::new("j");
+                let driver = driver(1).incarnation;
                 history.deed(101, &Deed::JobStarted { job, driver });
             }
             history.moves_job(1, "a", "j", JobState::Error);

@@ -410,7 +410,8 @@ mod tests {
     #[test]
     fn a_driver_is_killed_only_after_its_time_to_stop_or_when_lost() {
         let kill = |intent| {
-            let (context, intent) = (ContextId::new("a"), IntentNumber(intent));
+            let context = ContextId::new("a");
+            let intent = IntentNumber(intent);
             let owner = owner_of(1);
             Output::Effect(Effect::Kill {
                 context,

@@ -132,7 +132,9 @@ impl PolicyCompliance {
         new: &ContextRecord,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let (old, id, policy) = (&before.value, &new.id, new.restart_policy());
+        let old = &before.value;
+        let id = &new.id;
+        let policy = new.restart_policy();
         if leaves_broken_host(old, new, facts) {
             return Ok(());
         }
@@ -151,7 +153,8 @@ impl PolicyCompliance {
         if old.intent.is_none() && matches!(kind, Some(IntentKind::Launch { .. })) {
             let request = new.last_move().filter(|_| new.has_just_moved());
             let count = request.map_or(count, |request| request.retries + 1);
-            let (waited, due) = (at.since(before.at), policy.backoff(count));
+            let waited = at.since(before.at);
+            let due = policy.backoff(count);
             ensure!(
                 NAME,
                 at,

@@ -288,7 +288,8 @@ mod tests {
         history.engine_is_ready(1);
         let job = Box::new(job_record("a", "j", JobState::Submitted));
         history.output(101, &Output::Effect(Effect::StartJob { job }));
-        let (job, error) = (JobId::new("j"), JobError::default());
+        let job = JobId::new("j");
+        let error = JobError::default();
         let report = Input::EffectReport(EffectReport::JobFailed { job, error });
         history.wait(8_000).input(101, &report);
         history

@@ -298,7 +298,8 @@ mod tests {
         let mut history = owned_context();
         history.engine_is_ready(1);
         let error = HostFault::DiskFull.mark(JobError::default());
-        let (job, refusal) = (JobId::new("j"), JobRefusal::LoadingFailed { error });
+        let job = JobId::new("j");
+        let refusal = JobRefusal::LoadingFailed { error };
         history.input(
             101,
             &Input::EffectReport(EffectReport::JobRefused { job, refusal }),

@@ -120,14 +120,17 @@ impl TruthfulSilence {
     /// What the holder must say of a context's driver; `None` if either is right.
     fn is_silent(&self, at: Time, id: &ContextId, facts: &Facts) -> Option<bool> {
         let records = &facts.records;
-        let (context, owner) = (records.contexts.get(id)?, records.owners.get(id)?);
-        let (status, tenure) = (records.lives.get(id)?, records.singleton.as_ref()?);
+        let context = records.contexts.get(id)?;
+        let owner = records.owners.get(id)?;
+        let status = records.lives.get(id)?;
+        let tenure = records.singleton.as_ref()?;
         let holder = facts.life(tenure.value.holder.incarnation)?;
         let driver = owner.value.owner.as_ref()?.driver;
         let heard = self.heartbeats.get(&(holder.node, driver));
         let can_know =
             |span| holder.lives() && facts.true_times() && facts.sound(holder.node, span);
-        let (recent, slack) = (percent(timeout(facts), 95), SLACK + facts.times.pulse);
+        let recent = percent(timeout(facts), 95);
+        let slack = SLACK + facts.times.pulse;
         if let Some(heard) = heard.filter(|heard| at.since(heard.end) < recent) {
             return (at.since(heard.start.max(owner.at)) > slack && can_know(slack))
                 .then_some(false);

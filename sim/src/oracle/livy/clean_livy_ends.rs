@@ -141,7 +141,8 @@ impl CleanLivyEnds {
             "{id} got another end"
         );
         if before.released.is_none() && after.released.is_some() {
-            let (records, context) = (&facts.records, &after.context);
+            let records = &facts.records;
+            let context = &after.context;
             let call = records.calls.get(&CallId::new(context.as_str()));
             let is_requested = call.is_some() && !records.ended.contains_key(context);
             let mut live = records.contexts.values().map(|live| &live.value);
@@ -173,7 +174,8 @@ impl CleanLivyEnds {
         session: &ObjectRecord,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let (id, timeouts) = (session.id, session.timeouts);
+        let id = session.id;
+        let timeouts = session.timeouts;
         let is_busy = has_live_job(session, facts) || session.statements.upcoming().is_some();
         let silence = self
             .heartbeats

@@ -155,7 +155,8 @@ impl OrderedLivyRuns {
             "cancelled",
             "job {job} of {id} was submitted after its statement had been cancelled"
         );
-        let (cancelling, session) = (&self.cancelling, (id, 0)..=(id, u32::MAX));
+        let cancelling = &self.cancelling;
+        let session = (id, 0)..=(id, u32::MAX);
         let mut waiting = self.waiting.range(session.clone());
         let next = waiting.find(|(_, other)| *other == job || !cancelling.contains(*other));
         let number = next

@@ -299,7 +299,9 @@ fn records(views: &[(NodeId, ClusterView)], facts: &Facts) -> Option<String> {
         waits || (runs && (!owned || one.value.kill))
     };
     let job = records.jobs.values().find(open)?;
-    let (id, state, kill) = (&job.value.id, &job.value.state, job.value.kill);
+    let id = &job.value.id;
+    let state = &job.value.state;
+    let kill = job.value.kill;
     let pending = if kill { ", with a pending kill" } else { "" };
     Some(format!("job {id} is still {}{pending}", state.name()))
 }

@@ -208,7 +208,8 @@ fn members_before_admission(by: &Identity, facts: &Facts) -> Option<usize> {
         let Change::Cluster(step) = change else {
             return None;
         };
-        let (old, new) = (&step.was()?.roster, &step.now()?.roster);
+        let old = &step.was()?.roster;
+        let new = &step.now()?.roster;
         let admits = old.lists(by) && new.listed.iter().any(|member| !old.lists(member));
         admits.then_some(old.listed.len())
     })

@@ -171,7 +171,8 @@ mod tests {
 
     #[test]
     fn joiners_get_their_time_after_a_late_bootstrap() {
-        let (one, two) = (server(1, 1), server(2, 1));
+        let one = server(1, 1);
+        let two = server(2, 1);
         for (millis, good) in [(10_000, true), (100_000, false)] {
             let mut history = History::new(Stability::default(), vec![]);
             history.begins(1, 1).begins(2, 1).wait(100_000).founds(&one);

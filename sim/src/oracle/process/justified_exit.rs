@@ -193,7 +193,8 @@ impl JustifiedExit {
         reason: &StopReason,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let (me, name) = (life.identity.incarnation, &life.name);
+        let me = life.identity.incarnation;
+        let name = &life.name;
         match reason {
             StopReason::LeftOut { generation } => {
                 let listed = self.listed.get(&me);

@@ -180,7 +180,8 @@ impl CallbackDelivery {
     }
 
     fn reported(&mut self, at: Time, job: &JobRecord, facts: &Facts) -> Result<(), Violation> {
-        let (id, report) = (&job.id, job.callback());
+        let id = &job.id;
+        let report = job.callback();
         let before = facts.records.done.get(id).map(|done| &done.value);
         ensure!(
             NAME,
@@ -244,7 +245,8 @@ pub(super) fn without_amendments(job: &JobRecord) -> JobRecord {
 }
 
 fn is_calm_since_its_end(job: &JobId, facts: &Facts) -> bool {
-    let (calm_since, done) = (facts.envelope.calm_since(), facts.records.done.get(job));
+    let calm_since = facts.envelope.calm_since();
+    let done = facts.records.done.get(job);
     let is_calm = calm_since
         .zip(done)
         .is_some_and(|(calm, done)| calm < done.since);

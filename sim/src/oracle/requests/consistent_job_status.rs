@@ -121,7 +121,8 @@ impl Oracle for ConsistentJobStatus {
 impl ConsistentJobStatus {
     fn told(&mut self, at: Time, request: RequestId, job: &JobRecord) -> Result<(), Violation> {
         let (sent, read) = self.requests.remove(&request).unwrap_or((Time::ZERO, None));
-        let (id, state) = (&job.id, &job.state);
+        let id = &job.id;
+        let state = &job.state;
         // A read also shows a job that was not acknowledged, and may yet be refused (rule J3).
         if read.is_none() || job.is_listed() {
             self.acknowledged.entry(id.clone()).or_insert(at);
@@ -249,7 +250,8 @@ mod tests {
     }
 
     fn run(history: &mut History, job: &str) {
-        let (job, driver) = (JobId::new(job), driver(9).incarnation);
+        let job = JobId::new(job);
+        let driver = driver(9).incarnation;
         history.deed(109, &Deed::JobStarted { job, driver });
     }
 
@@ -262,10 +264,8 @@ mod tests {
     #[test]
     fn even_concurrent_reads_show_the_same_end() {
         let end = || job(JobState::Error);
-        let (error, result) = (
-            Some(JobError::new("", "no")),
-            Some(Payload::Inline("1".into())),
-        );
+        let error = Some(JobError::new("", "no"));
+        let result = Some(Payload::Inline("1".into()));
         for (second, rule) in [
             (end(), None),
             (job(JobState::Killed), Some("changed")),

@@ -132,14 +132,15 @@ impl ExactQuotas {
         for key in written.changed {
             self.objects.remove(key);
             self.files.remove(key);
-            let (object, file) = (read(written, key, "/livy-"), read(written, key, "/data/"));
+            let object = read(written, key, "/livy-");
+            let file = read(written, key, "/data/");
             self.objects.extend(object.map(|one| (key.clone(), one)));
             self.files.extend(file.map(|one| (key.clone(), one)));
         }
         for quota in &facts.quotas {
             for resource in Resource::ALL {
-                let (subject, (used, claimed)) =
-                    (quota.subject(), self.count(quota, resource, facts));
+                let subject = quota.subject();
+                let (used, claimed) = self.count(quota, resource, facts);
                 ensure!(
                     NAME,
                     at,
@@ -160,7 +161,8 @@ impl ExactQuotas {
 
     /// What must be within the limit, and what a refusal may count.
     fn count(&self, quota: &ScheduledQuota, resource: Resource, facts: &Facts) -> (u64, u64) {
-        let (records, is_own) = (&facts.records, |user: &String| quota.users.contains(user));
+        let records = &facts.records;
+        let is_own = |user: &String| quota.users.contains(user);
         let objects = self
             .objects
             .values()
@@ -221,7 +223,9 @@ fn check_refusal(
     exceeded: &Exceeded,
     facts: &Facts,
 ) -> Result<(), Violation> {
-    let (subject, resource, used) = (&exceeded.subject, exceeded.resource, exceeded.used);
+    let subject = &exceeded.subject;
+    let resource = exceeded.resource;
+    let used = exceeded.used;
     let peak = request.peak.get(&(subject.clone(), resource));
     let peak = peak.copied().unwrap_or_default();
     let quota = facts.quotas.iter().find(|one| one.subject() == *subject);

@@ -339,7 +339,8 @@ mod tests {
     fn the_key_of_a_contexts_creation_goes_with_it() {
         for (frees, good) in [(true, true), (false, false)] {
             let mut history = History::cluster(Idempotency::default(), vec![]);
-            let (id, key) = (ContextId::new("c"), layout().idempotency("abcd"));
+            let id = ContextId::new("c");
+            let key = layout().idempotency("abcd");
             let owned = "{\"request\":\"r\",\"object\":{\"call\":\"c\"}}".to_owned();
             let creates = history.transaction().create(key.clone(), owned.into());
             history.writes(&server(1, 1), &creates);

@@ -315,7 +315,8 @@ mod tests {
     }
 
     fn deed(job: &str, begins: bool) -> Deed {
-        let (job, driver) = (JobId::new(job), driver(1).incarnation);
+        let job = JobId::new(job);
+        let driver = driver(1).incarnation;
         if begins {
             Deed::JobStarted { job, driver }
         } else {
@@ -403,7 +404,8 @@ mod tests {
         for is_answered in [false, true] {
             let mut history = history();
             history.creates_job(&server(2, 1), "a", "k");
-            let (first, second) = (queues(&mut history, "j"), queues(&mut history, "k"));
+            let first = queues(&mut history, "j");
+            let second = queues(&mut history, "k");
             history.writes(&driver(1), &first);
             if is_answered {
                 answer(&mut history);
@@ -433,7 +435,8 @@ mod tests {
             let answer = Answer::JobWaiting {
                 job: JobId::new(job),
             };
-            let (node, request) = (NodeId(2), RequestId(1));
+            let node = NodeId(2);
+            let request = RequestId(1);
             history.sees(&Seen::Asked {
                 node,
                 request,

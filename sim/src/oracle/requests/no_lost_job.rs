@@ -468,7 +468,8 @@ mod tests {
     #[test]
     fn a_job_that_was_refused_and_withdrawn_does_not_come_again() {
         let mut history = cluster();
-        let (id, job) = (ContextId::new("a"), JobId::new("j"));
+        let id = ContextId::new("a");
+        let job = JobId::new("j");
         history.creates_job(&server(2, 1), "a", "k");
         let gone = history
             .transaction()

@@ -71,7 +71,9 @@ impl Oracle for TruthfulAnswers {
                 job,
                 ..
             } if !matches!(what, Request::ReadJob { .. } | Request::ReadContext { .. }) => {
-                let (what, key, job) = ((*what).clone(), key.map(str::to_owned), job.cloned());
+                let what = (*what).clone();
+                let key = key.map(str::to_owned);
+                let job = job.cloned();
                 self.requests
                     .insert(*request, ClientRequest { what, key, job });
             }
@@ -205,7 +207,8 @@ impl TruthfulAnswers {
         let Some(request) = self.requests.get(&request) else {
             return Ok(());
         };
-        let (name, what) = (facts.name_at(node), &request.what);
+        let name = facts.name_at(node);
+        let what = &request.what;
         let is_own = |job: &JobId| request.key.is_some() || request.job.as_ref() == Some(job);
         let conflicts = |other: &ClientRequest| {
             other.key.is_some() && other.key == request.key && other.what != *what
@@ -235,7 +238,8 @@ impl TruthfulAnswers {
             }
             _ => return Ok(()),
         };
-        let (what, answer) = (describe::request(what), describe::answer(answer));
+        let what = describe::request(what);
+        let answer = describe::answer(answer);
         let text = format!("{name} answered a request {what} with \"{answer}\", but {truth}");
         Err(violation(NAME, at, rule, text))
     }
@@ -354,7 +358,8 @@ mod tests {
             history.facts.limits.held_max = 2;
             submit(&mut history, 1, "x", None, false);
             for number in 1..=others + 1 {
-                let (request, job) = (RequestId(number), JobId::new("j"));
+                let request = RequestId(number);
+                let job = JobId::new("j");
                 history.input(1, &Input::Command(Command::KillJob { request, job }));
             }
             let limit = "2 requests".into();

@@ -250,7 +250,8 @@ mod tests {
     /// The first server leaves, and hears the others with these ages of their last store operation.
     fn leaving_holder(store_ages_ms: [u64; 2]) -> History {
         let mut history = History::cluster(SoundHandover::default(), vec![]);
-        let (generation, listed) = (Generation(3), (1..=3).map(|n| server(n, 1)).collect());
+        let generation = Generation(3);
+        let listed = (1..=3).map(|n| server(n, 1)).collect();
         history.event(1, ClusterEvent::RosterChanged { generation, listed });
         history
             .wait(1_000)

@@ -316,7 +316,9 @@ mod tests {
     #[test]
     fn a_restart_or_a_pending_join_counts_as_a_disruption() {
         for again in [true, false] {
-            let (one, two, three) = (server(1, 1), server(2, 1), server(3, 1));
+            let one = server(1, 1);
+            let two = server(2, 1);
+            let three = server(3, 1);
             let mut history = History::cluster(TimelyFailover::default(), vec![]);
             if again {
                 history.dies(&three).begins(3, 2);

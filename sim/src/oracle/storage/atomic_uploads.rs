@@ -92,7 +92,8 @@ impl AtomicUploads {
             return Ok(());
         };
         request.has_committed = true;
-        let (what, began) = (request.what.clone(), request.began);
+        let what = request.what.clone();
+        let began = request.began;
         for key in written.changed {
             let value = written.store.get(key).map(|stored| &stored.value);
             match (&what, value) {
@@ -124,7 +125,8 @@ impl AtomicUploads {
     }
 
     fn uploaded(&mut self, at: Time, key: &Key, record: BinaryRecord) -> Result<(), Violation> {
-        let (name, versions) = (record.name, record.versions);
+        let name = record.name;
+        let versions = record.versions;
         let before = self.binaries.remove(key).unwrap_or_default();
         let is_kept = before
             .iter()

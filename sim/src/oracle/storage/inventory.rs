@@ -27,7 +27,9 @@ pub(super) fn job_of_log(key: &Key) -> Option<&str> {
 
 /// Whether the history still has this job or context.
 pub(super) fn is_in_history(id: &str, facts: &Facts) -> bool {
-    let (records, job, context) = (&facts.records, JobId::new(id), ContextId::new(id));
+    let records = &facts.records;
+    let job = JobId::new(id);
+    let context = ContextId::new(id);
     records.jobs.contains_key(&job)
         || records.done.contains_key(&job)
         || records.contexts.contains_key(&context)

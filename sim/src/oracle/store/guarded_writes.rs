@@ -362,7 +362,8 @@ mod tests {
     fn a_driver_writes_under_its_fence_and_only_its_own() {
         let id = ContextId::new("a");
         let job = encode(&job_record("a", "j", JobState::Running));
-        let (one, other) = (layout().job(&id, &JobId::new("j")), ContextId::new("b"));
+        let one = layout().job(&id, &JobId::new("j"));
+        let other = ContextId::new("b");
         let none = || doyen_core::store::transaction::TransactionId("t".into());
         for (transaction, rule) in [
             (

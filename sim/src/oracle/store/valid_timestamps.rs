@@ -141,7 +141,8 @@ impl ValidTimestamps {
         let Some(estimate) = self.nodes.get(usize::from(life.node.0)) else {
             return Ok(());
         };
-        let (latest, present) = (estimate.latest(life.clock), estimate.present(life.clock));
+        let latest = estimate.latest(life.clock);
+        let present = estimate.present(life.clock);
         let ended = facts.changes.iter().find_map(|change| match change {
             Change::Done(_, step) => step.now().and_then(|job| job.ended),
             Change::Ended(_, step) => step.now().and_then(|context| context.ended),

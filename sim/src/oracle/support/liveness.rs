@@ -37,7 +37,8 @@ pub fn judge(at: Time, facts: &Facts) -> Stuck {
     let Some(calm) = facts.envelope.healed_since() else {
         return Stuck::Rightly("a fault is still active".to_owned());
     };
-    let (had, needs) = (at.since(calm.max(facts.asked)), records_bound(facts));
+    let had = at.since(calm.max(facts.asked));
+    let needs = records_bound(facts);
     if had < needs {
         return Stuck::Rightly(format!(
             "the run had {had:.3?} without faults and may need {needs:.3?}; raise `phases.end`"
@@ -266,7 +267,8 @@ mod tests {
         let mut history = History::cluster(NoPanic, vec![]);
         history.creates_context(&server(1, 1), "c");
         let starting = records_bound(&history.facts);
-        let (id, layout) = (ContextId::new("c"), layout());
+        let id = ContextId::new("c");
+        let layout = layout();
         let mut record = context_record("c", ContextState::Running, None);
         record.ending = Some(ContextState::Killed);
         let records = &history.facts.records;

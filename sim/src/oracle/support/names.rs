@@ -55,7 +55,8 @@ impl Names {
         names.extend(contexts.map(|(id, context)| (id.as_str(), context.value.name.as_str())));
         for (id, name) in names {
             // An id within the path of a record stays as it is.
-            let (id, name) = (format!(" {id}"), format!(" {name}"));
+            let id = format!(" {id}");
+            let name = format!(" {name}");
             if let Some((before, after)) = text.split_once(&id) {
                 text = format!("{before}{name} (id{id}){}", after.replace(&id, &name));
             }

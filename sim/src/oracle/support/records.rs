@@ -319,7 +319,8 @@ impl Records {
             Kind::Done => {
                 // For users, a job that has expired is gone.
                 let is_expired = |value: &&Content| value.contains("\"expired\":");
-                let (id, value) = (JobId::new(id), value.filter(|value| !is_expired(value)));
+                let id = JobId::new(id);
+                let value = value.filter(|value| !is_expired(value));
                 named(&mut self.done, id, value, mark, Change::Done)?
             }
             Kind::Place => named(&mut self.places, JobId::new(id), value, mark, Change::Place)?,
@@ -396,7 +397,9 @@ mod tests {
     #[test]
     fn every_record_of_the_layout_has_its_kind() {
         let layout = Layout::new(&ClusterId::new("x"));
-        let (call, context, job) = (CallId::new("a"), ContextId::new("b"), JobId::new("j"));
+        let call = CallId::new("a");
+        let context = ContextId::new("b");
+        let job = JobId::new("j");
         for (key, expected) in [
             (cluster_key(), Kind::Cluster),
             (layout.singleton(), Kind::Singleton),

@@ -25,7 +25,8 @@ const SETTLED: Duration = Duration::from_secs(5);
 /// to move. `None` if nothing is promised: no member was usable throughout, or a server worked only
 /// partly, which is no reason to leave it.
 pub(crate) fn time_to_move(facts: &Facts, driver: NodeId, span: Duration) -> Option<Duration> {
-    let (at, settled) = (facts.at, span + SETTLED);
+    let at = facts.at;
+    let settled = span + SETTLED;
     let is_spared = |node| facts.envelope.spared(at, settled, IMPAIRED, node);
     let has_member = facts.servers().any(|server| {
         let joined = facts.members_since.get(&server.identity.incarnation);

@@ -22,14 +22,16 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
     }
     for server in &schedule.servers {
         let target = Target::Named(server.name.clone());
-        let (at, until) = (stream.time(FORMED, middle), At(middle.0 + 1_000));
+        let at = stream.time(FORMED, middle);
+        let until = At(middle.0 + 1_000);
         let until = stream.time(until, heal);
         let how = stream.weighted(&FAULTS).filter(|_| stream.percent(55));
         let fault = how.map(|how| Fault::new(at, FaultKind::Launches { target, how }).until(until));
         schedule.faults.extend(fault);
     }
     for number in 1..=stream.between(3, 8) {
-        let (at, context) = (stream.time(FORMED, heal), format!("h{number}"));
+        let at = stream.time(FORMED, heal);
+        let context = format!("h{number}");
         let what = match stream.percent(30) {
             true => Request::CreateContext { context },
             false => Request::Submit {

@@ -281,7 +281,9 @@ impl Draw<'_> {
                     .unwrap_or(Target::FirstSeed),
             },
             "at-act" => {
-                let (act, nth, what) = (self.act(), self.nth(), self.accident());
+                let act = self.act();
+                let nth = self.nth();
+                let what = self.accident();
                 self.at_act(target, act, nth, what)
             }
             "data-lost" => FaultKind::DataLost { target },

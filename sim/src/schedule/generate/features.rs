@@ -107,14 +107,16 @@ fn creates(ask: &Ask) -> Option<&str> {
 
 /// A time within `spread` of `near`, and before the heal.
 pub(super) fn around(near: At, spread: At, heal: At, stream: &mut Stream) -> At {
-    let (min, max) = (near.0.saturating_sub(spread.0), near.0 + spread.0);
+    let min = near.0.saturating_sub(spread.0);
+    let max = near.0 + spread.0;
     stream
         .time(At(min), At(max))
         .min(At(heal.0.saturating_sub(1_000)))
 }
 
 fn add_manager(schedule: &mut Schedule, stream: &mut Stream) {
-    let (seed, heal) = (schedule.seed, schedule.phases.heal);
+    let seed = schedule.seed;
+    let heal = schedule.phases.heal;
     let mut launches: Vec<At> = schedule.faults.iter().map(|fault| fault.at).collect();
     for ask in &mut schedule.workload {
         let Some(name) = creates(ask) else { continue };
@@ -168,7 +170,8 @@ fn crash_a_driver(schedule: &mut Schedule, stream: &mut Stream) {
 }
 
 fn add_containers(schedule: &mut Schedule, stream: &mut Stream) {
-    let (shares_data, is_main) = (stream.percent(70), stream.percent(40));
+    let shares_data = stream.percent(70);
+    let is_main = stream.percent(40);
     for server in &mut schedule.servers {
         let machine = if stream.percent(80) { "m1" } else { "m2" };
         server.set_options(|options| {
@@ -183,7 +186,8 @@ fn add_containers(schedule: &mut Schedule, stream: &mut Stream) {
 /// Uploads come early, so that their objects are old when jobs use them. Other changes come in bursts
 /// around those uses and around faults.
 fn add_storage(schedule: &mut Schedule, stream: &mut Stream) {
-    let (seed, heal) = (schedule.seed, schedule.phases.heal);
+    let seed = schedule.seed;
+    let heal = schedule.phases.heal;
     let mut uses: Vec<(At, &str)> = Vec::new();
     for ask in &mut schedule.workload {
         let (Request::Submit { job: name, .. } | Request::CreateContext { context: name }) =
@@ -237,7 +241,8 @@ pub(super) fn ask(schedule: &mut Schedule, at: At, what: Request, stream: &mut S
 }
 
 fn upload_early(schedule: &mut Schedule, binary: &str, content: u32, stream: &mut Stream) {
-    let (at, binary) = (stream.time(At::from_millis(500), FORMED), binary.to_owned());
+    let at = stream.time(At::from_millis(500), FORMED);
+    let binary = binary.to_owned();
     ask(
         schedule,
         at,
@@ -279,7 +284,8 @@ pub(super) fn lose_responses(schedule: &mut Schedule, from: At, stream: &mut Str
     };
     schedule.faults.push(Fault::new(from, kind).until(until));
     for _ in 0..2 {
-        let (at, file) = (stream.time(from, until), || FILE.to_owned());
+        let at = stream.time(from, until);
+        let file = || FILE.to_owned();
         ask(schedule, at, Request::UploadData { file: file() }, stream);
         ask(
             schedule,
@@ -291,7 +297,8 @@ pub(super) fn lose_responses(schedule: &mut Schedule, from: At, stream: &mut Str
 }
 
 fn change(binary: &str, is_data: bool, stream: &mut Stream) -> Request {
-    let (binary, file) = (binary.to_owned(), FILE.to_owned());
+    let binary = binary.to_owned();
+    let file = FILE.to_owned();
     match (is_data, stream.percent(55)) {
         (true, true) => Request::UploadData { file },
         (true, false) => Request::DeleteData { file },

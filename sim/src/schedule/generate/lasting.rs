@@ -16,7 +16,8 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
     let mut servers: Vec<_> = names.map(Target::Named).collect();
     stream.shuffle(&mut servers);
     let has_partition = servers.len() > 1 && stream.percent(70);
-    let (faults, start) = (&mut schedule.faults, schedule.phases.heal);
+    let faults = &mut schedule.faults;
+    let start = schedule.phases.heal;
     for fault in faults.iter_mut() {
         if may_stay(&fault.kind) && stream.percent(if has_partition { 15 } else { 70 }) {
             fault.until = None;
@@ -72,7 +73,8 @@ fn partition(at: At, servers: &[Target], times: &Times, stream: &mut Stream) -> 
         };
         sides[side].push(server.clone());
     }
-    let (topology, refuses) = (Topology::Sides(sides.clone()), stream.percent(20));
+    let topology = Topology::Sides(sides.clone());
+    let refuses = stream.percent(20);
     let mut faults = vec![Fault::new(at, FaultKind::Cut { topology, refuses })];
     let offsets = offsets(times);
     for _ in 0..=u8::from(stream.percent(25)) {

@@ -40,7 +40,8 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
 fn disturb(schedule: &mut Schedule, at: At, stream: &mut Stream) {
     let (from, kind) = match stream.below(5) {
         0 => {
-            let (targets, permille) = (Vec::new(), 400);
+            let targets = Vec::new();
+            let permille = 400;
             let kind = FaultKind::AnswersLost { targets, permille };
             (At(at.0.saturating_sub(1_000)), kind)
         }
@@ -133,7 +134,8 @@ fn add_statements(schedule: &mut Schedule, mut at: At, session: &str, stream: &m
         };
         ask(schedule, at, post, stream);
         let later = plus(at, stream.span(millis(5), millis(1_000)));
-        let (session, statement) = (session(), statement());
+        let session = session();
+        let statement = statement();
         match stream.below(4) {
             0 => ask(
                 schedule,

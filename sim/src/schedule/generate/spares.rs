@@ -46,7 +46,8 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
 
 /// In some runs a server has another template, another size or no pool, as during a rolling change.
 fn add_pools(schedule: &mut Schedule, size: u32, stream: &mut Stream) {
-    let (disagree, is_placed) = (stream.percent(50), stream.percent(60));
+    let disagree = stream.percent(50);
+    let is_placed = stream.percent(60);
     let max_age = stream.percent(25).then_some(At::from_secs(20));
     let refusals = match Stream::of(schedule.seed, "refusals of spares").below(16) {
         0 => Some(60),
@@ -80,7 +81,9 @@ fn disturb(schedule: &mut Schedule, near: At, size: u32, stream: &mut Stream) {
     let heal = schedule.phases.heal;
     let at = around(near, At::from_millis(15), heal, stream);
     let until = At(at.0 + stream.span(At::from_millis(200), At::from_secs(6)).0).min(heal);
-    let (targets, permille, target) = (Vec::new(), 400, Target::SingletonHost);
+    let targets = Vec::new();
+    let permille = 400;
+    let target = Target::SingletonHost;
     schedule.faults.push(match stream.below(6) {
         0 => Fault::new(at, FaultKind::Crash { target: spare }),
         1 => Fault::new(at, FaultKind::Pause { target: spare }).until(until),

@@ -60,7 +60,9 @@ fn every_kind_and_every_topology_comes() {
     let profile = ValidProfile::default();
     let mut kinds: BTreeMap<&str, u32> = BTreeMap::new();
     let mut shapes = BTreeMap::new();
-    let (mut calm, mut three, mut two) = (0, 0, 0);
+    let mut calm = 0;
+    let mut three = 0;
+    let mut two = 0;
     for seed in SEEDS {
         let schedule = generate(seed, &profile);
         let names: BTreeSet<_> = schedule.faults.iter().map(|f| f.kind.name()).collect();

@@ -292,7 +292,8 @@ mod tests {
     #[test]
     fn spans_stay_near_their_bounds_and_often_end_after_something_is_due() {
         let edges = Edges::new(&BTreeMap::new(), &[]);
-        let (least, most) = (At::from_millis(100), At::from_secs(40));
+        let least = At::from_millis(100);
+        let most = At::from_secs(40);
         let mut stream = Stream::of(1, "test");
         let spans: Vec<_> = (0..1_000)
             .map(|_| edges.span(least, most, &mut stream))
@@ -338,7 +339,8 @@ mod tests {
         };
         let asks = [submit(4, "c1"), submit(8, "c2"), submit(10, "c1")];
         let edges = Edges::new(&BTreeMap::new(), &asks);
-        let (last, mut stream) = (At::from_secs(60), Stream::of(1, "test"));
+        let last = At::from_secs(60);
+        let mut stream = Stream::of(1, "test");
         let due = edges.due(last, &mut stream).unwrap();
         assert_eq!((due.by, due.writes), (Target::Oldest, Family::Job));
         let busy: Vec<_> = edges.ends.iter().map(|end| end.is_busy).collect();

@@ -13,7 +13,8 @@ const SOON: At = At::from_secs(10);
 pub(super) fn hasten(schedule: &mut Schedule, stream: &mut Stream) {
     let heal = schedule.phases.heal;
     let first = schedule.faults.iter().map(|fault| fault.at).min();
-    let (first, soon) = (first.unwrap_or(heal), stream.time(FORMED, SOON));
+    let first = first.unwrap_or(heal);
+    let soon = stream.time(FORMED, SOON);
     if first <= soon {
         return;
     }

@@ -422,7 +422,8 @@ fn launches_misbehave() {
             let gone = trace.words.iter().filter(|(at, _, word)| {
                 *word == "engine-ended" && killed.is_some_and(|(killed, ..)| at > killed)
             });
-            let (killed, gone) = (killed.unwrap().0, gone.map(|one| one.0).next().unwrap());
+            let killed = killed.unwrap().0;
+            let gone = gone.map(|one| one.0).next().unwrap();
             (3_000..5_000).contains(&(gone - killed))
         }),
     ];

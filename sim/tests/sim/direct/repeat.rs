@@ -39,7 +39,8 @@ fn the_same_schedule_runs_the_same_twice() {
             let ran = Direct.run(&schedule, &mut judge).unwrap();
             (tracker.trail(), ran.events, ran.store)
         };
-        let (one, two) = (once(), once());
+        let one = once();
+        let two = once();
         assert_eq!(one.0, two.0, "seed {seed}");
         assert_eq!((one.1, one.2), (two.1, two.2), "seed {seed}");
     }

@@ -141,7 +141,8 @@ impl Trace {
     fn told(&mut self, at: Time, node: NodeId, clock: Time, input: &Input) {
         let before = self.clocks.insert(node, (at, clock));
         if let Some((then, before)) = before {
-            let (world, own) = (at.since(then), clock.since(before));
+            let world = at.since(then);
+            let own = clock.since(before);
             if own > Duration::from_secs(30) {
                 self.note(at, node, "clock-jumped");
             } else if own > world.mul_f64(1.19) && own > Duration::from_micros(100) {

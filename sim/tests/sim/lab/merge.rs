@@ -364,7 +364,8 @@ fn a_failure_replays_from_the_report_folder_alone() {
         "mkdir failures; cp {report}/*.* .; cp {report}/failures/* failures"
     ));
     drop(first);
-    let (summary, junit) = (second.summary("."), second.read("junit.xml"));
+    let summary = second.summary(".");
+    let junit = second.read("junit.xml");
     assert!(!summary.to_string().contains(&old_place) && !junit.contains(&old_place));
     assert!(junit.contains("doyen-sim replay --backend direct failures/Twin.toml"));
     let failures = summary["failures"].as_array().unwrap();

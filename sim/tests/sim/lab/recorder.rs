@@ -374,12 +374,11 @@ fn a_panic_of_the_server_is_reported() {
     let mut start = golden.next_step().unwrap().unwrap();
     start.outputs.clear();
     start.is_interrupted = true;
-    let (cluster, secret) = (ClusterId::new("unused"), Secret(SECRET.to_owned()));
-    let (config, identity, founding) = (
-        golden.config(),
-        golden.identity(),
-        Founding { cluster, secret },
-    );
+    let cluster = ClusterId::new("unused");
+    let secret = Secret(SECRET.to_owned());
+    let config = golden.config();
+    let identity = golden.identity();
+    let founding = Founding { cluster, secret };
     let mut encoder = Encoder::new(config, identity, &founding, start.clock, start.wall);
     encoder.step(&start);
     let (code, out, _) = replay(&encoder.take(), &[]);

@@ -55,7 +55,8 @@ fn schedule(settings: &str, sides: &str) -> Result<Schedule, String> {
 
 #[test]
 fn the_preferred_side_survives_and_without_one_exactly_one_side_does() {
-    let (oldest, majority) = ("strategy = 'keep-oldest'", "strategy = 'keep-majority'");
+    let oldest = "strategy = 'keep-oldest'";
+    let majority = "strategy = 'keep-majority'";
     let quorum = |size| format!("strategy = 'static-quorum', quorum-size = {size}");
     for (settings, sides, may_be_downed) in [
         (oldest, "ab/cde", &["cde"][..]),
@@ -123,7 +124,8 @@ fn a_seed_has_the_same_faults_under_every_strategy() {
 fn the_suite_draws_every_strategy_and_servers_that_disagree() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("suites/strategies.toml");
     let profile = Suite::read(&file).unwrap().profile().unwrap();
-    let (mut names, mut disagreeing) = (BTreeSet::new(), 0);
+    let mut names = BTreeSet::new();
+    let mut disagreeing = 0;
     for seed in 0..100 {
         let schedule = generate(seed, &profile);
         let text = format::write(&schedule).unwrap();

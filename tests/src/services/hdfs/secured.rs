@@ -22,7 +22,8 @@ impl Identity {
     /// Adds to the files that servers and clients read. All that moves is encrypted: that asks most of a
     /// client.
     pub(super) fn secure(&self, conf: &Path, more: &[(String, String)]) -> Result<()> {
-        let (principal, keytab) = (&self.principal, &self.keytab.display().to_string());
+        let principal = &self.principal;
+        let keytab = &self.keytab.display().to_string();
         let group = format!("{}=supergroup", self.superuser);
         let mut all = vec![
             ("hadoop.security.authentication", "kerberos"),

@@ -15,7 +15,8 @@ async fn a_wrong_grant_is_refused_with_its_remedy_and_a_right_one_is_audited() {
         .map(|n| format!("doyen.access.roles.r{n} = []\n"))
         .collect();
     let site = Site::start(&roles).await;
-    let (alice, bob) = (&site.alice, site.user("bob", &["analysts"]));
+    let alice = &site.alice;
+    let bob = site.user("bob", &["analysts"]);
     let admin = site.server.bearer(&site.tokens.add("admin", &["*"]));
     let grants = "/contexts/team/grants";
     for (api, query, words) in [
@@ -99,7 +100,8 @@ async fn a_missing_or_hidden_name_is_unknown_only_to_a_user_who_may_list_names()
 #[tokio::test]
 async fn a_grantee_is_not_misled_and_learns_no_secret() {
     let site = Site::start("").await;
-    let (alice, bob) = (&site.alice, site.user("bob", &[]));
+    let alice = &site.alice;
+    let bob = site.user("bob", &[]);
     expect(alice, "POST /contexts/team/grants?user=bob&right=use", 200).await;
     let shows = async |api: &Api, path: &str, text: &str| {
         let reply = expect(api, &format!("GET {path}"), 200).await;
@@ -136,7 +138,8 @@ async fn a_grantee_is_not_misled_and_learns_no_secret() {
 #[tokio::test]
 async fn a_revocation_ends_streams_and_leaves_the_grantees_job_to_both() {
     let site = Site::start("").await;
-    let (alice, token) = (&site.alice, site.tokens.add("bob", PERMISSIONS));
+    let alice = &site.alice;
+    let token = site.tokens.add("bob", PERMISSIONS);
     let bob = site.server.bearer(&token);
     expect(alice, "POST /contexts/team/grants?user=bob&right=use", 200).await;
     let follow = async |path: &str| {
@@ -242,7 +245,8 @@ async fn owners_and_grants_survive_backup_and_restore() {
     }
     cluster.start_server(0).unwrap();
     cluster.wait_up(&[0]).await.unwrap();
-    let (admin, restored) = (cluster.api(0), Server { cluster });
+    let admin = cluster.api(0);
+    let restored = Server { cluster };
     admin
         .wait_context("team", &["RUNNING"], SOON)
         .await
@@ -290,7 +294,8 @@ async fn the_clients_share_and_list_versions() {
         .server
         .bearer(String::from_utf8_lossy(&token.stdout).trim());
     let folder = tempfile::tempdir().unwrap();
-    let (token, login) = (folder.path().join("token"), site.tokens.path());
+    let token = folder.path().join("token");
+    let login = site.tokens.path();
     let created = doyen(&[
         "token",
         "create",

@@ -8,7 +8,8 @@ use sha2::{Digest, Sha256};
 #[tokio::test]
 async fn by_default_anybody_replaces_a_binary_and_lists_show_who_did() {
     let site = Site::start("").await;
-    let (alice, bob) = (&site.alice, site.user("bob", &[]));
+    let alice = &site.alice;
+    let bob = site.user("bob", &[]);
     bob.upload_executable("team", READER).await.unwrap();
     let digest = Sha256::digest(READER);
     let sha256: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -94,7 +95,8 @@ async fn a_protected_binary_has_one_owner_however_many_upload_it_first() {
 #[tokio::test]
 async fn a_checksum_gives_no_right_to_a_private_upload() {
     let site = Site::start(PRIVATE).await;
-    let (alice, bob) = (&site.alice, site.user("bob", &[]));
+    let alice = &site.alice;
+    let bob = site.user("bob", &[]);
     expect(alice, "POST /contexts/team/grants?user=bob&right=use", 200).await;
     let upload = send(alice, "POST /applications/files/a.py", "print(1)")
         .await

@@ -138,7 +138,8 @@ async fn a_logout_during_an_outage_takes_effect_afterwards() {
     site.configure(0, &format!("{settings}\n{}", provider.settings()));
     site.start_servers(&[0]).await;
     let mut agent = site.log_in().await;
-    let (copy, mut other) = (agent.clone(), site.log_in().await);
+    let copy = agent.clone();
+    let mut other = site.log_in().await;
     store.kill();
     let logout = site.url(0, "/console/logout");
     let callback = site.url(0, "/console/login/callback?code=used&state=used");

@@ -52,7 +52,8 @@ async fn ten_million_rows_pass_a_small_heap_and_a_reader_who_stalls() {
 #[needs(Heavy, Spark, Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_from_cluster_mode_outlive_a_server_and_a_backup() {
-    let (spark_python, folder) = (Need::Spark.python(), tempfile::tempdir().unwrap());
+    let spark_python = Need::Spark.python();
+    let folder = tempfile::tempdir().unwrap();
     let spark = Standalone::start(&spark_python, &Host::local(), folder.path()).await;
     let spark = spark.unwrap();
     let cluster_mode = format!(

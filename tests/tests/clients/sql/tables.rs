@@ -248,7 +248,8 @@ async fn metastore(site: &Site) -> (Started, String) {
 async fn the_tables_of_the_books_examples_outlive_their_context() {
     let small = "spark.context-settings.spark.databricks.delta.snapshotPartitions = 1";
     let site = Site::without_context(Need::Spark.python(), 2, small).await;
-    let (user, (running, address)) = (&site.user, metastore(&site).await);
+    let user = &site.user;
+    let (running, address) = metastore(&site).await;
     for jar in [fetch("io/delta"), fetch("2.12/1.7.1")].concat() {
         let name = jar.file_name().unwrap().to_str().unwrap();
         std::os::unix::fs::symlink(&jar, user.path(name)).unwrap();

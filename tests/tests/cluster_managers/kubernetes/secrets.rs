@@ -67,7 +67,8 @@ pub(super) async fn of(site: &Site, pod: &Value) -> Vec<Value> {
 
 /// Does what the entry point of Spark's image does, with the pod's volumes in the site's folder.
 async fn run_container(site: &Site, pod: &Value, secrets: &[Value]) -> Running {
-    let (folder, container) = (site.folder.path(), &pod["spec"]["containers"][0]);
+    let folder = site.folder.path();
+    let container = &pod["spec"]["containers"][0];
     let here = |text: &Value| {
         let text = text
             .as_str()
@@ -92,10 +93,8 @@ async fn run_container(site: &Site, pod: &Value, secrets: &[Value]) -> Running {
 
     let home = spark::home(&Need::Spark.python()).unwrap();
     let mut command = Command::new(home.join("bin/spark-submit"));
-    let (api, login) = (
-        &site.kubernetes,
-        "spark.kubernetes.authenticate.driver.mounted",
-    );
+    let api = &site.kubernetes;
+    let login = "spark.kubernetes.authenticate.driver.mounted";
     for setting in [
         "spark.driver.host=127.0.0.1".to_owned(),
         "spark.driver.bindAddress=127.0.0.1".to_owned(),

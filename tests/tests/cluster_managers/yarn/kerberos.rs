@@ -151,7 +151,8 @@ impl Secured {
     }
 
     async fn round_trip(&self, context: &str, state: &str) -> Value {
-        let (api, input) = (&self.site.api, json!({}));
+        let api = &self.site.api;
+        let input = json!({});
         let job = api
             .start_job(context, "jobs", "jobs.RoundTrip", &input)
             .await;
@@ -185,7 +186,8 @@ impl Secured {
 }
 
 fn secured_yarn(identity: &Identity, hdfs: &Hdfs) -> yarn::Options {
-    let (principal, keytab) = (&identity.principal, identity.keytab.to_str().unwrap());
+    let principal = &identity.principal;
+    let keytab = identity.keytab.to_str().unwrap();
     let config = identity.config.display();
     let realm = format!("-Djava.security.krb5.conf={config}");
     // In place of the nodes' `/etc/krb5.conf`.
@@ -321,7 +323,8 @@ async fn with_direct_access_the_stores_keytab_serves_both_deploy_modes_but_no_pr
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proxy_user_in_client_mode_runs_on_the_servers_ticket_with_warnings() {
     let secured = Secured::start(&manual()[..2]).await;
-    let (api, keytab) = (&secured.site.api, secured.keytabs.join("submitter.keytab"));
+    let api = &secured.site.api;
+    let keytab = secured.keytabs.join("submitter.keytab");
     secured.kerberos.ticket("submitter", &keytab).unwrap();
     let config = secured.create("proxied", &[CLIENT_MODE, AS_ANNA]).await;
     assert!(expiry(&config).is_some(), "{config}");

@@ -55,7 +55,8 @@ pub(super) struct Crates {
 impl Crates {
     /// Reads `NAME.json` in the folder for each name, and the other crates in it for re-exports.
     pub(super) fn read(folder: &Path, names: &[&str], hidden: Hidden) -> Result<Self> {
-        let (mut crates, mut defined) = (Vec::new(), BTreeMap::new());
+        let mut crates = Vec::new();
+        let mut defined = BTreeMap::new();
         let mut all: Vec<String> = names.iter().map(ToString::to_string).collect();
         for file in fs::read_dir(folder)? {
             let file = file?.file_name();
@@ -151,7 +152,8 @@ impl Crates {
     fn exports(&self, id: Id, globbed: &mut Vec<Id>) -> Vec<(&str, Id)> {
         let inner = kind(&self.item(id)["inner"]).1;
         let children = inner.get("items").unwrap_or(&inner["variants"]);
-        let (mut own, mut from_globs) = (Vec::new(), Vec::new());
+        let mut own = Vec::new();
+        let mut from_globs = Vec::new();
         globbed.push(id);
         for child in self.children(id, children) {
             let item = self.item(child);

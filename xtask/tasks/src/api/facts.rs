@@ -186,7 +186,8 @@ fn required_members(writer: Writer<'_>, ids: &Value) -> String {
 /// A type's methods, and one line with its traits.
 fn implementations(writer: Writer<'_>, ids: &Value, path: &str) -> Vec<String> {
     let crates = writer.crates;
-    let (mut lines, mut traits) = (Vec::new(), BTreeSet::new());
+    let mut lines = Vec::new();
+    let mut traits = BTreeSet::new();
     for id in crates.children(writer.item, ids) {
         let block = &crates.item(id)["inner"]["impl"];
         let members = crates.children(id, &block["items"]);

@@ -66,7 +66,8 @@ impl Post {
         let start = Instant::now();
         let mut asking = JoinSet::new();
         for _ in 0..clients {
-            let (post, goes_on) = (Arc::clone(&post), goes_on.clone());
+            let post = Arc::clone(&post);
+            let goes_on = goes_on.clone();
             asking.spawn_blocking(move || post.ask_alone(goes_on));
         }
         let mut asked = Asked::default();

@@ -23,7 +23,8 @@ pub(super) async fn longest_sync_ms(folder: PathBuf) -> Result<f64> {
         let mut file = tempfile::tempfile_in(folder)?;
         file.write_all(&PAGE)?;
         file.sync_all()?;
-        let (begun, mut longest) = (Instant::now(), Duration::ZERO);
+        let begun = Instant::now();
+        let mut longest = Duration::ZERO;
         while begun.elapsed() < LOOK {
             std::thread::sleep(PERIOD);
             let start = Instant::now();
@@ -44,7 +45,8 @@ pub(super) async fn longest_sync_ms(folder: PathBuf) -> Result<f64> {
 pub(super) async fn write_seconds(folder: &Path, mib: u64) -> Result<f64> {
     let mut file = tempfile::tempfile_in(folder)?;
     let seconds = tokio::task::spawn_blocking(move || {
-        let (block, begun) = (vec![0; 1 << 20], Instant::now());
+        let block = vec![0; 1 << 20];
+        let begun = Instant::now();
         for _ in 0..mib {
             file.write_all(&block)?;
         }

@@ -124,7 +124,8 @@ impl Round {
         let moved = Duration::from_secs_f64(self.claim_ms.unwrap_or_default() / 1_000.0);
         let moved = start + moved;
         let silence = |from, to, since| longest_silence_ms(&self.samples, at, from..=to, since);
-        let (calm, drain) = (silence(calm, start, calm), silence(start, moved, start));
+        let calm = silence(calm, start, calm);
+        let drain = silence(start, moved, start);
         self.gap_ms = silence(start, end, moved);
         (self.calm_ms, self.drain_ms) = (Some(calm), Some(drain));
     }
@@ -238,7 +239,8 @@ fn lines(options: &Options, totals: &mut Totals) -> Map<String, Value> {
     totals.rounds.sort_by(|a, b| b.0.total_cmp(&a.0));
     let words = |ms: &Option<f64>| ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1} ms"));
     for (gap, number, seen, taken) in totals.rounds.iter().take(SLOWEST) {
-        let (seen, taken) = (words(seen), words(taken));
+        let seen = words(seen);
+        let taken = words(taken);
         say::note(format!(
             "slowest: round {number}, {gap:.1} ms; fault seen after {seen}, singleton taken over after {taken}"
         ));

@@ -51,7 +51,9 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let ticks = MachineTicks::now();
     let step = Step::begin(format!("{} minutes of other work", options.minutes));
     let end = Instant::now() + Duration::from_secs(options.minutes * 60);
-    let (mut calls, mut failed, mut minute) = (0, 0, 0_u64);
+    let mut calls = 0;
+    let mut failed = 0;
+    let mut minute = 0_u64;
     while Instant::now() < end {
         // A load of its own for each minute bounds what is kept of it.
         let plan = Plan {

@@ -59,13 +59,16 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
         options.logs + 1
     );
     let cluster = say::step("start a server", Cluster::start(site)).await?;
-    let (api, server) = (cluster.api(0), cluster.server(0).pid());
+    let api = cluster.api(0);
+    let server = cluster.server(0).pid();
     let server = server.context("the server has ended")?;
     let jobs = say::step("start the jobs", start_jobs(&api, options.logs)).await?;
 
     let machine = Machine::before();
-    let (before, busy_before) = (resident_bytes(server)?, processor_time(server)?);
-    let (begun, mut peak) = (Instant::now(), before);
+    let before = resident_bytes(server)?;
+    let busy_before = processor_time(server)?;
+    let begun = Instant::now();
+    let mut peak = before;
     let end = begun + Duration::from_secs(options.seconds);
     let mut followers = JoinSet::new();
     for number in 0..usize::from(options.followers) {

@@ -99,7 +99,9 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
         (Axis::Jobs, "jobs", options.jobs),
     ];
     let machine = Machine::before();
-    let (mut result, mut rows, mut worst) = (Map::new(), Vec::new(), 0.0_f64);
+    let mut result = Map::new();
+    let mut rows = Vec::new();
+    let mut worst = 0.0_f64;
     result.insert("store".to_owned(), name(&options.store).into());
     result.insert(
         "driver_access".to_owned(),
@@ -119,7 +121,8 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
         for ((measure, small), large) in MEASURES.into_iter().zip(small).zip(large) {
             let ratio = rounded(large / small);
             worst = worst.max(ratio);
-            let (small, large) = (rounded(small), rounded(large));
+            let small = rounded(small);
+            let large = rounded(large);
             rows.push(json!({
                 "grows": what, "measure": measure, "small": small, "large": large, "ratio": ratio,
             }));
@@ -186,7 +189,8 @@ impl<'a> Site<'a> {
     async fn measure(&mut self) -> Result<[f64; 5]> {
         // Before the restarts too: a server that has just started holds nothing of the growth.
         let grown_mib = self.largest_server_mib()?;
-        let (mut failovers, mut starts) = (Times::default(), Times::default());
+        let mut failovers = Times::default();
+        let mut starts = Times::default();
         let step = Step::begin("failovers and starts");
         for _ in 0..self.options.rounds {
             self.wait_for_drivers().await?;
@@ -214,7 +218,9 @@ impl<'a> Site<'a> {
 
     /// Jobs that do nothing, one after another, each until its result.
     async fn submissions(&self) -> Result<Times> {
-        let (api, context, mut times) = (self.cluster.api(0), context(0), Times::default());
+        let api = self.cluster.api(0);
+        let context = context(0);
+        let mut times = Times::default();
         for _ in 0..REQUESTS {
             let asked = Instant::now();
             api.run_job(&context, "quick", "quick", &Value::Null)

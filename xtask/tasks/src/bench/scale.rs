@@ -48,7 +48,8 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let mut cluster = start_cluster(&options.common, members).await?;
     let machine = Machine::before();
     let step = Step::begin(format!("{} s of rest", options.seconds));
-    let (start, before) = (Instant::now(), loopback_bytes()?);
+    let start = Instant::now();
+    let before = loopback_bytes()?;
     tokio::time::sleep(Duration::from_secs(options.seconds)).await;
     let bytes = loopback_bytes()?.saturating_sub(before);
     let rest = start.elapsed();
@@ -58,7 +59,9 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
         .map(resident_bytes)
         .collect::<Result<Vec<u64>>>()?;
 
-    let (mut leave, mut crash, mut join) = (Duration::ZERO, Duration::ZERO, Duration::ZERO);
+    let mut leave = Duration::ZERO;
+    let mut crash = Duration::ZERO;
+    let mut join = Duration::ZERO;
     let step = Step::begin(format!("{} rounds of coming and going", options.rounds));
     for round in 0..options.rounds {
         // Any but the oldest: how the office moves is what `bench failover` measures.

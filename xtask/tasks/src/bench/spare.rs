@@ -30,7 +30,8 @@ pub(crate) async fn run(options: ContextOptions) -> Result<Verdict> {
          builder = SparkSession.builder.master('local[4]').config('spark.ui.enabled', 'false')\n\
          print(builder.getOrCreate().sql('{QUERY}').collect(), flush=True)"
     );
-    let (api, machine) = (cluster.api(0), Machine::before());
+    let api = cluster.api(0);
+    let machine = Machine::before();
     let [mut created, mut own, mut bare] = [(); 3].map(|()| Times::default());
     let step = Step::begin(format!("start Spark {} times", 2 * options.rounds));
     for _ in 0..options.rounds {

@@ -128,7 +128,8 @@ pub(crate) async fn context(options: ContextOptions) -> Result<Verdict> {
     let python = python::spark_python()?;
     let (cluster, _) = start(&options.common, Some(&python)).await?;
     let machine = Machine::before();
-    let (mut own, mut bare) = (Times::default(), Times::default());
+    let mut own = Times::default();
+    let mut bare = Times::default();
     let step = Step::begin(format!("start Spark {} times", 2 * options.rounds));
     for _ in 0..options.rounds {
         let begun = Instant::now();
@@ -219,7 +220,8 @@ pub(crate) async fn statement(options: StatementOptions) -> Result<Verdict> {
 
 /// The times from each statement's POST until a GET has its output.
 async fn repeat_statement(session: &Session, length: Duration) -> Result<Times> {
-    let (mut times, begun) = (Times::default(), Instant::now());
+    let mut times = Times::default();
+    let begun = Instant::now();
     while begun.elapsed() < length {
         let start = Instant::now();
         let path = format!("/statements/{}", session.post("pyspark", "pass").await?);
@@ -239,7 +241,8 @@ async fn repeat_statement(session: &Session, length: Duration) -> Result<Times> 
 /// Runs a job again and again; the times, and how many ran a second.
 async fn repeat(api: &Api, job: Job, pause: Duration, length: Duration) -> Result<(Times, f64)> {
     let (context, binary, class) = job;
-    let (mut times, begun) = (Times::default(), Instant::now());
+    let mut times = Times::default();
+    let begun = Instant::now();
     while begun.elapsed() < length {
         let start = Instant::now();
         api.run_job(context, binary, class, &json!({})).await?;
@@ -269,7 +272,8 @@ pub(super) async fn start_with(
     let step = Step::begin("build doyen");
     let program = build_doyen(common.profile.into())?;
     step.done("");
-    let (mut servers, mut jar) = (Servers::new(&program, 1), Vec::new());
+    let mut servers = Servers::new(&program, 1);
+    let mut jar = Vec::new();
     servers.extra.push_str(settings);
     if let Some(python) = python {
         servers.use_spark(python)?;

@@ -76,7 +76,8 @@ pub(crate) struct Options {
 pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let python = python::spark_python()?;
     let (cluster, _) = start(&options.common, Some(&python)).await?;
-    let (api, server) = (cluster.api(0), cluster.server(0));
+    let api = cluster.api(0);
+    let server = cluster.server(0);
     let pid = server.pid().context("the server is gone")?;
     let context = create_spark_context(&api, CONTEXT, &[], START_WITHIN);
     say::step("start Spark", context).await?;
@@ -86,7 +87,8 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
 
     let rows = options.rows;
     let large = format!("select id, id * 0.5D, string(id) from range(0, {rows}, 1, 8)");
-    let (before, mut large_ms) = (procfs::resident_bytes(pid)?, f64::MAX);
+    let before = procfs::resident_bytes(pid)?;
+    let mut large_ms = f64::MAX;
     for _ in 0..LARGE_ROUNDS {
         let begun = Instant::now();
         let path = say::step("a large result", submit(&api, &large)).await?;
@@ -143,7 +145,8 @@ async fn discard(mut connection: TcpStream, path: &str) -> Result<()> {
     const LAST_CHUNK: &[u8] = b"\r\n0\r\n\r\n";
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     connection.write_all(request.as_bytes()).await?;
-    let (mut buffer, mut tail) = (vec![0; 1 << 20], Vec::new());
+    let mut buffer = vec![0; 1 << 20];
+    let mut tail = Vec::new();
     while let count @ 1.. = connection.read(&mut buffer).await? {
         tail.drain(..tail.len().saturating_sub(LAST_CHUNK.len()));
         tail.extend(&buffer[count.saturating_sub(LAST_CHUNK.len())..count]);

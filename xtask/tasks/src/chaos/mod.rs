@@ -174,7 +174,8 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let of_floods = floods.settle(&mut account);
     step.done(format!("{} faults", past.len()));
     let mut wrong = site.double_holders()?;
-    let (mut result, doubles) = (lines(start, &past, &account), wrong.len());
+    let mut result = lines(start, &past, &account);
+    let doubles = wrong.len();
     result.insert("double_holders".to_owned(), doubles.into());
     result.insert("restarts".to_owned(), restarts.into());
     let access = bench::name(&options.driver_access);

@@ -82,7 +82,8 @@ fn draw(page: &mut String, first: usize, seconds: &[Second], start: Instant, pas
             let at = at.duration_since(start).as_secs_f64() - first as f64;
             at.clamp(0.0, LINE_SECONDS as f64) * SECOND as f64
         };
-        let (from, to) = (place(from), place(to));
+        let from = place(from);
+        let to = place(to);
         if to > from {
             let _ = write!(
                 page,

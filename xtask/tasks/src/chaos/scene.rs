@@ -82,7 +82,8 @@ impl Scene {
         };
         let site = say::step("start the site", site).await?;
         let proxy = site.proxy().await?;
-        let (address, folder) = (proxy.address(), site.cluster.path());
+        let address = proxy.address();
+        let folder = site.cluster.path();
         let every = match mode {
             Mode::Hosts | Mode::Containers => EVERY,
             Mode::Cluster => EVERY_ON_SPARK,

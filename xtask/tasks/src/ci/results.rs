@@ -69,7 +69,8 @@ impl Results {
         work: impl FnOnce(&mut Steps) -> Result<()>,
     ) -> Result<()> {
         say::note(format!("\n==== part {part}"));
-        let (start, mut steps) = (Instant::now(), Steps::default());
+        let start = Instant::now();
+        let mut steps = Steps::default();
         let write = |status, steps: &Steps, note: String| {
             let record = Record {
                 status,
@@ -126,7 +127,8 @@ impl Results {
         let parts = Part::value_variants();
         let passed = parts.iter().filter(|part| self.has_passed(**part)).count();
         let state = self.commit.as_deref().unwrap_or("uncommitted changes");
-        let (table, all) = (table.trim_fmt(), parts.len());
+        let table = table.trim_fmt();
+        let all = parts.len();
         format!("{table}\n{passed} of {all} parts passed on {state}")
     }
 

@@ -95,7 +95,8 @@ impl Runner {
         let listed = catalog::list(filtered("list"))?;
         let listed_paths = listed.iter().map(|test| &test.source_path);
         if !listed_paths.eq(selected.iter().map(|test| &test.source_path)) {
-            let (listed, selected) = (listed.len(), selected.len());
+            let listed = listed.len();
+            let selected = selected.len();
             bail!("the filters match {listed} tests, which are not the {selected} selected ones");
         }
         steps.selected += selected.len();

@@ -27,7 +27,8 @@ pub(super) fn add(tree: &Tree) -> Result<()> {
 
 /// The changelog, with links to the package's book.
 pub(super) fn changelog() -> Result<String> {
-    let (old, new) = (format!("]({SOURCE}/"), format!("]({FOLDER}/"));
+    let old = format!("]({SOURCE}/");
+    let new = format!("]({FOLDER}/");
     adapted("CHANGELOG.md", &[(&old, &new)])
 }
 

@@ -16,7 +16,8 @@ pub(super) fn build() -> Result<PathBuf> {
     let tools = Tools::find()?;
     let folder = std::path::absolute(program::target().join("tuned"));
     let folder = folder.context("the target folder")?;
-    let (profiles, merged) = (folder.join("profiles"), folder.join("merged.profdata"));
+    let profiles = folder.join("profiles");
+    let merged = folder.join("merged.profdata");
     match std::fs::remove_dir_all(&profiles) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             return Err(error).context(profiles.display().to_string());

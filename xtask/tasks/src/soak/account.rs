@@ -49,7 +49,8 @@ pub(super) fn same(what: &str, found: &Value, expected: impl Into<Value>) -> Che
     if *found == expected {
         return Ok(());
     }
-    let (found, expected) = (found.to_string(), expected.to_string());
+    let found = found.to_string();
+    let expected = expected.to_string();
     Err(Failure::Wrong(format!(
         "{what} is {found:.900}, not {expected:.300}"
     )))
@@ -148,7 +149,8 @@ fn doubled(ledger: &str) -> Vec<String> {
     let mut last = BTreeMap::new();
     let is_double = |line: &&str| {
         let mut words = line.split(' ').map(str::to_owned);
-        let (order, job) = (words.next(), words.next());
+        let order = words.next();
+        let job = words.next();
         let attempt = words.next().and_then(|word| word.parse::<u32>().ok());
         let before = last.insert(order, (job.clone(), attempt));
         before.is_some_and(|before| before.0 != job || before.1 >= attempt)
@@ -174,7 +176,8 @@ mod tests {
 
     #[test]
     fn each_outcome_is_reported_under_its_kind() {
-        let (folder, mut result) = (tempfile::tempdir().unwrap(), Map::new());
+        let folder = tempfile::tempdir().unwrap();
+        let mut result = Map::new();
         let account = Account::create(folder.path()).unwrap();
         account.record("sql", 1, &same("the sum", &json!(3), 3));
         account.record("sql", 2, &same("the sum", &json!(4), 3));

@@ -61,7 +61,8 @@ impl Credentials {
 
     /// Turns on logins, and TLS for all ports.
     pub(super) fn secure(&self, servers: &mut Options) -> Result<()> {
-        let (ca_file, tokens) = (self.ca_file(), self.token_file());
+        let ca_file = self.ca_file();
+        let tokens = self.token_file();
         servers.extra += &self.issued.https_settings();
         servers.extra += &self.issued.settings("doyen.cluster-tls");
         servers.extra +=

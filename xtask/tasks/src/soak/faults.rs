@@ -34,7 +34,8 @@ impl Fault {
 
     /// Returns once all servers are Up again.
     pub(super) async fn inject(self, site: &mut Site) -> Result<()> {
-        let (cluster, victim) = (&mut site.cluster, site.first_holder);
+        let cluster = &mut site.cluster;
+        let victim = site.first_holder;
         match self {
             Self::KillServer => {
                 cluster.kill(victim).await?;

@@ -39,7 +39,8 @@ impl Periods {
     }
 
     pub(super) fn settings(self) -> String {
-        let (retention, interval) = (self.retention().as_secs(), self.day.as_secs() / 2);
+        let retention = self.retention().as_secs();
+        let interval = self.day.as_secs() / 2;
         let grace = self.day.as_secs().max(60);
         format!(
             "spark.jobserver.dao-cleanup-after = {retention}s\n\

@@ -54,7 +54,8 @@ async fn processes(site: &Site, sample: &mut Sample) -> Result<()> {
             process(&format!("server-{index}"), pid, None, sample);
         }
     }
-    let (tree, drivers) = (Tree::read()?, site.drivers());
+    let tree = Tree::read()?;
+    let drivers = site.drivers();
     for name in site.contexts.keys() {
         let driver = drivers.get(name.as_str());
         let driver = *driver.with_context(|| format!("{name} has no driver"))?;
@@ -128,7 +129,8 @@ pub(super) fn process(
 
 /// Heap and metaspace after a full collection.
 pub(super) async fn jvm(subject: &str, pid: u32, sample: &mut Sample) -> Result<()> {
-    let (mut socket, mut text) = (attach(pid).await?, String::new());
+    let mut socket = attach(pid).await?;
+    let mut text = String::new();
     socket
         .write_all(b"1\0jcmd\0GC.run\nGC.heap_info\0\0\0")
         .await?;
@@ -197,7 +199,8 @@ fn folders(site: &Site, sample: &mut Sample) {
 /// The relative paths of all files and folders below `root`, with the bytes of each file. What is
 /// deleted meanwhile is left out.
 pub(super) fn entries(root: &Path) -> Vec<(PathBuf, u64)> {
-    let (mut found, mut folders) = (Vec::new(), vec![PathBuf::new()]);
+    let mut found = Vec::new();
+    let mut folders = vec![PathBuf::new()];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(root.join(&folder))
             .into_iter()

@@ -172,7 +172,9 @@ impl Samples {
     }
 
     pub(super) fn report(&self, account: &Account, result: &mut Map<String, Value>) {
-        let (mut growing, mut bounded, mut unjudged) = (Vec::new(), Vec::new(), Vec::new());
+        let mut growing = Vec::new();
+        let mut bounded = Vec::new();
+        let mut unjudged = Vec::new();
         for (key, _, trend) in self.trends() {
             let series = key.to_string();
             match (trend, key.bound) {

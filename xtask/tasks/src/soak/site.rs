@@ -47,7 +47,8 @@ pub(super) struct Tools {
 
 impl Tools {
     pub(super) fn prepare(profile: Profile) -> Result<Self> {
-        let (doyen, python) = (build_doyen(profile)?, python::connect_python()?);
+        let doyen = build_doyen(profile)?;
+        let python = python::connect_python()?;
         jvm::install_connect(&doyen, &python)?;
         let classes =
             JobApi::install(&doyen, &python)?.compile("xtask/tasks/src/soak/jobs/Sum.scala")?;
@@ -87,7 +88,8 @@ impl Site {
         servers.extra += options.driver_access.settings();
         run.credentials.secure(&mut servers)?;
         let stores = Stores::start(options.stores, &mut servers).await?;
-        let (mut cluster, mut doors) = (Cluster::prepare(servers)?, Vec::new());
+        let mut cluster = Cluster::prepare(servers)?;
+        let mut doors = Vec::new();
         for (index, connect_port) in ports::free(SERVERS)?.into_iter().enumerate() {
             let server = cluster.server(index);
             let mut config = File::options().append(true).open(&server.config)?;

@@ -58,9 +58,11 @@ impl Stores {
                 Ok(Self::ZookeeperHdfs(zookeeper, Box::new(hdfs), parent))
             }
             Pair::PostgresS3 => {
-                let (postgres, minio) = (Postgres::start().await?, Minio::start().await?);
+                let postgres = Postgres::start().await?;
+                let minio = Minio::start().await?;
                 servers.use_postgres(&postgres.url(postgres.port));
-                let (address, keys) = (minio.address, minio.credentials_file());
+                let address = minio.address;
+                let keys = minio.credentials_file();
                 servers.extra += &format!(
                     "doyen.s3 {{ url = \"s3://{BUCKET}/soak\", endpoint = \"http://{address}\", \
                      credentials-file = {keys:?} }}\n"
@@ -168,7 +170,8 @@ fn count_record(folder: &str, sample: &mut Sample) {
 async fn znodes(zookeeper: &ZooKeeper, sample: &mut Sample) -> Result<(), zookeeper_client::Error> {
     let root = format!("{}/jobserver/db", zookeeper.connection_string());
     let client = zookeeper_client::Client::connect(&root).await?;
-    let (mut paths, mut bytes) = (vec!["/c".to_owned()], 0);
+    let mut paths = vec!["/c".to_owned()];
+    let mut bytes = 0;
     while !paths.is_empty() {
         let replies = join_all(paths.iter().map(|path| client.get_children(path))).await;
         for (path, reply) in std::mem::take(&mut paths).into_iter().zip(replies) {
@@ -203,10 +206,8 @@ fn rows(postgres: &Postgres, sample: &mut Sample) -> Result<()> {
 async fn hdfs_objects(hdfs: &Hdfs, sample: &mut Sample) -> Result<()> {
     /// Doyen's 256 subfolders, with their parents and with uploads in progress.
     const FOLDERS_MAX: u64 = 300;
-    let (entries, blocks) = (
-        hdfs.figure("FilesTotal").await?,
-        hdfs.figure("BlocksTotal").await?,
-    );
+    let entries = hdfs.figure("FilesTotal").await?;
+    let blocks = hdfs.figure("BlocksTotal").await?;
     let folders = entries.saturating_sub(blocks).min(FOLDERS_MAX);
     sample.add("binaries", Measure::Objects, entries - folders);
     sample.add_bounded(

@@ -34,7 +34,8 @@ pub(super) struct Team<'a> {
 pub(super) async fn patiently<T>(
     mut ask: impl AsyncFnMut() -> Result<T, String>,
 ) -> Result<T, String> {
-    let (start, mut pause) = (Instant::now(), PAUSE_MIN);
+    let start = Instant::now();
+    let mut pause = PAUSE_MIN;
     loop {
         match ask().await {
             Err(_) if start.elapsed() < PATIENCE => sleep(pause).await,

@@ -26,7 +26,8 @@ const NOT_SIMULATED: [(&str, &str); 2] = [
 /// Checks a file.
 pub(super) fn check(source: &Source) -> Vec<Complaint> {
     let mut complaints = Vec::new();
-    let (path, text) = (source.path.as_str(), source.text.as_str());
+    let path = source.path.as_str();
+    let text = source.text.as_str();
     if !text.starts_with("//!") && !text.starts_with("#![") {
         let remedy = "begin with `//!` and one sentence that says what the file is for";
         complaints.push(Complaint::new(path, 1, remedy));

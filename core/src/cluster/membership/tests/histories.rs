@@ -21,7 +21,8 @@ enum Step {
 }
 
 fn any_step() -> impl Strategy<Value = Step> {
-    let (listed, known) = (1..=4_u16, 1..=7_u16);
+    let listed = 1..=4_u16;
+    let known = 1..=7_u16;
     prop_oneof![
         8 => (listed.clone(), known.clone()).prop_map(|(a, b)| Step::Send(a, b)),
         2 => (listed.clone(), known.clone(), any::<bool>())
@@ -109,13 +110,15 @@ proptest! {
         let first = cluster.at(&id(1)).gossip().clone();
         for step in &steps {
             if matches!(step, Step::Send(..) | Step::Observe(..) | Step::Leave(..) | Step::Join(..)) {
-                let (mut store, mut ever) = (first.roster.clone(), BTreeSet::new());
+                let mut store = first.roster.clone();
+                let mut ever = BTreeSet::new();
                 take(&mut cluster, &mut store, &mut ever, step);
             }
         }
         for one in cluster.servers.values() {
             for other in cluster.servers.values() {
-                let (one, other) = (one.gossip(), other.gossip());
+                let one = one.gossip();
+                let other = other.gossip();
                 prop_assert_eq!(one.version.relation(&other.version), one.union(other).1);
             }
         }

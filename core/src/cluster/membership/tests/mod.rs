@@ -100,7 +100,8 @@ impl Cluster {
 
 #[test]
 fn the_second_server_joins_through_the_first_and_is_up_when_the_roster_lists_it() {
-    let (mut cluster, joiner) = (Cluster::of(1), id(2));
+    let mut cluster = Cluster::of(1);
+    let joiner = id(2);
     cluster.start(&joiner);
     assert!(cluster.at(&id(1)).add_joining(&joiner, "2"));
     cluster.send(&id(1), &joiner);

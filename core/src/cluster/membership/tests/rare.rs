@@ -79,7 +79,8 @@ fn what_a_member_that_is_down_says_blocks_nobody() {
 #[test]
 fn former_incarnations_of_a_joiner_stay_removed_beyond_the_limit_of_tombstones() {
     let at = |port, incarnation| Identity::new(Address::new("h", port), Incarnation(incarnation));
-    let (a, b) = (at(1, 1), at(2, 2));
+    let a = at(1, 1);
+    let b = at(2, 2);
     let roster = Roster {
         generation: Generation(1),
         listed: vec![a.clone(), b.clone()],

@@ -161,7 +161,8 @@ fn a_grant_outlives_a_version_and_a_revocation_in_doubt_succeeds() {
 fn sharing_a_context_deletes_the_grants_of_those_that_have_ended() {
     let mut store = StoreModel::new();
     let share = |store: &mut StoreModel, id: &ContextId, user: String| {
-        let (context, user) = (Shareable::Context(id.clone()), Grantee::User(user));
+        let context = Shareable::Context(id.clone());
+        let user = Grantee::User(user);
         run(store, grant(context, "alice", user, Some(Right::Use)), None)
     };
     let [ended, live, last] = ["a", "b", "c"].map(ContextId::new);
@@ -191,7 +192,8 @@ fn sharing_a_context_deletes_the_grants_of_those_that_have_ended() {
 
 #[test]
 fn the_uploads_of_a_user_fit_a_transaction_and_expire() {
-    let (mut record, now) = (UploadsRecord::default(), Stamp(1_900_000_000_000));
+    let mut record = UploadsRecord::default();
+    let now = Stamp(1_900_000_000_000);
     for number in 0..=UPLOADS_MAX {
         record.add(&format!("{number:064x}"), u64::MAX, now);
     }

@@ -240,7 +240,8 @@ fn e9_it_follows_a_failover_without_reading_the_store() {
 
 #[test]
 fn e9_it_reads_the_roster_when_its_last_connection_breaks_or_a_server_rejects_it() {
-    let (address, reason) = (server(2).address, "wrong secret".to_owned());
+    let address = server(2).address;
+    let reason = "wrong secret".to_owned();
     for event in [
         LinkEvent::Down { peer: server(1) },
         LinkEvent::Rejected { address, reason },
@@ -318,7 +319,8 @@ fn a_server_gets_a_beat_as_soon_as_it_is_linked() {
 fn a_refusal_by_a_dialled_server_is_said_once_until_it_changes_or_was_over() {
     let mut world = World::ready(&context());
     let rejects = |world: &mut World, port, reason: &str| {
-        let (address, reason) = (server(port).address, reason.to_owned());
+        let address = server(port).address;
+        let reason = reason.to_owned();
         world.tell(Input::Link(LinkEvent::Rejected { address, reason }));
     };
     for (port, reason) in [(1, "old"), (1, "old"), (9, "not dialled"), (1, "foreign")] {

@@ -135,7 +135,8 @@ fn an_adhoc_context_stops_after_its_job() {
 fn an_adhoc_context_stops_after_its_job_was_refused() {
     let mut world = World::ready(&adhoc());
     world.submit(&job(1));
-    let (job, refusal) = (job_id(1), JobRefusal::ClassNotFound);
+    let job = job_id(1);
+    let refusal = JobRefusal::ClassNotFound;
     world.report(EffectReport::JobRefused { job, refusal });
     assert_eq!(world.count(&Effect::StopEngine), 1);
 }
@@ -201,7 +202,8 @@ fn a_failed_validation_ends_the_context_that_says_so_and_stays_the_reason() {
     let mut world = stopping_on_error();
     world.submit(&job(1));
     let error = JobError::new("E", "no input");
-    let (job, refusal) = (job_id(1), JobRefusal::ValidationFailed { error });
+    let job = job_id(1);
+    let refusal = JobRefusal::ValidationFailed { error };
     let why = format!("Job {job} failed, and `stop-context-on-job-error` is set: no input");
     world.report(EffectReport::JobRefused { job, refusal });
     assert_eq!(world.count(&Effect::StopEngine), 1);
@@ -215,7 +217,8 @@ fn the_error_of_a_job_that_has_finished_ends_no_context() {
     let mut world = stopping_on_error();
     world.submit(&job(1));
     world.finish(1, "1");
-    let (job, error) = (job_id(1), JobError::new("E", "late"));
+    let job = job_id(1);
+    let error = JobError::new("E", "late");
     world.report(EffectReport::JobFailed { job, error });
     assert_eq!(world.count(&Effect::StopEngine), 0);
 }

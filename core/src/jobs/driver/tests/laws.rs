@@ -182,7 +182,8 @@ impl Run {
                 self.end(number, JobState::Finished, report);
             }
             Step::Failed(number) => {
-                let (job, error) = (job_id(number), error());
+                let job = job_id(number);
+                let error = error();
                 self.end(
                     number,
                     JobState::Error,
@@ -190,7 +191,8 @@ impl Run {
                 );
             }
             Step::Killed(number) => {
-                let (job, rung) = (job_id(number), "killed".into());
+                let job = job_id(number);
+                let rung = "killed".into();
                 self.end(
                     number,
                     JobState::Killed,
@@ -256,7 +258,8 @@ impl Run {
                 self.world.tell(Input::Message { from, message });
             }
             Step::Hint(number) => {
-                let (context, job) = (context_id(), job_id(number));
+                let context = context_id();
+                let job = job_id(number);
                 let message = Message::JobHint { context, job };
                 let from = server(2);
                 self.world.tell(Input::Message { from, message });

@@ -216,7 +216,8 @@ fn a_driver_heeds_only_its_own_context() {
     use crate::identity::ContextId;
     use crate::jobs::driver::Heeded;
     let world = world(1);
-    let (layout, own) = (&world.layout, super::world::context_id());
+    let layout = &world.layout;
+    let own = super::world::context_id();
     let heeded = Heeded::new(&super::world::launch().cluster, &own);
     let other = ContextId::new("other");
     for (key, is_heeded) in [
@@ -305,7 +306,8 @@ fn a_job_whose_record_is_removed_frees_its_slot_when_the_engine_refuses_it() {
     (1..=2).for_each(|number| world.submit(&job(number)));
     world.remove(1);
     assert_eq!(world.started(), [job_id(1)]);
-    let (job, refusal) = (job_id(1), JobRefusal::ClassNotFound);
+    let job = job_id(1);
+    let refusal = JobRefusal::ClassNotFound;
     world.report(EffectReport::JobRefused { job, refusal });
     assert_eq!(world.started(), [job_id(1), job_id(2)]);
 }

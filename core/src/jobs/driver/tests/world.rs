@@ -124,7 +124,8 @@ pub(super) fn context() -> ContextRecord {
 }
 
 pub(super) fn job(number: u16) -> JobRecord {
-    let (id, context) = (job_id(number), context_id());
+    let id = job_id(number);
+    let context = context_id();
     JobRecord {
         user: "anonymous".into(),
         ..JobRecord::new(id, context, "etl", "words.Count", Stamp(1))
@@ -348,12 +349,10 @@ impl World {
     }
 
     pub(super) fn submit(&mut self, job: &JobRecord) {
-        let (layout, index) = (
-            self.layout.clone(),
-            JobContextRecord {
-                context: context_id(),
-            },
-        );
+        let layout = self.layout.clone();
+        let index = JobContextRecord {
+            context: context_id(),
+        };
         self.other(|transaction| {
             transaction
                 .create(layout.job(&context_id(), &job.id), encode(job))

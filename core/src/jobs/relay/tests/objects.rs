@@ -45,7 +45,8 @@ impl Site {
     /// Whether the driver gets a file of this user. Its record and its object must agree on that.
     #[track_caller]
     fn gets_file_of(&mut self, user: &str) -> bool {
-        let (key, name) = (layout().data_file(FILE).unwrap(), object("data-1"));
+        let key = layout().data_file(FILE).unwrap();
+        let name = object("data-1");
         self.set(
             key.clone(),
             &DataRecord::new(FILE.into(), name.clone(), 1, user.into()),
@@ -163,7 +164,8 @@ fn a_private_file_is_open_while_a_checked_request_names_it() {
 
 #[test]
 fn a_damaged_record_of_a_file_shows_only_that_it_exists() {
-    let (mut site, key) = (Site::new(), layout().data_file(FILE).unwrap());
+    let mut site = Site::new();
+    let key = layout().data_file(FILE).unwrap();
     site.set(key.clone(), &json!({"object": object("data-1")}));
     assert!(
         !site.read([key.clone()]).records[&key]

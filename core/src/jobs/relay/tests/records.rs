@@ -33,7 +33,8 @@ fn deleted_job() -> Transaction {
 }
 
 fn end_job(record: &Value) -> Transaction {
-    let (done, ended) = (layout().done(&job_id(OWN)), record["ended"].as_u64());
+    let done = layout().done(&job_id(OWN));
+    let ended = record["ended"].as_u64();
     create_final(deleted_job(), &layout(), done, record, ended.map(Stamp))
 }
 
@@ -51,7 +52,10 @@ fn huge_error() -> JobError {
 
 #[test]
 fn a_query_outside_the_scope_is_denied_without_a_read() {
-    let (mut site, layout, own, other) = (Site::new(), layout(), context(OWN), context(OTHER));
+    let mut site = Site::new();
+    let layout = layout();
+    let own = context(OWN);
+    let other = context(OTHER);
     let keys = [
         layout.context(&other),
         layout.owner(&other),
@@ -131,7 +135,8 @@ fn a_watch_names_a_job_only_to_the_current_attempt_of_its_context() {
         site.outputs()
     };
     let own = |change| [RelayOutput::Notify(attempt(OWN), change)];
-    let (job, owner) = (job_key(OWN), layout().owner(&context(OWN)));
+    let job = job_key(OWN);
+    let owner = layout().owner(&context(OWN));
     assert_eq!(notified(false, false, &job), own(Change::Everything));
     assert_eq!(
         notified(true, false, &job),
@@ -160,8 +165,10 @@ fn all_drivers_learn_of_a_lost_watch_but_not_at_once() {
 
 #[test]
 fn only_the_forms_that_drivers_make_are_committed() {
-    let (mut site, layout) = (Site::new(), layout());
-    let (record, done) = (encode(&job(OWN)), encode(&finished()));
+    let mut site = Site::new();
+    let layout = layout();
+    let record = encode(&job(OWN));
+    let done = encode(&finished());
     let named = |id: String| Transaction {
         id: TransactionId(id),
         ..put_job(&job(OWN), 0)
@@ -201,7 +208,8 @@ fn only_the_forms_that_drivers_make_are_committed() {
 
 #[test]
 fn a_driver_takes_only_a_free_context_and_only_for_itself() {
-    let (mut site, own) = (Site::new(), context(OWN));
+    let mut site = Site::new();
+    let own = context(OWN);
     let take = |owner: &Value, version| {
         transaction()
             .check(layout().context(&own), Version(0))
@@ -356,10 +364,8 @@ fn a_driver_reaches_only_the_summaries_of_its_own_jobs() {
 #[test]
 fn an_ended_attempt_reads_the_owner_and_for_a_while_stores_its_log() {
     let mut site = Site::new();
-    let (owner, key) = (
-        layout().owner(&context(OWN)),
-        layout().log(context(OWN).as_str()),
-    );
+    let owner = layout().owner(&context(OWN));
+    let key = layout().log(context(OWN).as_str());
     site.read([job_key(OWN)]);
     site.end_attempt();
     let found = site.read([owner.clone(), job_key(OWN)]);

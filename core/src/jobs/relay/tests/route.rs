@@ -9,7 +9,8 @@ fn server(port: u16) -> Address {
 
 /// With the members 1 and 2, and the seed 3.
 fn route(driver: u64) -> Route {
-    let (members, times) = ([server(1), server(2)], Times::default());
+    let members = [server(1), server(2)];
+    let times = Times::default();
     Route::new(
         Incarnation(driver),
         &times,
@@ -47,7 +48,8 @@ fn drivers_spread_over_the_members() {
 
 #[test]
 fn a_move_repeats_reads_and_leaves_commits_unknown() {
-    let (mut route, now) = (route(1), Time::ZERO);
+    let mut route = route(1);
+    let now = Time::ZERO;
     let (old, other) = connect(&mut route);
     let query = Request::Read(Query::default());
     let read = route.request(now, query.clone());

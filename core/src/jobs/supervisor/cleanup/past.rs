@@ -136,8 +136,10 @@ impl Rules {
         found: &Snapshot,
     ) -> (VecDeque<Item>, Option<RecordError>) {
         let folder = |what: &str| layout.hour(what, hour);
-        let (done, ended) = (folder("done"), folder("ended"));
-        let (settled, places) = (folder("settled"), folder("job-context"));
+        let done = folder("done");
+        let ended = folder("ended");
+        let settled = folder("settled");
+        let places = folder("job-context");
         let long_lived = layout.long_lived(hour);
         let mut error = None;
         let mut items = VecDeque::new();

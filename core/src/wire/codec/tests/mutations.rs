@@ -50,7 +50,8 @@ fn any_mutation() -> impl Strategy<Value = Mutation> {
 fn mutate(bytes: &mut Vec<u8>, mutation: &Mutation, other: &[u8]) {
     let place = |at: &Index, bytes: &[u8]| at.index(bytes.len() + 1);
     let span = |a: &Index, b: &Index, bytes: &[u8]| {
-        let (a, b) = (place(a, bytes), place(b, bytes));
+        let a = place(a, bytes);
+        let b = place(b, bytes);
         a.min(b)..a.max(b)
     };
     match mutation {

@@ -30,7 +30,8 @@ impl State {
         let Some(connection) = self.connections.get(&id) else {
             return;
         };
-        let (target, source) = (connection.end(to).host, connection.end(to.other()).host);
+        let target = connection.end(to).host;
+        let source = connection.end(to.other()).host;
         let earliest = connection.end(to.other()).last_arrival;
         if let Fate::Arrives(after) = self.packet(source, target) {
             let at = self.now.saturating_add(after).max(earliest);

@@ -38,7 +38,8 @@ impl State {
         if connection.dialler.stage != Stage::Opening {
             return;
         }
-        let (from, to) = (connection.dialler.host, connection.acceptor.host);
+        let from = connection.dialler.host;
+        let to = connection.acceptor.host;
         match self.packet(from, to) {
             Fate::Arrives(after) => self.plan(after, Event::Syn(id)),
             Fate::Rejected(after) => self.plan(after, Event::Refused(id)),
@@ -56,7 +57,8 @@ impl State {
         let Some(connection) = self.connections.get(&id) else {
             return;
         };
-        let (from, to) = (connection.dialler.host, connection.acceptor.host);
+        let from = connection.dialler.host;
+        let to = connection.acceptor.host;
         let target = connection.acceptor.address;
         let answer = match self.listeners.get(&target) {
             // A full queue loses the question.

@@ -131,8 +131,10 @@ impl State {
         let Some(connection) = self.connections.get(&id) else {
             return;
         };
-        let (end, sender) = (connection.end(by), connection.end(by.other()));
-        let (received, fin) = (end.received, end.fin_received);
+        let end = connection.end(by);
+        let sender = connection.end(by.other());
+        let received = end.received;
+        let fin = end.fin_received;
         let news = received > sender.acknowledged || (fin && !sender.fin_acknowledged);
         if !news || !matches!(self.packet(end.host, sender.host), Fate::Arrives(_)) {
             return;
@@ -167,7 +169,8 @@ impl State {
         let Some(connection) = self.connections.get(&id) else {
             return;
         };
-        let (end, sender) = (connection.end(side), connection.end(side.other()));
+        let end = connection.end(side);
+        let sender = connection.end(side.other());
         let starved = sender.next < sender.written();
         // The news of it may be lost; then the sender's own retries find out.
         if starved && matches!(self.packet(end.host, sender.host), Fate::Arrives(_)) {

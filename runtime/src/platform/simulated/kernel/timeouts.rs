@@ -77,15 +77,14 @@ impl State {
         let Some(connection) = self.connections.get(&id) else {
             return;
         };
-        let (end, peer) = (connection.end(side), connection.end(side.other()));
+        let end = connection.end(side);
+        let peer = connection.end(side.other());
         let Some(tuning) = end.tuning else { return };
         if !matches!(end.stage, Stage::Open) {
             return;
         }
-        let (idle, interval) = (
-            nanos(tuning.keepalive_idle),
-            nanos(tuning.keepalive_interval),
-        );
+        let idle = nanos(tuning.keepalive_idle);
+        let interval = nanos(tuning.keepalive_interval);
         let silent = now.saturating_sub(end.heard);
         // What waits for an acknowledgement asks by itself.
         if silent < idle || end.waits() {
@@ -98,7 +97,9 @@ impl State {
             self.break_end(id, side, io::ErrorKind::TimedOut);
             return;
         }
-        let (here, there, gone) = (end.host, peer.host, peer.stage == Stage::Gone);
+        let here = end.host;
+        let there = peer.host;
+        let gone = peer.stage == Stage::Gone;
         let heard = matches!(self.packet(here, there), Fate::Arrives(_))
             && matches!(self.packet(there, here), Fate::Arrives(_));
         if heard && gone {

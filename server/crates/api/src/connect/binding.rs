@@ -109,10 +109,8 @@ impl Binding {
     }
 
     fn new_length(&self, length: u32) -> Result<u32, Status> {
-        let (bytes, max) = (
-            u64::from(length) + self.addition.len() as u64,
-            self.message_bytes_max,
-        );
+        let bytes = u64::from(length) + self.addition.len() as u64;
+        let max = self.message_bytes_max;
         let fitting = u32::try_from(bytes).ok().filter(|bytes| *bytes <= max);
         fitting.ok_or_else(|| {
             Code::ResourceExhausted.because(format!(
@@ -182,7 +180,8 @@ fn user_id(user: &str) -> String {
 
 /// A field of the wire type 2: a string or a message.
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
-    let (mut bytes, mut length) = (vec![(number << 3) | 2], content.len());
+    let mut bytes = vec![(number << 3) | 2];
+    let mut length = content.len();
     while length >= 0x80 {
         bytes.push(length.to_le_bytes()[0] | 0x80);
         length >>= 7;

@@ -256,7 +256,8 @@ impl From<Rejection> for Refusal {
                 (Code::Unauthenticated.because(text), text.into())
             }
             Rejection::Throttled(wait) => {
-                let (text, seconds) = ("too many failed logins", wait.as_secs() + 1);
+                let text = "too many failed logins";
+                let seconds = wait.as_secs() + 1;
                 let advice = format!("{text}; try again in {seconds} s");
                 (Code::ResourceExhausted.because(advice), text.into())
             }

@@ -110,7 +110,8 @@ impl Client {
         context: &str,
         headers: &HeaderMap,
     ) -> Result<(Link, bool), Error> {
-        let (cell, mut is_new) = (self.slot(caller, context), false);
+        let cell = self.slot(caller, context);
+        let mut is_new = false;
         let open = || {
             is_new = true;
             Box::pin(self.open(caller, context, headers))
@@ -166,9 +167,11 @@ impl Client {
         let (sender, serving) = handshake.await.map_err(|error| {
             Error::unavailable(format!("the driver of context {context} is gone: {error}"))
         })?;
-        let (app, closed) = (Arc::clone(&self.app), self.closed.clone());
-        let (caller, headers, connection) =
-            (caller.clone(), headers.clone(), self.connection.clone());
+        let app = Arc::clone(&self.app);
+        let closed = self.closed.clone();
+        let caller = caller.clone();
+        let headers = headers.clone();
+        let connection = self.connection.clone();
         tokio::spawn(async move {
             let revoked = async {
                 match &watch {

@@ -73,7 +73,8 @@ pub(super) async fn serve(app: Arc<App>, port: Port) {
     loop {
         let (stream, remote, slot) = slots.accept(&port.listener).await;
         let clients = clients.clone();
-        let (app, port) = (Arc::clone(&app), Arc::clone(&port));
+        let app = Arc::clone(&app);
+        let port = Arc::clone(&port);
         tokio::spawn(async move {
             let served = Box::pin(greet(
                 app,

@@ -59,7 +59,8 @@ fn restarts(context: &ContextRecord, owner: &Grantee) -> Vec<[Markup; 5]> {
             html! {},
         ]
     };
-    let (past, last) = (context.past_attempts(), context.restarts());
+    let past = context.past_attempts();
+    let last = context.restarts();
     let mut rows: Vec<_> = past
         .iter()
         .rev()

@@ -45,7 +45,8 @@ pub(super) async fn list_page(
     caller: &Caller,
     name: Option<&str>,
 ) -> Result<Markup, Error> {
-    let (patience, search) = (app.settings.short_timeout, Search::new(name));
+    let patience = app.settings.short_timeout;
+    let search = Search::new(name);
     // Concurrent parts share their read of the contexts.
     let read = || {
         Box::pin(async {

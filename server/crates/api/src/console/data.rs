@@ -21,7 +21,8 @@ pub(super) async fn list_page(
     caller: &Caller,
     name: Option<&str>,
 ) -> Result<Markup, Error> {
-    let (list, search) = (|| data::list(&app.service, caller), Search::new(name));
+    let list = || data::list(&app.service, caller);
+    let search = Search::new(name);
     let mut files = app
         .service
         .patiently(app.settings.short_timeout, list)
@@ -63,7 +64,8 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
 }
 
 fn row(file: &DataRecord, caller: &Caller) -> [Markup; 5] {
-    let (path, right) = (url("/data/", &file.name), data::right_to(caller, file));
+    let path = url("/data/", &file.name);
+    let right = data::right_to(caller, file);
     let question = format!("Delete the data file {}?", file.name);
     [
         html! { a href=(url("/console/data/", &file.name)) { (file.name) } },

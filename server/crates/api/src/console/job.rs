@@ -185,7 +185,8 @@ async fn run_again(app: &App, caller: &Caller, job: &JobRecord) -> Markup {
     if !job.state.is_final() || rerun::check(caller, job).is_err() {
         return html! {};
     }
-    let (mut path, mut place) = (url("/jobs/", job.id.as_str()) + "/rerun", String::new());
+    let mut path = url("/jobs/", job.id.as_str()) + "/rerun";
+    let mut place = String::new();
     let context = contexts::get(&app.service, caller, &job.context_name).await;
     if let Ok(contexts::Context { record, owner, .. }) = context
         && record.id != job.context

@@ -175,10 +175,8 @@ fn row(
     caller: &Caller,
     kill: &Markup,
 ) -> [Markup; 7] {
-    let (id, is_live) = (
-        job.id.as_str(),
-        matches!(job.status(), "RUNNING" | "QUEUED"),
-    );
+    let id = job.id.as_str();
+    let is_live = matches!(job.status(), "RUNNING" | "QUEUED");
     let title = headline.map_or_else(|| jobs::title(job), |found| found.title.as_str().into());
     let outcome = headline.and_then(|found| found.outcome.as_ref());
     let duration = match is_live {

@@ -174,7 +174,8 @@ async fn content(app: &App, page: Page, request: &ApiRequest) -> Result<Markup, 
     if page.operation().needs_cluster() {
         app.service.wait_until_joined(false).await;
     }
-    let (caller, name) = (&request.caller, request.segment(1));
+    let caller = &request.caller;
+    let name = request.segment(1);
     let search = request.query.get("name");
     Ok(match page {
         Page::Overview => overview::page(app, caller).await,

@@ -28,7 +28,8 @@ const SESSION_FIELDS: [(&str, &str, &str); 3] = [
 ];
 
 pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Failure> {
-    let (caller, query) = (&request.caller, &request.query);
+    let caller = &request.caller;
+    let query = &request.query;
     let offset = query.parsed("offset", "a number of rows")?.unwrap_or(0);
     let job = match query.get("job") {
         Some(id) => Some(jobs::record(&app.service, caller, id).await?),
@@ -122,7 +123,8 @@ async fn outcome(
 
 async fn table(app: &App, caller: &Caller, id: &str, offset: u64) -> Result<Markup, Error> {
     let mut rows = rows::open(&app.service, caller, id, offset, Some(PAGE_ROWS)).await?;
-    let (shown, total) = (rows.range.clone(), rows.row_count);
+    let shown = rows.range.clone();
+    let total = rows.row_count;
     let cells = rows.cells(CELL_CHARACTERS).await?;
     let fields = rows.schema.fields();
     let page = |offset: u64| format!("{}&offset={offset}", url("/console/sql?job=", id));

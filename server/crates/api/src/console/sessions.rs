@@ -39,7 +39,8 @@ pub(super) async fn cards(
 }
 
 fn card(session: &Overview, caller: &Caller) -> Markup {
-    let (record, number) = (&session.record, session.record.id.number);
+    let record = &session.record;
+    let number = session.record.id.number;
     let columns = [
         "Statement",
         "State",

@@ -68,7 +68,8 @@ pub(crate) fn of_error(failure: Error) -> Response {
 
 /// The statuses, labels and classes are spark-jobserver's.
 fn without_code(failure: Error) -> Response {
-    let (bad, internal) = (StatusCode::BAD_REQUEST, StatusCode::INTERNAL_SERVER_ERROR);
+    let bad = StatusCode::BAD_REQUEST;
+    let internal = StatusCode::INTERNAL_SERVER_ERROR;
     let text = failure.to_string();
     let thrown = |label, class| exception(internal, label, JobError::new(class, &*text));
     match failure {

@@ -38,7 +38,8 @@ impl ApiRequest {
         let Some(key) = self.headers.get("idempotency-key") else {
             return Ok(None);
         };
-        let (path, query) = (self.uri.path(), self.uri.query().unwrap_or(""));
+        let path = self.uri.path();
+        let query = self.uri.query().unwrap_or("");
         let request = [
             self.method.as_str().as_bytes(),
             path.as_bytes(),

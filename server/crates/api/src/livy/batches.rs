@@ -69,8 +69,10 @@ impl LivyBatch {
 
 pub(crate) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outcome {
     let mut fields = Fields::read(app, request, body, Limit::APPLICATION).await?;
-    let (launch, file) = (fields.launch()?, fields.text("file")?);
-    let (class, args) = (fields.text("className")?, fields.texts("args")?);
+    let launch = fields.launch()?;
+    let file = fields.text("file")?;
+    let class = fields.text("className")?;
+    let args = fields.texts("args")?;
     let _memory = fields.finish()?;
     let file = file.ok_or_else(|| Error::Invalid("the field `file` is required".to_owned()))?;
     let batch = NewBatch {

@@ -141,7 +141,8 @@ impl Reader {
 /// The parameters `from` and `size` of a list.
 fn page(request: &ApiRequest) -> Result<(usize, usize), Failure> {
     let count = |name| request.query.parsed::<u32>(name, "a number of 0 or more");
-    let (from, size) = (count("from")?, count("size")?);
+    let from = count("from")?;
+    let size = count("size")?;
     let size = size.map_or(PAGE_DEFAULT, |size| size as usize);
     Ok((from.unwrap_or(0) as usize, size))
 }

@@ -95,9 +95,11 @@ fn encode(whole: WholeStatement) -> Result<TextStream, Error> {
 
 pub(crate) async fn post(app: &App, request: &ApiRequest, body: Body) -> Outcome {
     let mut fields = Fields::read(app, request, body, Limit::CODE).await?;
-    let (code, kind) = (code(&mut fields)?, fields.text("kind")?);
+    let code = code(&mut fields)?;
+    let kind = fields.text("kind")?;
     let memory = fields.finish()?;
-    let (client, id) = (client(app, request)?, request.segment(1));
+    let client = client(app, request)?;
+    let id = request.segment(1);
     let (session, statement) =
         statements::post(&app.service, &client, id, code, kind.as_deref()).await?;
     let path = format!(
@@ -125,7 +127,8 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     );
     let order = request.query.get("order");
     let is_newest_first = order.is_some_and(|order| order.trim().eq_ignore_ascii_case("desc"));
-    let (client, id) = (client(app, request)?, request.segment(1));
+    let client = client(app, request)?;
+    let id = request.segment(1);
     let read = || async {
         let list = statements::list(&app.service, &client, id, range, is_newest_first).await?;
         reply::json_stream(encode_list(list, Reader::of(app, request))?).await
@@ -150,7 +153,8 @@ fn encode_list(list: StatementList, reader: Reader) -> Result<TextStream, Error>
 }
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> Outcome {
-    let (client, id) = (client(app, request)?, request.segment(1));
+    let client = client(app, request)?;
+    let id = request.segment(1);
     let read = || async {
         let statement = statements::get(&app.service, &client, id, request.segment(3)).await?;
         reply::json_stream(encode(statement)?).await
@@ -159,7 +163,8 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> Outcome {
 }
 
 pub(crate) async fn cancel(app: &App, request: &ApiRequest) -> Outcome {
-    let (client, id) = (client(app, request)?, request.segment(1));
+    let client = client(app, request)?;
+    let id = request.segment(1);
     statements::cancel(&app.service, &client, id, request.segment(3)).await?;
     Ok(super::message("canceled"))
 }
@@ -174,7 +179,8 @@ pub(crate) async fn complete(app: &App, request: &ApiRequest, body: Body) -> Out
     if let Some(at_cursor) = rest.nth(cursor as usize) {
         code.truncate(code.len() - rest.as_str().len() - at_cursor.len_utf8());
     }
-    let (client, id) = (client(app, request)?, request.segment(1));
+    let client = client(app, request)?;
+    let id = request.segment(1);
     let candidates =
         statements::complete(&app.service, &client, id, code, kind.as_deref(), memory).await?;
     Ok(reply::json(StatusCode::OK, &LivyCompletion { candidates }))

@@ -178,14 +178,16 @@ async fn run(
         }
     };
     mark_repeat(&mut response, submitted.earlier);
-    let (job, context) = (submitted.job, submitted.context);
+    let job = submitted.job;
+    let context = submitted.context;
     response.extensions_mut().insert(Submitted { job, context });
     Ok(response)
 }
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
     let content = Bounded::application_file(app, request, body)?.into_stream();
-    let (name, length) = (request.segment(2), body::announced(&request.headers));
+    let name = request.segment(2);
+    let length = body::announced(&request.headers);
     let file = application::upload(&app.service, &request.caller, name, length, content).await?;
     Ok(reply::json(StatusCode::CREATED, &Upload { file }))
 }

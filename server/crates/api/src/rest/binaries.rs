@@ -141,7 +141,8 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
 }
 
 pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
-    let (name, has_details) = (request.segment(1), super::wants_details(request)?);
+    let name = request.segment(1);
+    let has_details = super::wants_details(request)?;
     let binary = binaries::get(&app.service, &request.caller, name).await?;
     let binary = Binary::new(Some(name.to_owned()), &binary, has_details);
     Ok(reply::json(StatusCode::OK, &binary))

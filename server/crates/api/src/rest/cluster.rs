@@ -151,7 +151,8 @@ enum MemberStatus {
 
 impl From<identity::Identity> for Identity {
     fn from(identity: identity::Identity) -> Self {
-        let (address, incarnation) = (identity.address.to_string(), identity.incarnation);
+        let address = identity.address.to_string();
+        let incarnation = identity.incarnation;
         Self {
             address,
             incarnation,

@@ -67,7 +67,8 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
     let content = Bounded::upload(app, request, body)?.into_stream();
-    let (prefix, length) = (request.segment(1), announced(&request.headers));
+    let prefix = request.segment(1);
+    let length = announced(&request.headers);
     let filename = data::upload(&app.service, &request.caller, prefix, length, content).await?;
     let result = DataFile { filename };
     Ok(reply::json(StatusCode::OK, &StoredData { result }))

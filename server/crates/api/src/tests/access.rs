@@ -87,7 +87,8 @@ async fn a_stale_response_goes_only_to_the_user_it_was_made_for() {
     }
     world.store.away.store(true, Ordering::SeqCst);
     for path in paths {
-        let (hers, his) = (get(path, &alice).await, get(path, &bob).await);
+        let hers = get(path, &alice).await;
+        let his = get(path, &bob).await;
         assert!(
             hers.body.contains("etl") && hers.header("doyen-stale").is_some(),
             "{hers:?}"

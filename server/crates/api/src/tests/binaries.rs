@@ -195,7 +195,8 @@ async fn responses_to_deleting_a_binary() {
     world.upload("wordcount", JAR, ZIP).await;
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);
-    let (first, second) = (job(&etl, JobState::Running), job(&etl, JobState::Submitted));
+    let first = job(&etl, JobState::Running);
+    let second = job(&etl, JobState::Submitted);
     for one in [&first, &second, &job(&etl, JobState::Finished)] {
         world.put_job(one);
     }
@@ -252,7 +253,8 @@ async fn a_413_has_size_and_remedy() {
         ),
         ("contexts/c/sql", "", "the body", 1 << 20, "from a file"),
     ] {
-        let (line, length) = (format!("POST /{path}"), limit + 1);
+        let line = format!("POST /{path}");
+        let length = limit + 1;
         let seen = world
             .send(&line, &[&format!("content-length: {length}")], "x")
             .await;

@@ -144,7 +144,8 @@ async fn a_search_reads_a_limited_number_of_texts_and_can_be_continued() {
     for (newer, are_objects) in [(1_000, false), (100, true)] {
         let world = World::with(|settings| settings.read_deadline *= 100);
         let etl = running(&world);
-        let (wanted, class) = (query(&etl, "select acme"), job(&etl, JobState::Finished));
+        let wanted = query(&etl, "select acme");
+        let class = job(&etl, JobState::Finished);
         world.put_job(&wanted);
         world.put_job(&class);
         for _ in 0..newer {
@@ -192,7 +193,8 @@ async fn a_text_that_a_reader_may_not_see_is_in_no_title_search_or_stage() {
             }],
         }});
         world.put(world.layout.summary(job.id.as_str()), encode(&summary));
-        let (id, word) = (job.id.as_str(), sql.rsplit(' ').next().unwrap());
+        let id = job.id.as_str();
+        let word = sql.rsplit(' ').next().unwrap();
         for (path, text) in [
             (String::new(), word),
             (format!("?name={word}"), id),

@@ -63,7 +63,8 @@ async fn damaged_settings_are_not_empty() {
     world.put_context(&etl);
     world.put_context(&cut);
     assert_damaged(&world.get("/contexts/cut/config").await, "cut");
-    let (name, report) = (settings_object(&etl.id), Bytes::from(DAMAGED));
+    let name = settings_object(&etl.id);
+    let report = Bytes::from(DAMAGED);
     world.objects.objects.lock().unwrap().insert(name, report);
     let config = world.get("/contexts/etl/config").await.json();
     assert!(config["warnings"].to_string().contains("report is damaged"));

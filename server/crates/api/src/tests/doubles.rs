@@ -141,7 +141,8 @@ impl BinaryDao for TestObjects {
         if let Some(reason) = self.failure.lock().unwrap().clone() {
             return Err(BinaryError::Content(reason));
         }
-        let (mut kept, mut length) = (Vec::new(), 0_u64);
+        let mut kept = Vec::new();
+        let mut length = 0_u64;
         while let Some(piece) = content.next().await {
             let piece = piece?;
             let pause = *self.pause.lock().unwrap();

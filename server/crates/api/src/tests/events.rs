@@ -37,7 +37,8 @@ fn is_of(event: &str, job: &JobRecord, status: &str) -> bool {
 async fn a_stalled_client_is_told_that_it_missed_events_and_holds_up_nobody() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
-    let (mut stalled, mut prompt) = (subscribe(&world).await, subscribe(&world).await);
+    let mut stalled = subscribe(&world).await;
+    let mut prompt = subscribe(&world).await;
     let mut jobs = Vec::new();
     for _ in 0..1_100 {
         let one = job(&etl, JobState::Running);

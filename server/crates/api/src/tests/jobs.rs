@@ -465,7 +465,8 @@ async fn pages_hold_each_wanted_job_once_over_hours_and_states() {
         (&between, (10..=40).collect()),
         ("user=etl", Vec::new()),
     ] {
-        let (mut found, mut next) = (Vec::new(), Some(format!("/jobs?limit=4&{filter}")));
+        let mut found = Vec::new();
+        let mut next = Some(format!("/jobs?limit=4&{filter}"));
         while let Some(path) = next {
             let page = world.get(&path).await;
             let listed = page.json().as_array().unwrap().clone();

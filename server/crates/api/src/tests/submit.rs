@@ -268,7 +268,8 @@ async fn without_a_context_a_job_asks_for_one_of_its_own() {
         r#"{"status":"NO SLOTS AVAILABLE","result":"Too many running jobs (8) for job context 'ad-hoc'"}"#,
     );
     let jobs = world.gateway.jobs.lock().unwrap();
-    let (job, adhoc) = (&jobs[0], jobs[0].adhoc.as_ref().unwrap());
+    let job = &jobs[0];
+    let adhoc = jobs[0].adhoc.as_ref().unwrap();
     let name = &job.context_name;
     let uuid = name
         .strip_prefix("alice~")

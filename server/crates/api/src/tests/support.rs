@@ -110,10 +110,8 @@ impl World {
         settings.short_timeout = Duration::from_millis(120);
         settings.gateway_hold = Duration::from_millis(300);
         change(&mut settings);
-        let (store, objects) = (
-            Arc::new(TestStore::default()),
-            Arc::new(TestObjects::default()),
-        );
+        let store = Arc::new(TestStore::default());
+        let objects = Arc::new(TestObjects::default());
         objects.keep_max.store(1 << 20, Ordering::SeqCst);
         let gateway = Arc::new(FakeGateway {
             answers: Mutex::default(),

@@ -87,8 +87,11 @@ impl Acceptor {
     /// delegates is dropped.
     pub(super) fn accept(&self, token: &[u8]) -> anyhow::Result<Accepted> {
         let api = self.api;
-        let (mut client, mut reply) = (Owned::new(api.gss_release_name), Buffer::EMPTY);
-        let (mut context, mut flags, mut seconds) = (null_mut(), 0, 0);
+        let mut client = Owned::new(api.gss_release_name);
+        let mut reply = Buffer::EMPTY;
+        let mut context = null_mut();
+        let mut flags = 0;
+        let mut seconds = 0;
         // SAFETY: all pointers are to live values, and the null ones are optional.
         let outcome = api.call(|minor| unsafe {
             (api.gss_accept_sec_context)(
@@ -111,7 +114,8 @@ impl Acceptor {
             api.take(reply)
         };
         outcome?;
-        let (mut full, mut local) = (Buffer::EMPTY, Buffer::EMPTY);
+        let mut full = Buffer::EMPTY;
+        let mut local = Buffer::EMPTY;
         // SAFETY: the name is valid after a complete exchange. A call that fails leaves its buffer empty.
         let (principal, local_name) = unsafe {
             (api.gss_display_name)(&mut 0, client.handle, &mut full, null_mut());

@@ -63,7 +63,8 @@ impl Kerberos {
     /// A principal without a local name keeps its realm, so it is nobody else.
     pub(super) async fn accept(&self, token: &[u8]) -> Result<(UserName, Ticket), Rejection> {
         let call = Arc::clone(&self.calls).acquire_owned().await;
-        let (kerberos, token) = (self.clone(), token.to_vec());
+        let kerberos = self.clone();
+        let token = token.to_vec();
         let accepted = tokio::task::spawn_blocking(move || {
             let _call = call;
             let acceptor = kerberos.acceptor().map_err(unavailable)?;
@@ -87,7 +88,8 @@ impl Kerberos {
 
     /// Whether the keytab can be used. The library looks up names, so an unchanged file is not opened.
     pub(super) async fn check(&self) -> Result<(), Rejection> {
-        let (call, kerberos) = (Arc::clone(&self.calls).acquire_owned().await, self.clone());
+        let call = Arc::clone(&self.calls).acquire_owned().await;
+        let kerberos = self.clone();
         let checked = tokio::task::spawn_blocking(move || {
             let _call = call;
             let file = kerberos.path.metadata()?;

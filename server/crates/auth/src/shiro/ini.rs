@@ -131,7 +131,8 @@ fn join<'a>(
                 separator.contains('=') && !value.is_empty() && !value.starts_with(',')
             })
     };
-    let (mut line, mut last) = (first.to_owned(), (number, first));
+    let mut line = first.to_owned();
+    let mut last = (number, first);
     while (last.1.len() - last.1.trim_end_matches('\\').len()) % 2 == 1 {
         line.pop();
         let next = rest.next();
@@ -179,7 +180,9 @@ pub(super) struct Item {
 /// Splits at commas outside double quotes. Inside quotes, two quotes stand for one.
 pub(super) fn items(value: &str) -> Vec<Item> {
     let mut items = Vec::new();
-    let (mut text, mut has_comment, mut is_quoted) = (String::new(), false, false);
+    let mut text = String::new();
+    let mut has_comment = false;
+    let mut is_quoted = false;
     let mut finish = |text: &mut String, has_comment: &mut bool| {
         items.push(Item {
             text: std::mem::take(text).trim().to_owned(),

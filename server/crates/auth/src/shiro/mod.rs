@@ -43,10 +43,12 @@ impl Content for Shiro {
 impl Shiro {
     /// `grants` has the roles that the configuration defines.
     pub(super) fn parse(text: &str, grants: &Grants) -> anyhow::Result<Self> {
-        let (mut shiro, mut objects) = (Self::default(), Objects::new());
+        let mut shiro = Self::default();
+        let mut objects = Objects::new();
         let mut warnings = Warnings::default();
         // The last line of each name.
-        let (mut users, mut roles) = (BTreeMap::new(), BTreeMap::new());
+        let mut users = BTreeMap::new();
+        let mut roles = BTreeMap::new();
         for line in ini::parse(text, &mut warnings)? {
             match line.section {
                 Section::Main => objects.add(line, &mut warnings)?,

@@ -30,7 +30,8 @@ pub(crate) fn keep_hidden(document: &mut Document, hidden: Vec<Hidden>, report: 
         {
             fields.entry(name).or_insert(value);
         } else {
-            let (place, key) = (document.sources.place(value.origin), path.join("."));
+            let place = document.sources.place(value.origin);
+            let key = path.join(".");
             report.notes.push(format!("{place}: {key}: {HIDDEN}"));
         }
     }
@@ -41,10 +42,8 @@ pub(crate) fn keep_hidden(document: &mut Document, hidden: Vec<Hidden>, report: 
 pub(crate) fn check(document: &Document, report: &mut Report) {
     if let Some(block) = document.root.get(&["spark", "context-settings"]) {
         for_each_setting(block, "", &mut |name, value| {
-            let (place, key) = (
-                document.sources.place(value.origin),
-                format!("{DEFAULTS}.{name}"),
-            );
+            let place = document.sources.place(value.origin);
+            let key = format!("{DEFAULTS}.{name}");
             // The table of keys has checked it, unless it is quoted.
             let is_nested = block.get(&name.split('.').collect::<Vec<_>>()) == Some(value);
             if is_nested && keys::row(&key).is_some_and(|row| row.key == key) {

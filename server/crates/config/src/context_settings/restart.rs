@@ -183,7 +183,8 @@ mod tests {
 
     #[test]
     fn the_request_selects_before_the_server_and_the_policy_before_supervise() {
-        let (on_failure, always) = (Some(RestartWhen::OnFailure), Some(RestartWhen::Always));
+        let on_failure = Some(RestartWhen::OnFailure);
+        let always = Some(RestartWhen::Always);
         for (asked, server, expected) in [
             ("", "", None),
             ("", "spark.driver.supervise=true", on_failure),

@@ -137,8 +137,10 @@ enum Hosts {
 impl Pattern {
     fn parse(text: &str) -> Option<Self> {
         if let Some((address, bits)) = text.split_once('/') {
-            let (address, bits) = (address.parse().ok()?, bits.parse().ok()?);
-            let (hosts, port) = (Hosts::Network(address, bits), None);
+            let address = address.parse().ok()?;
+            let bits = bits.parse().ok()?;
+            let hosts = Hosts::Network(address, bits);
+            let port = None;
             return (bits <= bits_of(address).1).then_some(Self { hosts, port });
         }
         let (host, port) = match text.rsplit_once(':') {
@@ -171,7 +173,8 @@ impl Hosts {
             (Self::Name(allowed), Host::Domain(name)) => allowed == name,
             (Self::Below(ending), Host::Domain(name)) => name.ends_with(ending.as_str()),
             (Self::Network(network, bits), _) => address.is_some_and(|address| {
-                let ((network, width), (address, own)) = (bits_of(*network), bits_of(address));
+                let (network, width) = bits_of(*network);
+                let (address, own) = bits_of(address);
                 width == own && (network ^ address).checked_shr(width - bits).unwrap_or(0) == 0
             }),
             (Self::Name(_) | Self::Below(_), _) => false,

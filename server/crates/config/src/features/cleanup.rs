@@ -43,7 +43,8 @@ fn shortened(
 ) -> Duration {
     let time = context.values.time(key);
     if !(Duration::from_secs(seconds_min)..=usual).contains(&time) {
-        let (found, max) = (show_duration(time), show_duration(usual));
+        let found = show_duration(time);
+        let max = show_duration(usual);
         context.refuse(
             key,
             format!("found {found}, expected {seconds_min}s to {max}"),

@@ -56,6 +56,7 @@ pub(crate) fn read(context: &mut Context<'_>) -> Option<ConnectSettings> {
 
 fn port_range(text: &str) -> Option<RangeInclusive<u16>> {
     let (first, last) = text.split_once('-')?;
-    let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+    let first = first.trim().parse().ok()?;
+    let last = last.trim().parse().ok()?;
     (0 < first && first <= last).then_some(first..=last)
 }

@@ -98,7 +98,8 @@ pub(crate) fn read(context: &mut Context<'_>) -> IsolationSettings {
 impl Configuration {
     /// For a user under the default locks. `None` without logins, where all callers are one.
     pub fn isolation(&self) -> Option<Isolation> {
-        let (access, contexts) = (&self.security.access, &self.contexts);
+        let access = &self.security.access;
+        let contexts = &self.contexts;
         let is_confined = contexts.driver_access == DriverAccess::Servers
             && contexts.locks.requires_cluster_mode()
             && !contexts.defaults_to_processes();

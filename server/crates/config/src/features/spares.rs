@@ -55,7 +55,8 @@ impl std::fmt::Debug for PoolSettings {
 
 /// The pools that keep at least one spare.
 pub(crate) fn read(context: &mut Context<'_>) -> Vec<PoolSettings> {
-    let (all, mut pools) = (context.values.json(POOLS), Vec::new());
+    let all = context.values.json(POOLS);
+    let mut pools = Vec::new();
     for (name, fields) in all.as_object().into_iter().flatten() {
         match pool(name, fields) {
             Ok(pool) => pools.extend(pool.filter(|pool| pool.size > 0)),

@@ -125,7 +125,8 @@ fn with_body<T>(
     read: impl FnOnce(&Fields, &Fallbacks<'_>, usize) -> Result<T, Fault>,
 ) -> Result<T, BodyError> {
     let _tree_memory = Scope::begin();
-    let (mut fields, mut default_fields) = (Fields::new(), Fields::new());
+    let mut fields = Fields::new();
+    let mut default_fields = Fields::new();
     for (text, fields) in [(text, &mut fields), (defaults, &mut default_fields)] {
         Loader::default().add(text, 0, fields).map_err(BodyError)?;
     }
@@ -256,7 +257,8 @@ fn read_all(
         environment,
         missing: "no such key, default or environment variable",
     };
-    let (fallbacks, bytes) = (Some(&fallbacks), loader.bytes);
+    let fallbacks = Some(&fallbacks);
+    let bytes = loader.bytes;
     let root = within_depth(resolve(&fields, fallbacks, bytes, Merge::Hocon)?)?;
     let hidden = hidden::find(&fields, fallbacks, bytes, &root)?;
     Ok((root, hidden))

@@ -450,7 +450,8 @@ impl Value<'_> {
     }
 
     fn into_object(self) -> Self {
-        let (origin, sealed) = (self.origin, false);
+        let origin = self.origin;
+        let sealed = false;
         let fields = BTreeMap::from([(OWN_VALUE, self)]);
         let shape = Shape::Object { fields, sealed };
         Self { shape, origin }
@@ -466,7 +467,8 @@ impl Value<'_> {
                 *kind = ScalarType::String;
             }
             (first, second) => {
-                let (first, second) = (first.name(), second.name());
+                let first = first.name();
+                let second = second.name();
                 let message = format!(
                     "{first} and {second} cannot be joined into one value: write a comma between \
                      them, or the whole value in double quotes"

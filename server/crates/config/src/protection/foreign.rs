@@ -68,7 +68,8 @@ fn visit<'a>(document: &Document, value: &'a Located, path: &mut Vec<&'a str>, o
 pub(super) fn refusal(path: &[&str], text: &str) -> Option<&'static str> {
     // A quoted key may have dots of its own.
     let mut parts = path.iter().rev().flat_map(|key| key.rsplit('.'));
-    let (key, parent) = (parts.next()?, parts.next().unwrap_or_default());
+    let key = parts.next()?;
+    let parent = parts.next().unwrap_or_default();
     let is = |found: &str, name: &str| {
         found.len().abs_diff(name.len()) <= 2
             && strsim::levenshtein(&found.to_ascii_lowercase(), name) <= 2

@@ -21,7 +21,8 @@ pub(super) fn check(document: &Document, assignments: &[Assignment], report: &mu
     for assignment in assignments {
         let path: Vec<&str> = assignment.path.iter().map(|part| &**part).collect();
         if let Some(reason) = reason(document, &path, &assignment.value) {
-            let (place, key) = (document.sources.place(assignment.origin), path.join("."));
+            let place = document.sources.place(assignment.origin);
+            let key = path.join(".");
             let note = format!("{place}: {key} protects nothing: {reason}");
             report.notes.push(note);
         }

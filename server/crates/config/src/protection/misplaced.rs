@@ -51,7 +51,8 @@ fn visit<'a>(document: &Document, value: &'a Located, path: &mut Vec<&'a str>, o
 fn judge(document: &Document, value: &Located, path: &[&str], report: &mut Report) {
     let place = || document.sources.place(value.origin);
     if let Some(guard) = value.text().and_then(swallowed) {
-        let (place, key) = (place(), guard.key);
+        let place = place();
+        let key = guard.key;
         report.notes.push(format!(
             "{place}: this value has a line that sets {key}, which has no effect there: check its \
              quotes, or a backslash at the end of a line"
@@ -63,7 +64,9 @@ fn judge(document: &Document, value: &Located, path: &[&str], report: &mut Repor
     let Some(guard) = meant(document, path) else {
         return;
     };
-    let (place, key, meant) = (Some(place()), Some(path.join(".")), guard.key);
+    let place = Some(place());
+    let key = Some(path.join("."));
+    let meant = guard.key;
     let problem = Problem {
         place,
         key,

@@ -12,10 +12,8 @@ pub(crate) const URL: &str = "doyen.postgres.url";
 
 /// The database of spark-jobserver's SQL classes.
 pub(crate) fn jdbc_database(values: &Values) -> Database {
-    let (user, password) = (
-        values.maybe_text(JDBC_USER),
-        values.maybe_text(JDBC_PASSWORD),
-    );
+    let user = values.maybe_text(JDBC_USER);
+    let password = values.maybe_text(JDBC_PASSWORD);
     values
         .maybe_text(JDBC_URL)
         .map_or(Database::LocalH2, |url| {

@@ -89,7 +89,8 @@ fn session_timeout(context: &mut Context<'_>) -> Duration {
 }
 
 fn tls(context: &mut Context<'_>) -> Option<Tls> {
-    let (ca, certificate) = (file(context, CA), file(context, CERTIFICATE));
+    let ca = file(context, CA);
+    let certificate = file(context, CERTIFICATE);
     let key = file(context, KEY);
     if ca.is_none()
         && let Some((set, _)) = [(CERTIFICATE, &certificate), (KEY, &key)]

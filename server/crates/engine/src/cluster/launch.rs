@@ -213,7 +213,8 @@ impl Launch {
             programs: programs.map_err(|e| anyhow!("cannot read the workers' programs: {e}"))?,
             jar_dir: setup.own.jar_dir.clone().filter(|_| is_standalone),
         };
-        let (host, own) = (setup.settings.cluster.address.host(), &setup.own);
+        let host = setup.settings.cluster.address.host();
+        let own = &setup.own;
         let open = || Staging::open(host, own.staging_port, own.programs_dir.clone());
         let staging = self.mode.staging.get_or_try_init(open).await?;
         self.waits_for("the cluster manager to accept the driver".to_owned());
@@ -283,7 +284,8 @@ impl Launch {
     fn offer(&self, staging: &Staging, prepared: &Prepared) -> io::Result<(Offer, Submission)> {
         let driver = Incarnation(getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?);
         let tag = Tag::new(&prepared.cluster, &self.context, self.intent, driver);
-        let (part, has_connect) = (&prepared.part, self.mode.setup.has_connect);
+        let part = &prepared.part;
+        let has_connect = self.mode.setup.has_connect;
         let connect_jar = part.connect_jar.iter().filter(|_| has_connect);
         let mut files = by_name(part.libraries.iter().chain(connect_jar).cloned());
         let pyspark = files_of(&prepared.spark.home.join("python/lib"), "zip")?;
@@ -336,7 +338,8 @@ impl Launch {
             .files
             .retain(|key, _| !worker_files.contains_key(key));
         // The configuration is resolved, so the variables that it refers to stay on the server.
-        let (mut variables, mut hadoop) = (BTreeMap::new(), BTreeMap::new());
+        let mut variables = BTreeMap::new();
+        let mut hadoop = BTreeMap::new();
         if let Some(issuer) = &setup.issuer {
             let attempt = AttemptId::new(self.context.clone(), self.intent, driver);
             crate::variables::add_secret(&mut variables, issuer.issue(&attempt)?);

@@ -143,7 +143,8 @@ impl ClusterMode {
 
     /// This server's Spark for a context.
     pub(super) async fn spark(&self, context: &RequestSettings) -> anyhow::Result<Installation> {
-        let (server, environment) = (&self.setup.settings, environment::allowed());
+        let server = &self.setup.settings;
+        let environment = environment::allowed();
         let home = context.host_path(HostPath::SPARK_HOME);
         let known = held(&self.installations).get(&home).cloned();
         let spark = match known.filter(|spark| spark.home.is_dir()) {
@@ -316,7 +317,8 @@ impl ClusterLauncher {
     async fn check(&self, effect: Effect, reports: mpsc::Sender<EffectReport>) {
         let kill = matches!(effect, Effect::Kill { .. });
         if let Effect::Kill { context, .. } = &effect {
-            let (mode, context) = (Arc::clone(&self.mode), context.clone());
+            let mode = Arc::clone(&self.mode);
+            let context = context.clone();
             tokio::spawn(async move { mode.end_lost_attempt(&context).await });
         }
         let (sender, mut local) = mpsc::channel(1);

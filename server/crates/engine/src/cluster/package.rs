@@ -94,7 +94,8 @@ impl Content {
 /// In hexadecimal. A program is large, so it is read in pieces.
 pub(super) fn sha256_of(path: &Path) -> io::Result<String> {
     let read = || {
-        let (mut file, mut piece) = (File::open(path)?, vec![0; 256 * 1024]);
+        let mut file = File::open(path)?;
+        let mut piece = vec![0; 256 * 1024];
         let mut hash = digest::Context::new(&digest::SHA256);
         loop {
             match file.read(&mut piece)? {

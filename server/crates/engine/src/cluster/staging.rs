@@ -280,10 +280,8 @@ mod tests {
             failure: None,
         };
         let offer = staging.offer("doyen_1_2_3_4".parse().unwrap(), staged);
-        let (url, client) = (
-            offer.url.clone(),
-            client::builder(Trust::Nobody, Proxy::Never).build(),
-        );
+        let url = offer.url.clone();
+        let client = client::builder(Trust::Nobody, Proxy::Never).build();
         let client = client.unwrap();
         let status = async |name: &str, token: &str| {
             let request = client.get(format!("{url}/{name}")).bearer_auth(token);

@@ -99,7 +99,8 @@ impl DataFiles {
         let name = format!("doyen-data-{}", uuid::Uuid::new_v4().simple());
         let listener = net::UnixListener::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
         listener.set_nonblocking(true)?;
-        let (files, secret) = (Arc::new(self), random_secret()?);
+        let files = Arc::new(self);
+        let secret = random_secret()?;
         let address = format!("{name}/{secret}");
         tokio::spawn(Arc::clone(&files).accept(UnixListener::from_std(listener)?, secret.into()));
         tokio::spawn(async move {
@@ -118,7 +119,8 @@ impl DataFiles {
                 sleep(RETRY_PAUSE).await;
                 continue;
             };
-            let (files, secret) = (Arc::clone(&self), Arc::clone(&secret));
+            let files = Arc::clone(&self);
+            let secret = Arc::clone(&secret);
             tokio::spawn(async move {
                 // A job that is gone needs no response.
                 let _ = files.respond(stream, &secret).await;

@@ -131,7 +131,9 @@ async fn save(
 ) -> io::Result<PathBuf> {
     let temporary = tempfile::NamedTempFile::new_in(folder)?;
     let mut file = tokio::fs::File::from_std(temporary.reopen()?);
-    let (mut content, mut length, mut digest) = (pin!(content), 0, Sha256::new());
+    let mut content = pin!(content);
+    let mut length = 0;
+    let mut digest = Sha256::new();
     while let Some(piece) = content.next().await {
         let piece = piece?;
         length += piece.len() as u64;

@@ -211,7 +211,8 @@ impl Children {
             .fd_mappings(mappings)
             .map_err(|_| anyhow!("two uses of one descriptor"))?;
         let spawned = self.spawner.spawn(command).map_err(|e| {
-            let (program, folder) = (spec.program.display(), spec.directory.display());
+            let program = spec.program.display();
+            let folder = spec.directory.display();
             let is_script = e.kind() == io::ErrorKind::NotFound && spec.program.exists();
             let hint = if is_script { NO_INTERPRETER } else { "" };
             reworded(&e, format!("cannot start {program} in {folder}: {e}{hint}"))
@@ -267,7 +268,8 @@ impl Children {
             None => signal_group(pid, Signal::KILL),
         }
         drop(child.input);
-        let (name, reports) = (child.name.clone(), self.reports.clone());
+        let name = child.name.clone();
+        let reports = self.reports.clone();
         let task = tokio::spawn(async move {
             let mut warnings = Vec::new();
             if let Some(background) = background {

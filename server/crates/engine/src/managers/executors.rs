@@ -69,7 +69,8 @@ async fn kill_and_confirm(
     earlier: &Earlier,
     limit: Duration,
 ) -> anyhow::Result<()> {
-    let (began, cluster) = (Instant::now(), manager.name());
+    let began = Instant::now();
+    let cluster = manager.name();
     let last_answer = began + limit + LAST_ANSWER_WITHIN;
     let deadline = Time::default().after(limit);
     let mut clearance = Clearance::new(earlier.clone(), deadline, manager.kill_settles_in());

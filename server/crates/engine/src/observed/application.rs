@@ -43,7 +43,9 @@ impl ApplicationOutput {
     /// Ships until the sender of `over` is dropped, and then the rest. The record is written at
     /// once, so that the next attempt and all readers can tell if this driver dies.
     pub(super) async fn ship(mut self, mut writer: LogWriter, mut over: oneshot::Receiver<()>) {
-        let (mut batch, mut is_all, mut is_failing) = (Batch::default(), false, false);
+        let mut batch = Batch::default();
+        let mut is_all = false;
+        let mut is_failing = false;
         let mut ended = None;
         loop {
             let mut next = Instant::now();

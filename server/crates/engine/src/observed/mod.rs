@@ -94,7 +94,8 @@ impl ObservedLauncher {
     pub fn new(launcher: DriverLauncher, publication: Publication) -> Self {
         let _ = launcher.view().settings.set(publication.spark_ui.clone());
         let launcher = Arc::new(launcher);
-        let (stores, context) = (publication.stores.clone(), publication.context.clone());
+        let stores = publication.stores.clone();
+        let context = publication.context.clone();
         Self(Arc::new(Shared {
             publisher: Publisher::new(Arc::clone(&launcher), stores, context, publication.attempt),
             context_output: Mutex::new(Some(ContextOutput::new(&publication.folder))),
@@ -186,7 +187,8 @@ impl Shared {
         let publishing = tokio::spawn(async move {
             this.publisher.run(&this.pace).await;
         });
-        let (this, (sender, mut received)) = (Arc::clone(self), mpsc::channel(REPORTS_MAX));
+        let this = Arc::clone(self);
+        let (sender, mut received) = mpsc::channel(REPORTS_MAX);
         tokio::spawn(async move {
             while let Some(report) = received.recv().await {
                 if matches!(report, EffectReport::EngineEnded { .. }) {
@@ -221,7 +223,8 @@ impl Shared {
                 output.ship(writer, over).await;
             }))
         });
-        let (this, (sender, mut received)) = (Arc::clone(self), mpsc::channel(REPORTS_MAX));
+        let this = Arc::clone(self);
+        let (sender, mut received) = mpsc::channel(REPORTS_MAX);
         self.jobs
             .send_modify(|jobs| drop(jobs.insert(job.clone(), sender.clone())));
         tokio::spawn(async move {
@@ -290,7 +293,8 @@ impl Shared {
             ..
         } = &self.publication;
         let writer = LogWriter::new(stores.clone(), owner.to_owned(), *attempt, *log_bytes_max);
-        let ((over, is_over), running) = (oneshot::channel(), self.shippers.subscribe());
+        let (over, is_over) = oneshot::channel();
+        let running = self.shippers.subscribe();
         let shipping = ship(writer, is_over);
         let task = tokio::spawn(async move {
             shipping.await;

@@ -146,7 +146,8 @@ impl Relay {
         pace: &Pace,
         reports: Reports,
     ) {
-        let (mut handshakes, mut tunnels) = (JoinSet::new(), JoinSet::new());
+        let mut handshakes = JoinSet::new();
+        let mut tunnels = JoinSet::new();
         let mut ui_requests = JoinSet::new();
         let mut work: Option<Work<'_>> = None;
         loop {
@@ -171,7 +172,8 @@ impl Relay {
                 accepted = listener.accept(), if handshakes.len() < HANDSHAKES_MAX => {
                     match accepted {
                         Ok((stream, peer)) => {
-                            let (key, tls) = (Arc::clone(key), self.tls.clone());
+                            let key = Arc::clone(key);
+                            let tls = self.tls.clone();
                             handshakes.spawn(handshake(stream, peer, key, tls));
                         }
                         Err(_) => sleep(PAUSE).await,

@@ -37,7 +37,8 @@ pub(super) async fn ship(
                 () = pause => {}
             }
         }
-        let (is_over, was_failing) = (ended.is_some(), outcome.is_err());
+        let is_over = ended.is_some();
+        let was_failing = outcome.is_err();
         let read = || {
             let output = source.read(is_over);
             if let Some(pace) = &pace

@@ -96,7 +96,8 @@ impl OutputQueue {
 
     /// The oldest output, of about this size, and whether that was all.
     pub(crate) fn take(&self, bytes_max: usize) -> (Vec<(Stream, Vec<u8>)>, bool) {
-        let (mut chunks, mut is_all) = (Vec::new(), false);
+        let mut chunks = Vec::new();
+        let mut is_all = false;
         self.0.send_modify(|state| {
             state.taken_at = Instant::now();
             if let dropped @ 1.. = std::mem::take(&mut state.dropped) {
@@ -138,7 +139,8 @@ mod tests {
             (Stream::Stdout, Some(Loss::StoreUnavailable)),
             (Stream::Stderr, None),
         ] {
-            let (queue, start) = (OutputQueue::default(), Instant::now());
+            let queue = OutputQueue::default();
+            let start = Instant::now();
             for _ in 0..12 {
                 queue.room().await;
                 queue.push(stream, &vec![0; 1 << 20]);

@@ -61,7 +61,8 @@ impl Compiler<'_> {
         let _ = fs::remove_file(&log);
         let written = File::create(&log).map_err(|e| named(&e, "cannot write", &log))?;
         let output = File::open(&log)?;
-        let (program, scratch) = (Path::new("/bin/sh"), self.scratch.path());
+        let program = Path::new("/bin/sh");
+        let scratch = self.scratch.path();
         let mut shell = in_own_session(program)
             .args(["-c", SCRIPT, "doyen-compiler"])
             .arg(self.timeout.as_secs().to_string())
@@ -170,7 +171,8 @@ mod tests {
     #[tokio::test]
     async fn a_compiler_that_hangs_is_killed_and_leaves_only_its_log() {
         let folder = tempfile::tempdir().unwrap();
-        let (folder, environment) = (folder.path(), crate::environment::allowed());
+        let folder = folder.path();
+        let environment = crate::environment::allowed();
         let compiler = Compiler {
             lock: lock(folder, Duration::ZERO).await.unwrap(),
             scratch: scratch_in(folder).unwrap(),

@@ -27,7 +27,8 @@ pub(super) async fn fetch(base: &EngineBase) -> Result<BTreeMap<String, String>,
         let copy = base
             .copies
             .of(fetched, &entry, base.context.id.as_str(), &PACKAGE);
-        let (copy, link) = (copy.await?.keep(), base.folder.work().join(&file.file));
+        let copy = copy.await?.keep();
+        let link = base.folder.work().join(&file.file);
         let _ = std::fs::remove_file(&link);
         std::fs::hard_link(copy, &link)
             .map_err(|error| failed(format!("cannot make {}: {error}", link.display())))?;

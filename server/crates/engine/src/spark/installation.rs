@@ -118,7 +118,8 @@ impl Installation {
 
     /// What starts, but is outside of what Spark's own documentation supports.
     pub fn warnings(&self) -> Vec<String> {
-        let (version, supported) = (&self.version, self.supported_java());
+        let version = &self.version;
+        let supported = self.supported_java();
         let mut warnings = Vec::new();
         if let Some(java) = self.java_version.filter(|java| java > supported.end()) {
             let effect = if self.has_working_arrow() {

@@ -412,10 +412,8 @@ async fn publish(base: &EngineBase, spark: &Installation, conf: &SparkConf, read
 /// A context does not need the binary store to start, so this goes on in the background if that is
 /// unavailable.
 async fn store_report(base: &EngineBase, report: Value) {
-    let (store, name) = (
-        Arc::clone(&base.setup.results),
-        settings_object(&base.context.id),
-    );
+    let store = Arc::clone(&base.setup.results);
+    let name = settings_object(&base.context.id);
     let is_restart = base.context.attempt() > 1
         || !base.context.failed_hosts().is_empty()
         || base.context.has_lost_spare();

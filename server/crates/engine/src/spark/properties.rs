@@ -72,7 +72,8 @@ fn split(entry: &str) -> (&str, &str) {
 
 /// Escapes stand for units of UTF-16, so a character may take two.
 fn unescape(text: &str) -> Option<String> {
-    let (mut units, mut rest) = (Vec::new(), text.chars());
+    let mut units = Vec::new();
+    let mut rest = text.chars();
     while let Some(first) = rest.next() {
         let character = match (first == '\\').then(|| rest.next()).flatten() {
             None => first,

@@ -141,7 +141,8 @@ impl<'a> Run<'a> {
             control.clone(),
             running,
         );
-        let (mut ended, mut stored) = (pin!(ended), pin!(self.store_rows()));
+        let mut ended = pin!(ended);
+        let mut stored = pin!(self.store_rows());
         // Order matters: the JVM must have the job before it is asked for a piece.
         tokio::select! {
             biased;
@@ -172,7 +173,9 @@ impl<'a> Run<'a> {
         {
             return Ok(result);
         }
-        let (mut uploads, mut index, mut bytes) = (FuturesUnordered::new(), Vec::new(), 0);
+        let mut uploads = FuturesUnordered::new();
+        let mut index = Vec::new();
+        let mut bytes = 0;
         let warnings = loop {
             bytes += u64::from(piece.entry.bytes);
             let number = self.uploads.fetch_add(1, Ordering::Relaxed);
@@ -197,7 +200,8 @@ impl<'a> Run<'a> {
                 }
             };
         };
-        let (objects, text) = (self.objects(), json!(index).to_string());
+        let objects = self.objects();
+        let text = json!(index).to_string();
         uploads.push(self.put(objects.index(self.job), text.into()));
         while uploads.try_next().await?.is_some() {}
         Ok(QueryResult {
@@ -211,7 +215,8 @@ impl<'a> Run<'a> {
         let Some(written) = self.host.next_piece(self.job).await else {
             return Err(JobEnd::with_engine(&self.host.ended().await, ""));
         };
-        let (path, rows) = (self.file.clone(), written.rows);
+        let path = self.file.clone();
+        let rows = written.rows;
         let read = tokio::task::spawn_blocking(move || {
             let mut bytes = Vec::new();
             let file = File::open(path)?;
@@ -251,7 +256,9 @@ impl<'a> Run<'a> {
 
     /// The sweep deletes what this misses.
     fn remove_objects(&self) {
-        let (objects, job, store) = (self.objects(), self.job.clone(), Arc::clone(self.store));
+        let objects = self.objects();
+        let job = self.job.clone();
+        let store = Arc::clone(self.store);
         if objects.pieces == 0 {
             return;
         }

@@ -65,7 +65,8 @@ pub(crate) struct Split {
 impl Split {
     pub(crate) fn of(properties: &Properties, master: &str) -> Self {
         let mut split = Self::default();
-        let (is_kubernetes, is_yarn) = (is_kubernetes(master), master == "yarn");
+        let is_kubernetes = is_kubernetes(master);
+        let is_yarn = master == "yarn";
         for (key, value) in properties.clone() {
             let name_after = |prefix: &str, applies: bool| {
                 let name = key.strip_prefix(prefix).filter(|_| applies);

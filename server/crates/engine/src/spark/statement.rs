@@ -164,7 +164,8 @@ impl Sessions {
             return;
         }
         session.ended.send_replace(Some(why));
-        let (session, host) = (Arc::clone(session), Arc::clone(&self.host));
+        let session = Arc::clone(session);
+        let host = Arc::clone(&self.host);
         let close = Command::CloseSession {
             session: session.number,
         };

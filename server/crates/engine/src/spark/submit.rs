@@ -85,7 +85,8 @@ impl Submission<'_> {
         address: &Path,
         secrets: Option<&Path>,
     ) -> Result<ChildSpec, JobError> {
-        let (base, conf) = (self.base, self.conf);
+        let base = self.base;
+        let conf = self.conf;
         if let Some(mode) = conf
             .get("spark.submit.deployMode")
             .filter(|m| *m != "client")
@@ -152,7 +153,8 @@ impl Submission<'_> {
 
     /// What `doyen.host.Main` makes the context from.
     pub(super) async fn start_message(&self) -> Result<Start, JobError> {
-        let (base, conf) = (self.base, self.conf);
+        let base = self.base;
+        let conf = self.conf;
         let settings = &base.settings;
         let late: BTreeMap<_, _> = conf
             .explicit

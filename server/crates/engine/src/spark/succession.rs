@@ -16,7 +16,8 @@ const PROVIDER: &str = "spark.master-provider";
 pub(super) async fn clear(base: &EngineBase, spark: &Installation) -> Option<String> {
     let succession = base.succession?;
     let earlier = Earlier::before(succession.tag, &base.context)?;
-    let (settings, environment) = (&base.settings, &base.environment);
+    let settings = &base.settings;
+    let environment = &base.environment;
     let master = &base.setup.defaults.spark_master;
     let own = OwnSettings {
         policy: &base.target_policy,

@@ -28,9 +28,11 @@ const QUERIES: [&str; 5] = [
 /// A query has failed: this Spark would fail its owner too.
 pub(super) async fn run(host: &Host, base: &EngineBase) -> Result<(), JobError> {
     // The driver stops a spare by dropping this future.
-    let (kill, gone) = (watch::Sender::new(false), watch::Sender::new(None));
+    let kill = watch::Sender::new(false);
+    let gone = watch::Sender::new(None);
     for (number, sql) in QUERIES.iter().enumerate() {
-        let (id, context) = (JobId::new(format!("warm-up-{number}")), &base.context);
+        let id = JobId::new(format!("warm-up-{number}"));
+        let context = &base.context;
         let job = JobRecord {
             config: Payload::Inline(json!({"doyen": {"sql": sql}}).to_string()),
             ..JobRecord::new(

@@ -97,7 +97,8 @@ fn host_paths(settings: &Settings) -> impl Iterator<Item = (String, String)> {
 
 impl TargetPolicy {
     pub fn of_server(config: &Configuration) -> Self {
-        let (contexts, access) = (&config.contexts, &config.security.access);
+        let contexts = &config.contexts;
+        let access = &config.security.access;
         let allowed = &config.security.isolation.allowed_masters;
         let masters = allowed.iter().chain([&contexts.spark_master]);
         let mut named: BTreeSet<(String, String)> = masters

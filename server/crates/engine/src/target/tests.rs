@@ -100,7 +100,8 @@ fn root_gets_no_file_and_no_unknown_setting_of_a_request() {
 
 #[tokio::test]
 async fn a_single_listing_is_checked_too() {
-    let (policy, folder) = (policy(LOGINS), PathBuf::new());
+    let policy = policy(LOGINS);
+    let folder = PathBuf::new();
     let listed = crate::managers::list_once(&policy, "none://own", Properties::new(), &folder);
     let error = listed.await.unwrap_err().to_string();
     assert!(error.contains("doyen.allowed-masters"), "{error}");

@@ -84,8 +84,10 @@ pub(super) async fn serve(mut stream: UnixStream, mut with: Serving) -> Result<(
     let (mut source, mut sink) = stream.split();
     // As large as the open requests, so that the worker never waits for a connection.
     let (reply, mut answers) = mpsc::channel::<Vec<u8>>(OPEN_MAX + 1);
-    let (mut received, mut out) = (BytesMut::new(), BytesMut::from(&*with.hello));
-    let (mut open, mut stopping) = (0, *with.stop.borrow());
+    let mut received = BytesMut::new();
+    let mut out = BytesMut::from(&*with.hello);
+    let mut open = 0;
+    let mut stopping = *with.stop.borrow();
     let mut _part = None;
     let mut stall = Stall::default();
     loop {

@@ -41,7 +41,8 @@ impl StoreFolder {
     /// Opens the folder anew when somebody removed or replaced it, which leaves the open one empty.
     pub(super) fn follow(&mut self) {
         let inode = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
-        let (named, held) = (fs::metadata(&self.path), self.opened.metadata());
+        let named = fs::metadata(&self.path);
+        let held = self.opened.metadata();
         if let (Ok(named), Ok(held)) = (named, held)
             && inode(named) != inode(held)
             && let Ok(opened) = File::open(&self.path)

@@ -163,7 +163,8 @@ impl Dialler {
 
     /// Whether a silent store gets more time, because it only lacks processor time.
     pub(super) fn spares(&mut self, process: &ProcessMark) -> bool {
-        let (pid, now) = (process.pid, Instant::now());
+        let pid = process.pid;
+        let now = Instant::now();
         if !is_runnable(pid) {
             return false;
         }

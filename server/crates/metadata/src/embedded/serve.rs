@@ -314,7 +314,8 @@ fn paths_of(folder: &StoreFolder) -> [PathBuf; 4] {
         path.push(end);
         PathBuf::from(path)
     };
-    let (log, shared) = (beside("-wal"), beside("-shm"));
+    let log = beside("-wal");
+    let shared = beside("-shm");
     [folder.lock(), folder.database(), log, shared]
 }
 

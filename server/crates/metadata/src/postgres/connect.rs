@@ -267,7 +267,9 @@ pub(super) fn logins(all: &Config, store_call: Duration) -> anyhow::Result<Vec<(
 
 /// `HOST:PORT` of each host of the URL, with a configuration for that host alone.
 fn each_host(all: &Config) -> anyhow::Result<Vec<(String, Config)>> {
-    let (hosts, addresses, ports) = (all.get_hosts(), all.get_hostaddrs(), all.get_ports());
+    let hosts = all.get_hosts();
+    let addresses = all.get_hostaddrs();
+    let ports = all.get_ports();
     let count = hosts.len().max(addresses.len());
     let fits = |length: usize| length == 0 || length == count;
     if count == 0 || !fits(hosts.len()) || !fits(addresses.len()) {

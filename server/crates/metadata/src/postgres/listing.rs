@@ -89,7 +89,8 @@ pub async fn read_once(
     options: &PostgresOptions,
     key: &Key,
 ) -> anyhow::Result<Option<(Content, Stamp)>> {
-    let (connection, (folder, name)) = (PlainConnection::open(options).await?, crate::split(key));
+    let connection = PlainConnection::open(options).await?;
+    let (folder, name) = crate::split(key);
     let sql = "SELECT value, modified FROM doyen_records WHERE folder = $1 AND name = $2";
     match connection
         .client()

@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn the_store_time_counts_on_from_the_last_stamp_and_follows_it_back() {
-        let (clock, start) = (StoreClock::default(), Instant::now());
+        let clock = StoreClock::default();
+        let start = Instant::now();
         assert_eq!(clock.at(start), Stamp(0));
         clock.set(Stamp(1_000), start);
         assert_eq!(clock.at(start + Duration::from_millis(30)), Stamp(1_030));

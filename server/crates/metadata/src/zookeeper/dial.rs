@@ -37,7 +37,8 @@ impl ZooKeeperOptions {
         for server in hosts.split(',') {
             lookups.push(self.look_up(server));
         }
-        let (mut found, mut failures) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut failures = Vec::new();
         loop {
             let more = dial::first_successes(&mut lookups, &mut failures).await;
             if more.is_empty() {

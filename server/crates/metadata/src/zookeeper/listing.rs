@@ -28,7 +28,8 @@ impl ZooKeeperStore {
         let link = self.link().await.context("the session has ended")?;
         let synced = link.client.sync(link.root.path()).await;
         synced.map_err(anyhow::Error::msg)?;
-        let (mut found, mut unlisted) = (Vec::new(), vec![top.clone()]);
+        let mut found = Vec::new();
+        let mut unlisted = vec![top.clone()];
         while let Some(folder) = unlisted.pop() {
             let children = match link.client.list_children(&link.root.folder(&folder)).await {
                 Ok(children) => children,

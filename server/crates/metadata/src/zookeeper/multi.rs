@@ -129,7 +129,8 @@ fn plan<'a>(
 ) -> Result<(MultiWriter<'a>, Plan), Sent> {
     let mut writer = link.client.new_multi_writer();
     let mut plan = Plan::default();
-    let (mut is_stamped, mut guarded) = (false, BTreeSet::new());
+    let mut is_stamped = false;
+    let mut guarded = BTreeSet::new();
     for (of, transaction) in transactions.iter().enumerate() {
         for (index, operation) in transaction.operations.iter().enumerate() {
             // What an earlier transaction looks at too, none of them changes.

@@ -146,7 +146,8 @@ impl Session {
     /// Connects and serves, again and again, until the last sender of `users` is dropped; nothing is
     /// ever sent through it.
     pub(super) async fn run(self, mut users: mpsc::Receiver<()>) {
-        let (mut retry, mut silence) = (RECONNECT.start(), SILENCE.start());
+        let mut retry = RECONNECT.start();
+        let mut silence = SILENCE.start();
         loop {
             let login = self.digest_users();
             let connected = tokio::select! {
@@ -310,7 +311,8 @@ impl Session {
     }
 
     fn trouble(&self, doing: &str, error: &Error) -> String {
-        let (dir, servers) = (self.root.path(), &self.options.servers);
+        let dir = self.root.path();
+        let servers = &self.options.servers;
         match error {
             Error::NoAuth => {
                 format!("{doing} {dir} in ZooKeeper at {servers} is denied: {OTHER_USER}")

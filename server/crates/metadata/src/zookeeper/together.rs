@@ -65,7 +65,8 @@ impl Together {
 
 /// Takes those who come next and may go together; none when an earlier turn took them.
 fn next_group(waiting: &mut VecDeque<Waiting>) -> Vec<Waiting> {
-    let (mut touched, mut group) = (Touched::default(), Vec::new());
+    let mut touched = Touched::default();
+    let mut group = Vec::new();
     while let Some(next) = waiting.front() {
         // Nothing of it was carried out, but its caller was told "unknown" by now.
         let is_wanted = !next.answer.is_closed();

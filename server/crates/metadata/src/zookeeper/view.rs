@@ -207,7 +207,8 @@ mod tests {
 
     #[tokio::test]
     async fn what_did_not_change_is_known_and_absent_records_too() {
-        let (view, both) = (view(), keys(&["a", "b"]));
+        let view = view();
+        let both = keys(&["a", "b"]);
         assert!(!view.knows(&both));
         let asked = view.ask(&both);
         assert!(!view.knows(&both) && view.find(&both).await.is_none());
@@ -232,7 +233,8 @@ mod tests {
 
     #[tokio::test]
     async fn what_changes_while_it_is_read_is_not_kept() {
-        let (view, a) = (view(), keys(&["a"]));
+        let view = view();
+        let a = keys(&["a"]);
         let first = view.ask(&a);
         view.changed(&Key::new("a"));
         let second = view.ask(&a);
@@ -246,7 +248,8 @@ mod tests {
 
     #[tokio::test]
     async fn nothing_is_known_after_the_connection_and_too_much_is_forgotten() {
-        let (view, a) = (view(), keys(&["a"]));
+        let view = view();
+        let a = keys(&["a"]);
         let large = "x".repeat(BYTES_MAX + 1);
         view.keep(view.ask(&a), &found("a", &large));
         assert!(!view.knows(&a));

@@ -79,7 +79,8 @@ impl RelayedBinaries {
     }
 
     fn servers(&self) -> Vec<Address> {
-        let (servers, has_ended) = (self.records.servers(), self.records.has_ended());
+        let servers = self.records.servers();
+        let has_ended = self.records.has_ended();
         lock(&self.health).in_order(servers, has_ended)
     }
 }

@@ -189,7 +189,8 @@ async fn find(
     name: &str,
 ) -> Result<Option<(ContextRecord, Option<LifeRecord>)>, Error> {
     let layout = service.layout()?;
-    let (live, last) = (layout.context_name(name), layout.last_context(name));
+    let live = layout.context_name(name);
+    let last = layout.last_context(name);
     let names = service
         .read(Query::keys([live.clone(), last.clone()]))
         .await?;

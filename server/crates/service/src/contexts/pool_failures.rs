@@ -33,7 +33,8 @@ impl PoolFailures {
     /// A line for each failing pool of this server. While its spares are well, a pool costs one read.
     pub(crate) async fn evidence(&mut self, service: &Service) -> Result<Vec<String>, Error> {
         let pools = service.extras.spares.pools.get();
-        let (mut lines, mut all_names) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut all_names = Vec::new();
         for pool in pools.iter() {
             let names: Vec<String> = slot_names(&pool.name, pool.size).collect();
             self.read_ends(service, &names).await?;

@@ -112,7 +112,9 @@ pub(crate) fn start(service: &Arc<Service>) {
 
 /// Gives core the pools whenever they change, and after each reload and each new incarnation of this server.
 async fn keep(service: Arc<Service>) {
-    let (mut resolve_at, mut pools, mut told) = (Instant::now(), None, None);
+    let mut resolve_at = Instant::now();
+    let mut pools = None;
+    let mut told = None;
     let mut settings = service.extras.spares.pools.subscribe();
     loop {
         if settings.borrow_and_update().has_changed() {
@@ -216,7 +218,8 @@ pub(crate) async fn of_contexts(
     let spares = contexts
         .iter()
         .filter_map(|it| Some((it.spare()?.pool, it)));
-    let (spares, layout) = (spares.collect::<Vec<_>>(), service.layout()?);
+    let spares = spares.collect::<Vec<_>>();
+    let layout = service.layout()?;
     if !spares.is_empty() {
         let keys = spares.iter().map(|(_, spare)| layout.life(&spare.id));
         let found = service.read(Query::keys(keys)).await?;

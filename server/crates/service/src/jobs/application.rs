@@ -618,7 +618,8 @@ async fn store<E: From<Error>>(
     expected: Expected<'_>,
 ) -> Result<(String, u64), E> {
     let spooled = upload::spool(service, content, expected).await?;
-    let (hash, bytes) = (spooled.hash.clone(), spooled.bytes);
+    let hash = spooled.hash.clone();
+    let bytes = spooled.bytes;
     let until = Instant::now() + service.settings.gateway_hold;
     upload::store(service, &hash, spooled, expected.account, until).await?;
     Ok((hash, bytes))

@@ -92,7 +92,8 @@ pub(super) async fn state(
         return Ok(Some(ended));
     }
     let layout = service.layout()?;
-    let (key, done) = (layout.callback(&job.id), layout.done(&job.id));
+    let key = layout.callback(&job.id);
+    let done = layout.done(&job.id);
     let found = match read {
         Some(found) => found,
         // Delivery may have ended since the job was read.

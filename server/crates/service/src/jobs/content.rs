@@ -137,7 +137,8 @@ pub async fn headlines(
     caller: &Caller,
     listed: &[JobRecord],
 ) -> Result<BTreeMap<JobId, Headline>, Error> {
-    let (mut headlines, deadline) = (BTreeMap::new(), Instant::now() + payload::RECALL_TIMEOUT);
+    let mut headlines = BTreeMap::new();
+    let deadline = Instant::now() + payload::RECALL_TIMEOUT;
     for chunk in listed.chunks(JOBS_PER_READ) {
         let mut jobs = with_payloads(service, chunk).await?;
         for job in jobs

@@ -101,10 +101,13 @@ impl Found {
 
 /// The record of a job that has ended wins over the live one.
 pub(super) async fn locate(service: &Service, id: &str) -> Result<Option<Found>, Error> {
-    let (mut place, mut read) = (lock(&service.places.0).get(id).cloned(), None);
+    let mut place = lock(&service.places.0).get(id).cloned();
+    let mut read = None;
     if place.is_none() {
-        let (layout, job) = (service.layout()?, JobId::new(id));
-        let (context_key, done) = (layout.job_context(&job), layout.done(&job));
+        let layout = service.layout()?;
+        let job = JobId::new(id);
+        let context_key = layout.job_context(&job);
+        let done = layout.done(&job);
         let query = Query::keys([context_key.clone(), done.clone(), layout.callback(&job)]);
         let first = service.read(query).await?;
         if let Some(stored) = first.records.get(&done) {
@@ -132,8 +135,10 @@ pub(super) async fn locate(service: &Service, id: &str) -> Result<Option<Found>,
         lock(&service.places.0).remove(id);
     }
     // A job that ended meanwhile was missed in both places.
-    let (layout, job) = (service.layout()?, JobId::new(id));
-    let (mut done, imported) = (layout.done(&job), layout.imported(&job));
+    let layout = service.layout()?;
+    let job = JobId::new(id);
+    let mut done = layout.done(&job);
+    let imported = layout.imported(&job);
     let mut last = service
         .read(Query::keys([done.clone(), imported.clone()]))
         .await?;

@@ -215,10 +215,8 @@ pub async fn progress(
     service: &Service,
     jobs: &[JobRecord],
 ) -> Result<BTreeMap<JobId, Progress>, Error> {
-    let (layout, live) = (
-        service.layout()?,
-        jobs.iter().filter(|job| !job.state.is_final()),
-    );
+    let layout = service.layout()?;
+    let live = jobs.iter().filter(|job| !job.state.is_final());
     let query = Query::keys(live.clone().map(|job| progress_key(&layout, &job.context)));
     if query.keys.is_empty() {
         return Ok(BTreeMap::new());

@@ -103,7 +103,8 @@ pub async fn open(
 }
 
 fn result_of(job: &JobRecord) -> Result<QueryResult, Error> {
-    let (id, status) = (&job.id, job.status());
+    let id = &job.id;
+    let status = job.status();
     match (&job.state, &job.result) {
         _ if job.kind() != JobKind::Query => Err(Error::not_found(format!(
             "job {id} is no query, so it has no rows; GET /jobs/{id} has its result"
@@ -168,7 +169,8 @@ impl Rows {
     }
 
     async fn write_some(&mut self, loaded: Loaded, mut encoder: Encoder) -> Result<Encoder, Error> {
-        let (batch, before) = (loaded.batch.clone(), loaded.batch.num_rows());
+        let batch = loaded.batch.clone();
+        let before = loaded.batch.num_rows();
         let is_last_piece = self.range.start + before as u64 == self.range.end;
         let write = move || {
             let left = encoder.write(&batch)?;
@@ -243,7 +245,8 @@ impl Pieces {
         let entries = blocking(job, move || {
             serde_json::from_slice::<Vec<IndexEntry>>(&text)
         });
-        let (mut index, mut rows) = (Vec::new(), 0);
+        let mut index = Vec::new();
+        let mut rows = 0;
         for entry in entries.await? {
             index.push((rows, entry));
             rows += u64::from(entry.rows);
@@ -270,7 +273,8 @@ impl Pieces {
             .partition_point(|(first, _)| *first <= range.start);
         let (first, entry) = self.index[after - 1];
         let number = u32::try_from(after - 1).unwrap_or(u32::MAX);
-        let (job, name) = (&self.job, self.objects.piece(&self.job, number));
+        let job = &self.job;
+        let name = self.objects.piece(&self.job, number);
         // The piece, and its encoded form.
         let share = 2 * entry.bytes as usize + CHUNK_BYTES;
         let memory = self.memory.take(Some(&self.reader), share, patience).await;

@@ -177,7 +177,9 @@ async fn check<'a>(
 pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitted, Error> {
     idempotency::unless_known(service, job.key.as_ref(), service.check_space()).await?;
     let wait = timeout(service, &job);
-    let (context_name, pin, adhoc) = (job.context_name, job.pin, job.adhoc);
+    let context_name = job.context_name;
+    let pin = job.pin;
+    let adhoc = job.adhoc;
     let request = Request {
         main_class: job.main_class,
         context_name: &context_name,

@@ -121,7 +121,8 @@ impl Launch {
         mut local: LocalFiles,
         file: Option<String>,
     ) -> Result<(Application, OpenFiles), Error> {
-        let (mut count, mut names) = (0, BTreeSet::new());
+        let mut count = 0;
+        let mut names = BTreeSet::new();
         let mut sources = |launch: &mut Self, mut entries: Vec<String>, setting: &str| {
             let of_conf = launch.take_setting(setting);
             entries.extend(of_conf.iter().flat_map(|list| class_path::split(list)));

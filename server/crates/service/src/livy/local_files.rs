@@ -254,7 +254,8 @@ mod tests {
     #[test]
     fn the_file_that_was_checked_is_the_one_that_is_read() {
         let root = tempfile::tempdir().unwrap();
-        let (file, other) = (root.path().join("a.py"), root.path().join("other"));
+        let file = root.path().join("a.py");
+        let other = root.path().join("other");
         fs::write(&file, "checked").unwrap();
         fs::write(&other, "swapped").unwrap();
         let mut files = LocalFiles::new(&[root.path().to_owned()]);

@@ -143,11 +143,13 @@ impl Log {
             total,
             lines: notes(&self.head, 0),
         };
-        let (start, end) = (wanted.start.max(stored_from), wanted.end.min(tail_from));
+        let start = wanted.start.max(stored_from);
+        let end = wanted.end.min(tail_from);
         if let Some(stored) = self.stored.as_ref().filter(|_| start < end) {
             let part = stored.read(service, start - stored_from..end - stored_from);
             let (first, lines) = part.await?;
-            let (first, count) = (first + stored_from, lines.len() as u64);
+            let first = first + stored_from;
+            let count = lines.len() as u64;
             if first > start {
                 // The lines before were dropped, and a page has no gap.
                 (page.from, page.lines) = (first, Vec::new());

@@ -224,7 +224,8 @@ pub(crate) async fn create(
 ) -> Result<Report, Error> {
     start(service);
     service.check_budget()?;
-    let (kind, name) = (object.kind, object.name.clone().unwrap_or_default());
+    let kind = object.kind;
+    let name = object.name.clone().unwrap_or_default();
     if object.name.is_some() && (name.is_empty() || name.len() > NAME_BYTES_MAX) {
         let text = format!("`name` must have 1 to {NAME_BYTES_MAX} bytes");
         return Err(Error::Invalid(text));
@@ -343,7 +344,9 @@ pub(crate) async fn operate(
     object: ObjectRecord,
     action: Action,
 ) -> Result<Result<Report, OperationError>, Error> {
-    let (id, shared, is_listed) = (object.id, &service.livy, action == Action::Look);
+    let id = object.id;
+    let shared = &service.livy;
+    let is_listed = action == Action::Look;
     let (account, _turn) = match action {
         Action::Post(_) => (
             quotas::account_of(service, client.caller, &object.owner).await?,

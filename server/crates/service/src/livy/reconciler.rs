@@ -53,7 +53,8 @@ async fn respond(
         }
         other => unreachable!("this server does not know {other:?}"),
     };
-    let (mut stream, mut changes) = (stream.lock().await, Vec::new());
+    let mut stream = stream.lock().await;
+    let mut changes = Vec::new();
     while changes.len() < CHANGES_MAX {
         let next = match changes.is_empty() && !wait.is_zero() {
             true => timeout(wait, stream.next()).await.ok(),

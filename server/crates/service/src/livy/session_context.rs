@@ -120,7 +120,8 @@ async fn existing(
             "context {name} takes no session: it is ad hoc, or its engine is not spark"
         )));
     }
-    let (id, name) = (context.id, context.name);
+    let id = context.id;
+    let name = context.name;
     Ok(SessionContext {
         context: NewContext::Existing { id, name },
         proxy_user: caller.proxy_user().map(str::to_owned),
@@ -194,7 +195,8 @@ async fn add_files(
     application: &Application,
     conf: &mut BTreeMap<String, String>,
 ) -> Result<Vec<ClassPathItem>, Error> {
-    let (mut files, mut class_path) = (Files::new(service, caller), Vec::new());
+    let mut files = Files::new(service, caller);
+    let mut class_path = Vec::new();
     let mut sources = BTreeMap::new();
     for (setting, list) in [
         ("spark.jars", &application.jars),

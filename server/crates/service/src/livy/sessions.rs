@@ -151,7 +151,8 @@ pub async fn create(
     let mut details = details(&mut session)?;
     let resolve = || session_context::resolve(service, client, session.launch.clone());
     let resolved = client.patiently(resolve).await?;
-    let (context, proxy_user) = (resolved.context, resolved.proxy_user);
+    let context = resolved.context;
+    let proxy_user = resolved.proxy_user;
     details.notes.extend(resolved.misfit);
     if matches!(context, NewContext::Existing { .. }) {
         let roles = client.caller.roles().map(str::to_owned).collect();

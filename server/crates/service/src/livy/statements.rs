@@ -87,7 +87,8 @@ pub async fn post(
     if session.driver.is_none() {
         session = ready(service, client, session).await?;
     }
-    let (kind, rows) = (language(&details, kind)?, details.rows);
+    let kind = language(&details, kind)?;
+    let rows = details.rows;
     let action = statement::Action::Run {
         kind,
         code,
@@ -154,12 +155,11 @@ pub async fn list(
 ) -> Result<StatementList, Error> {
     client.caller.require(Permission::JobsRead)?;
     let session = sessions::act(service, client, id, Action::Get(0..0)).await?;
-    let (first, next) = (
-        session.object.statements.first,
-        session.object.statements.next,
-    );
+    let first = session.object.statements.first;
+    let next = session.object.statements.next;
     let total = next - first;
-    let (from, to) = (from.min(total), from.saturating_add(size).min(total));
+    let to = from.saturating_add(size).min(total);
+    let from = from.min(total);
     let wanted = match is_newest_first {
         true => next - to..next - from,
         false => first + from..first + to,
@@ -270,7 +270,8 @@ pub async fn overview(
     };
     let records = service.read_pages(vec![folder], "a session", own).await?;
     let records: Vec<ObjectRecord> = records.into_iter().flatten().collect();
-    let (total, mut items) = (records.len(), Vec::new());
+    let total = records.len();
+    let mut items = Vec::new();
     for record in records.into_iter().rev().take(SESSIONS_SHOWN) {
         let next = record.statements.next;
         let action = Action::Inspect(next.saturating_sub(STATEMENTS_SHOWN)..next);
@@ -279,7 +280,8 @@ pub async fn overview(
             Err(Error::NotFound(_)) => continue,
             report => report?,
         };
-        let (mut configs, mut outcomes) = (Vec::new(), Vec::new());
+        let mut configs = Vec::new();
+        let mut outcomes = Vec::new();
         for found in &mut report.statements {
             configs.push(&mut found.planned.config);
             let outcome = found

@@ -25,7 +25,8 @@ impl Lines {
     pub(crate) async fn open(service: &Service, owner: Owner) -> Result<Self, Error> {
         let view = view::view(service, &owner).await?;
         let record = &view.record;
-        let (starts, mut total) = (record.line_starts(), record.line_feeds());
+        let starts = record.line_starts();
+        let mut total = record.line_feeds();
         if view.state != LogState::Open && record.end() > 0 {
             let last = bytes_at(service, &owner, &view, record.end() - 1).await?;
             total += u64::from(last[..] != *b"\n");
@@ -64,7 +65,9 @@ impl Lines {
         // A line begins behind a line feed, which lies in the last part that has fewer before it.
         let start = self.starts.iter().rfind(|(_, before)| *before < first);
         let (mut offset, mut number) = start.copied().unwrap_or((kept_from, dropped));
-        let (mut lines, mut line, mut bytes_read) = (Vec::new(), Line::default(), 0);
+        let mut lines = Vec::new();
+        let mut line = Line::default();
+        let mut bytes_read = 0;
         let end = self.view.record.end();
         while number < wanted.end && offset < end && bytes_read < READ_BYTES_MAX {
             let bytes = bytes_at(service, &self.owner, &self.view, offset).await?;
@@ -73,7 +76,8 @@ impl Lines {
                 if bytes_read >= READ_BYTES_MAX {
                     break;
                 }
-                let (text, is_wanted) = (piece.strip_suffix(b"\n"), number >= first);
+                let text = piece.strip_suffix(b"\n");
+                let is_wanted = number >= first;
                 if is_wanted && number < wanted.end {
                     line.push(text.unwrap_or(piece));
                     if text.is_some() {

@@ -132,7 +132,9 @@ async fn open(
         require_whole(&view, offset)?;
     }
     let offset = offset.max(start);
-    let (state, is_mixed, loss) = (view.state, view.streams.is_mixed(), view.streams.loss);
+    let state = view.state;
+    let is_mixed = view.streams.is_mixed();
+    let loss = view.streams.loss;
     let mut reader = Reader {
         service: Arc::clone(service),
         owner,
@@ -238,7 +240,8 @@ impl Reader {
 
     /// `None` if the view was out of date, and has been replaced.
     async fn read(&mut self) -> Result<Option<Bytes>, Error> {
-        let (service, owner) = (&self.service, &self.owner);
+        let service = &self.service;
+        let owner = &self.owner;
         let span = match self.stream {
             Some(stream) => self.view.streams.locate(stream, self.offset),
             None => Some(self.offset..u64::MAX),
@@ -274,7 +277,9 @@ impl Reader {
         let Some((follower, subscription)) = &mut self.following else {
             return Ok(());
         };
-        let (service, owner, begun) = (&self.service, &self.owner, Instant::now());
+        let service = &self.service;
+        let owner = &self.owner;
+        let begun = Instant::now();
         let polled = async {
             while begun.elapsed() < STORE_PATIENCE {
                 if let Some(view) = subscription.next(service, owner).await {

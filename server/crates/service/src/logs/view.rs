@@ -154,7 +154,8 @@ fn end_of_job(job: &JobRecord, stored: Stamp) -> Option<End> {
 
 async fn end_of_context(service: &Service, id: &ContextId) -> Result<Option<End>, Error> {
     let layout = service.layout()?;
-    let (live, ended) = (layout.context(id), layout.ended(id));
+    let live = layout.context(id);
+    let ended = layout.ended(id);
     let found = service.read(Query::keys([live.clone()])).await?;
     if found.records.contains_key(&live) {
         return Ok(None);

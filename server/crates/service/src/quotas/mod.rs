@@ -156,7 +156,8 @@ pub(super) async fn check_room(
     let Some(account) = account else {
         return Ok(());
     };
-    let (layout, generation) = (service.layout()?, service.gateway.view().generation);
+    let layout = service.layout()?;
+    let generation = service.gateway.view().generation;
     let object = object.map(str::to_owned);
     let mut check = RoomCheck::new(&layout, account, generation, object, bytes);
     if let Some(name) = binary {
@@ -179,7 +180,9 @@ pub fn refusals(service: &Service, resource: Resource) -> u64 {
 }
 
 fn describe(exceeded: &Exceeded) -> String {
-    let (subject, limit, used) = (&exceeded.subject, exceeded.limit, exceeded.used);
+    let subject = &exceeded.subject;
+    let limit = exceeded.limit;
+    let used = exceeded.used;
     if let Some(Relief::UploadsAge(until)) = exceeded.relief {
         return format!(
             "{subject} has uploaded {} in the last day, and {} more would exceed twice its quota of \

@@ -26,7 +26,8 @@ pub fn has_quotas(service: &Service) -> bool {
 /// holds something or is named in the settings.
 pub async fn list(service: &Service, caller: &Caller) -> Result<Vec<Entry>, Error> {
     caller.require(Permission::JobsRead)?;
-    let (quotas, sees_all) = (&service.extras.quotas, caller.has(Permission::AllUsers));
+    let quotas = &service.extras.quotas;
+    let sees_all = caller.has(Permission::AllUsers);
     let roles = super::of_roles(service, Some(caller)).await?;
     let layout = service.layout()?;
     let mut survey = UsageSurvey::new(&layout, &roles);

@@ -38,7 +38,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_panic_is_reported_and_a_return_is_not() {
-        let (tasks, hour) = (Supervisor::default(), Duration::from_secs(3_600));
+        let tasks = Supervisor::default();
+        let hour = Duration::from_secs(3_600);
         tasks.spawn("returns", async {});
         assert!(timeout(hour, tasks.panicked()).await.is_err());
         tasks.clone().spawn("sweep", async { panic!("a bug") });

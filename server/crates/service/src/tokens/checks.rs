@@ -61,14 +61,16 @@ async fn check(
     known: &Arc<TokenList>,
     stored: &StoredTokens,
 ) -> Result<Arc<TokenList>, Error> {
-    let (known, first) = (Arc::clone(known), stored.first.clone());
+    let known = Arc::clone(known);
+    let first = stored.first.clone();
     let mut task = TokenCheck::new(service.layout()?, known, first, transaction_id(service));
     let checked = run_task(&mut task, service, ready).await;
     checked.map_err(Error::StoreUnavailable)
 }
 
 fn log_news(before: &TokenList, list: &TokenList) {
-    let (lost, damaged) = (list.lost_revocations(), list.damaged());
+    let lost = list.lost_revocations();
+    let damaged = list.damaged();
     if lost > before.lost_revocations() {
         tracing::warn!(
             lost,

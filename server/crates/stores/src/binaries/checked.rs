@@ -70,10 +70,12 @@ pub fn checked(name: &str, content: Content) -> Content {
 
 /// The same content, and an error behind it if its hash is another.
 fn check(content: Content, name: &str, hash: &str) -> Content {
-    let (name, hash) = (name.to_owned(), hash.to_owned());
+    let name = name.to_owned();
+    let hash = hash.to_owned();
     let state = Some((content, Sha256::new()));
     let checked = stream::unfold(state, move |state| {
-        let (name, hash) = (name.clone(), hash.clone());
+        let name = name.clone();
+        let hash = hash.clone();
         async move {
             let (mut content, mut digest) = state?;
             match content.next().await {
@@ -121,7 +123,8 @@ mod tests {
     async fn damaged_objects_are_told_and_names_without_a_hash_are_not_checked() {
         let folder = tempfile::tempdir().unwrap();
         let store = Checked(FileBinaries::open(folder.path()).unwrap());
-        let (good, bad) = (name_of("result-1", b"[1]"), name_of("result-2", b"[2]"));
+        let good = name_of("result-1", b"[1]");
+        let bad = name_of("result-2", b"[2]");
         for name in [&good, &bad, "result-of.old"] {
             store.put(name, content("[1]")).await.unwrap();
         }

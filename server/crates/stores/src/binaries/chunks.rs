@@ -16,7 +16,8 @@ pub(super) struct Chunks {
 
 impl Chunks {
     pub(super) fn new(content: Content, size: usize) -> Self {
-        let (content, rest) = (content.fuse(), Bytes::new());
+        let content = content.fuse();
+        let rest = Bytes::new();
         Self {
             content,
             size,

@@ -145,7 +145,8 @@ impl BinaryDao for FileBinaries {
     }
 
     async fn page(&self, after: Option<&str>) -> Result<ObjectPage, BinaryError> {
-        let (folder, after) = (self.folder.clone(), after.map(str::to_owned));
+        let folder = self.folder.clone();
+        let after = after.map(str::to_owned);
         blocking(move || page(&folder, after.as_deref()))
             .await
             .map_err(at(&self.folder))
@@ -344,7 +345,9 @@ mod tests {
         let path = store.path("a").unwrap();
         let day = Duration::from_secs(86_400);
         // Who is first is up to the machine: the sweep's lead grows until it has won at least once.
-        let (mut round, mut deleted, mut lead) = (0, 0, Duration::ZERO);
+        let mut round = 0;
+        let mut deleted = 0;
+        let mut lead = Duration::ZERO;
         while round < 300 || deleted == 0 {
             round += 1;
             assert!(

@@ -141,7 +141,8 @@ mod tests {
     #[test]
     fn only_old_temporaries_are_left_over() {
         let temporary = tempfile::tempdir().unwrap();
-        let (old, new) = (temporary.path().join("old"), temporary.path().join("new"));
+        let old = temporary.path().join("old");
+        let new = temporary.path().join("new");
         fs::write(&old, "x").unwrap();
         fs::write(&new, "x").unwrap();
         let long_ago = SystemTime::now() - LEFTOVER_AFTER - Duration::from_secs(60);

@@ -79,7 +79,8 @@ impl SharedStores {
         read: Option<Version>,
         record: Option<&T>,
     ) -> anyhow::Result<Option<Version>> {
-        let (empty, key) = (Transaction::new(transaction_id()), key.clone());
+        let empty = Transaction::new(transaction_id());
+        let key = key.clone();
         let (transaction, version) = match (read, record.map(Content::try_of).transpose()?) {
             (None, None) => return Ok(None),
             (None, Some(content)) => (empty.create(key, content), Some(Version(0))),

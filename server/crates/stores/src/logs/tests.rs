@@ -97,7 +97,8 @@ async fn an_empty_log_needs_no_store() {
 #[tokio::test]
 async fn a_log_keeps_its_end_in_few_objects_also_when_answers_are_lost() {
     let (stores, metadata) = stores();
-    let (mut writer, mut all) = (writer(&stores, 1), Vec::new());
+    let mut writer = writer(&stores, 1);
+    let mut all = Vec::new();
     for (round, length) in [7, 3_000, 3_000, 50, 300_000, 900_000, 9, 262_144, 2_000]
         .into_iter()
         .enumerate()
@@ -129,7 +130,8 @@ async fn a_log_keeps_its_end_in_few_objects_also_when_answers_are_lost() {
 #[tokio::test]
 async fn a_slow_log_is_written_only_a_few_times() {
     let (stores, _) = stores();
-    let (mut writer, mut all) = (writer(&stores, 1), String::new());
+    let mut writer = writer(&stores, 1);
+    let mut all = String::new();
     let mut written = std::collections::BTreeSet::new();
     for second in 0..180 {
         let output = format!("{second:99}\n").repeat(42);
@@ -154,7 +156,8 @@ async fn a_slow_log_is_written_only_a_few_times() {
 #[tokio::test]
 async fn a_later_attempt_continues_the_log_and_shuts_the_earlier_one_out() {
     let (stores, _) = stores();
-    let (mut first, mut second) = (writer(&stores, 1), writer(&stores, 2));
+    let mut first = writer(&stores, 1);
+    let mut second = writer(&stores, 2);
     ship(&mut first, b"one", false).await.unwrap();
     ship(&mut second, b"two", true).await.unwrap();
     ship(&mut first, b"late", true).await.unwrap_err();

@@ -48,7 +48,8 @@ pub struct Encoder {
 impl Encoder {
     /// Writes what comes before the rows. `row_count` is that of the whole result.
     pub fn begin(format: Format, schema: &Schema, row_count: u64) -> io::Result<Self> {
-        let (mut out, mut arrow) = (Vec::new(), None);
+        let mut out = Vec::new();
+        let mut arrow = None;
         match format {
             Format::Arrow => {
                 arrow = Some(StreamWriter::try_new(Vec::new(), schema).map_err(io::Error::other)?);
@@ -56,7 +57,8 @@ impl Encoder {
             Format::Json => {
                 out.extend(b"{\"columns\":");
                 sequence(*b"[]", schema.fields(), &mut out, |field, out| {
-                    let (name, kind) = (field.name(), values::type_name(field));
+                    let name = field.name();
+                    let kind = values::type_name(field);
                     serialize(&serde_json::json!({"name": name, "type": kind}), out)
                 })?;
                 write!(out, ",\"rowCount\":{row_count},\"rows\":[")?;
@@ -88,7 +90,8 @@ impl Encoder {
             arrow.write(batch).map_err(io::Error::other)?;
             return Ok(None);
         }
-        let (rows, mut cell) = (batch.num_rows(), Vec::new());
+        let rows = batch.num_rows();
+        let mut cell = Vec::new();
         for row in 0..rows {
             if row > 0 && self.out.len() >= CHUNK_BYTES {
                 return Ok(Some(batch.slice(row, rows - row)));

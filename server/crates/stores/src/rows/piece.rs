@@ -37,9 +37,11 @@ pub fn decode(piece: Vec<u8>, rows: u64) -> anyhow::Result<RecordBatch> {
     let batch = second.header_as_record_batch().context("it has no batch")?;
     let body = piece.slice(body_start);
     check_sizes(&batch, body.len() as u64, rows)?;
-    let (schema, version) = (Arc::new(schema), second.version());
+    let schema = Arc::new(schema);
+    let version = second.version();
     let read = |columns: Option<&[usize]>| {
-        let (schema, dictionaries) = (Arc::clone(&schema), HashMap::new());
+        let schema = Arc::clone(&schema);
+        let dictionaries = HashMap::new();
         arrow_ipc::reader::read_record_batch(&body, batch, schema, &dictionaries, columns, &version)
     };
     read(None).map_err(|error| {

@@ -17,7 +17,8 @@ fn column(values: impl arrow_array::Array + 'static) -> RecordBatch {
 
 fn chunks(format: Format, batch: &RecordBatch) -> std::io::Result<Vec<Vec<u8>>> {
     let mut encoder = Encoder::begin(format, &batch.schema(), batch.num_rows() as u64)?;
-    let (mut chunks, mut left) = (Vec::new(), Some(batch.clone()));
+    let mut chunks = Vec::new();
+    let mut left = Some(batch.clone());
     while let Some(batch) = left {
         left = encoder.write(&batch)?;
         chunks.push(encoder.take());
@@ -37,7 +38,8 @@ fn text(format: Format, batch: &RecordBatch) -> String {
 
 fn nulls_in_one_row(count: usize) -> RecordBatch {
     let item = Arc::new(Field::new("item", DataType::Null, true));
-    let (offsets, nulls) = (OffsetBuffer::from_lengths([count]), NullArray::new(count));
+    let offsets = OffsetBuffer::from_lengths([count]);
+    let nulls = NullArray::new(count);
     column(ListArray::new(item, offsets, Arc::new(nulls), None))
 }
 

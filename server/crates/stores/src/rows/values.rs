@@ -197,7 +197,8 @@ fn date(days: i64, out: &mut Vec<u8>) -> io::Result<()> {
     let epoch = time::OffsetDateTime::UNIX_EPOCH.date();
     let date = epoch + time::Duration::days(days.rem_euclid(CYCLE_DAYS));
     let year = i64::from(date.year()) + 400 * days.div_euclid(CYCLE_DAYS);
-    let (month, day) = (u8::from(date.month()), date.day());
+    let month = u8::from(date.month());
+    let day = date.day();
     match year {
         0..=9999 => write!(out, "{year:04}-{month:02}-{day:02}"),
         _ => write!(out, "{year:+05}-{month:02}-{day:02}"),
@@ -207,14 +208,17 @@ fn date(days: i64, out: &mut Vec<u8>) -> io::Result<()> {
 fn time(nanos_of_day: i64, out: &mut Vec<u8>) -> io::Result<()> {
     let nanos = nanos_of_day.unsigned_abs();
     let seconds = nanos / 1_000_000_000;
-    let (hour, minute, second) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
+    let hour = seconds / 3_600;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
     write!(out, "{hour:02}:{minute:02}:{second:02}")?;
     fraction(nanos % 1_000_000_000, out)
 }
 
 /// ISO 8601, in seconds.
 fn duration(micros: i64, out: &mut Vec<u8>) -> io::Result<()> {
-    let (sign, micros) = (if micros < 0 { "-" } else { "" }, micros.unsigned_abs());
+    let sign = if micros < 0 { "-" } else { "" };
+    let micros = micros.unsigned_abs();
     write!(out, "{sign}PT{}", micros / 1_000_000)?;
     fraction(micros % 1_000_000 * 1_000, out)?;
     out.write_all(b"S")

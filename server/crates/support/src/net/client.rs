@@ -100,7 +100,8 @@ impl LazyClient {
 
     pub async fn get(&self) -> anyhow::Result<&Client> {
         let build = || async {
-            let (ca_file, configure) = (self.ca_file.clone(), self.configure);
+            let ca_file = self.ca_file.clone();
+            let configure = self.configure;
             let timeout = self.connect_timeout;
             let configure = move |client| configure(client).connect_timeout(timeout);
             let built = tokio::task::spawn_blocking(move || build(ca_file.as_deref(), configure));

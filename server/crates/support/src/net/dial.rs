@@ -108,7 +108,8 @@ pub async fn first_successes<T>(
     attempts: &mut (impl Stream<Item = Result<T, DialError>> + Unpin),
     failures: &mut Vec<DialError>,
 ) -> Vec<T> {
-    let (mut successes, mut deadline) = (Vec::new(), None);
+    let mut successes = Vec::new();
+    let mut deadline = None;
     loop {
         let next = match deadline {
             Some(deadline) => timeout_at(deadline, attempts.next()).await.ok().flatten(),

@@ -8,7 +8,8 @@ use std::net::TcpListener;
 /// The URL of a server that answers one request.
 pub fn server(answer: impl Into<String>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, answer) = (listener.local_addr().unwrap(), answer.into());
+    let address = listener.local_addr().unwrap();
+    let answer = answer.into();
     std::thread::spawn(move || {
         let mut stream = listener.accept().unwrap().0;
         let lines = BufReader::new(stream.try_clone().unwrap()).lines();

@@ -138,7 +138,8 @@ fn shape(object: &Object) -> Result<Shape, DecodeError> {
             ),
             "immutable.Vector" => Shape::List(vector(object)?),
             "mutable.ArrayBuffer" => {
-                let (array, size) = (field(object, "array")?, index(object, "size0")?);
+                let array = field(object, "array")?;
+                let size = index(object, "size0")?;
                 let elements = (0..size).map(|at| element(&array, at));
                 Shape::List(elements.collect::<Result<_, _>>()?)
             }

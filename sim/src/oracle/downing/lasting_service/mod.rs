@@ -166,7 +166,8 @@ impl LastingService {
 }
 
 fn check_members(able: &[&Process], since: Time, facts: &Facts) -> Result<(), Violation> {
-    let (at, truth) = (facts.at, &facts.truth);
+    let at = facts.at;
+    let truth = &facts.truth;
     let roster = facts.roster().map_or(&[][..], |roster| &roster.listed);
     let process = |member: &Identity| facts.life(member.incarnation);
     let members = || roster.iter().filter_map(process);
@@ -228,7 +229,8 @@ struct SteadyPeriod {
 
 impl SteadyPeriod {
     fn of(running: &[NodeId], facts: &Facts) -> Self {
-        let (now, truth) = (facts.at, &facts.truth);
+        let now = facts.at;
+        let truth = &facts.truth;
         let is_server = |node: &NodeId| {
             facts
                 .last_at_node(*node)

@@ -56,7 +56,8 @@ impl Downing {
             excused!(NAME, "own side", "wrong side");
             return Ok(());
         }
-        let (writer, committed) = (facts.name_at(self.writer), self.committed);
+        let writer = facts.name_at(self.writer);
+        let committed = self.committed;
         // No link was repaired, so sides only shrank: the first that fits has the strongest claim.
         let mut sides = window
             .moments()
@@ -178,10 +179,8 @@ impl<'a> Window<'a> {
 
     fn rank(&self, side: &[&Member]) -> Rank {
         let identities = side.iter().map(|member| member.process.identity.clone());
-        let (writer, roster) = (
-            self.facts.name_at(self.downing.writer),
-            &self.downing.roster,
-        );
+        let writer = self.facts.name_at(self.downing.writer);
+        let roster = &self.downing.roster;
         if self
             .facts
             .strategies
@@ -194,7 +193,8 @@ impl<'a> Window<'a> {
     }
 
     fn stalled(&self, node: NodeId) -> Duration {
-        let (from, until) = (self.from.before(RECONNECT), self.downing.committed);
+        let from = self.from.before(RECONNECT);
+        let until = self.downing.committed;
         let stalls = self.facts.truth.periods(Failure::Stall(node), from, until);
         stalls.map(Period::length).sum()
     }
@@ -208,7 +208,9 @@ impl<'a> Window<'a> {
     }
 
     fn has_store(&self, member: &Member) -> bool {
-        let (truth, times, downing) = (&self.facts.truth, &self.facts.times, self.downing);
+        let truth = &self.facts.truth;
+        let times = &self.facts.times;
+        let downing = self.downing;
         let noticeable = times.idle_barrier + times.store_call * 2;
         let is_common = |outage: Period| {
             let mut writers =
@@ -228,7 +230,8 @@ impl<'a> Window<'a> {
 
     /// Whether the writer has waited for other sides as long as it must, while it had the store.
     fn is_overdue(&self) -> bool {
-        let (sent, outage) = (self.downing.sent, Failure::Store(self.downing.writer));
+        let sent = self.downing.sent;
+        let outage = Failure::Store(self.downing.writer);
         self.downing.announced.is_some_and(|from| {
             let outages = self.facts.truth.periods(outage, from, sent);
             let within = |period: Period| period.until.min(sent).since(period.from.max(from));
@@ -238,8 +241,11 @@ impl<'a> Window<'a> {
     }
 
     fn is_excused(&self) -> bool {
-        let (facts, truth, until) = (self.facts, &self.facts.truth, self.downing.committed);
-        let (nodes, lately) = (self.nodes(self.from), self.from.before(RECONNECT));
+        let facts = self.facts;
+        let truth = &self.facts.truth;
+        let until = self.downing.committed;
+        let nodes = self.nodes(self.from);
+        let lately = self.from.before(RECONNECT);
         let announced = lately.before(facts.times.witness_delay);
         let is_unusual = |member: &Member| {
             let node = member.process.node;

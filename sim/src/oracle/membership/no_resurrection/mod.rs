@@ -248,7 +248,9 @@ mod tests {
     #[test]
     fn a_new_incarnation_may_join_but_the_old_one_never() {
         let mut history = History::cluster(NoResurrection::default(), vec![]);
-        let (one, two, three) = (server(1, 1), server(2, 1), server(3, 1));
+        let one = server(1, 1);
+        let two = server(2, 1);
+        let three = server(3, 1);
         history.rosters(&one, 4, vec![one.clone(), two.clone()]);
         history.rosters(&one, 5, vec![one.clone(), two.clone(), server(3, 2)]);
         assert_eq!(history.verdict(), Ok(()));

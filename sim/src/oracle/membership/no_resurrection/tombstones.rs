@@ -86,7 +86,8 @@ mod tests {
     #[test]
     fn a_dropped_member_leaves_a_tombstone() {
         for good in [true, false] {
-            let (mut gossip, joiner) = (Gossip::default(), server(4, 1));
+            let mut gossip = Gossip::default();
+            let joiner = server(4, 1);
             for identity in [server(1, 1), server(2, 1), joiner.clone()] {
                 let member = Member {
                     identity: identity.clone(),

@@ -262,7 +262,8 @@ impl ViewAgreement {
             self.generation = generation;
             self.states.clear();
         }
-        let (mut clock, mut content) = (Hash64::default(), Hash64::default());
+        let mut clock = Hash64::default();
+        let mut content = Hash64::default();
         for (identity, count) in gossip.version.entries() {
             identity.digest(&mut clock);
             clock.word(*count);

@@ -88,7 +88,8 @@ mod tests {
 
     fn tells(history: &mut History, node: u16, gossip: &Gossip) {
         history.facts.gossip = None;
-        let (to, gossip) = (server(3, 1), Arc::new(gossip.clone()));
+        let to = server(3, 1);
+        let gossip = Arc::new(gossip.clone());
         let message = Message::Gossip { to, gossip };
         let to = server(3, 1);
         history.output(node, &Output::Send { to, message });

@@ -190,7 +190,8 @@ impl BoundedResources {
 }
 
 fn sized(at: Time, gossip: &Gossip) -> Result<(), Violation> {
-    let (members, removed) = (gossip.members.len(), gossip.tombstones.entries().len());
+    let members = gossip.members.len();
+    let removed = gossip.tombstones.entries().len();
     let observed = gossip.version.entries().len();
     ensure!(
         NAME,

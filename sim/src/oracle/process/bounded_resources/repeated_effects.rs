@@ -156,7 +156,8 @@ mod tests {
             let mut history = History::cluster(BoundedResources::default(), vec![]);
             history.input(1, &Input::Timeout).output(1, &kill);
             if taken {
-                let (epoch, by) = (Epoch(3), TakenBy::Grant);
+                let epoch = Epoch(3);
+                let by = TakenBy::Grant;
                 history.event(1, ClusterEvent::OfficeTaken { epoch, by });
             }
             history.wait(millis).input(1, &Input::Timeout);

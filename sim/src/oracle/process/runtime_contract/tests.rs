@@ -16,7 +16,8 @@ fn servers() -> History {
         is_real: true,
         ..RuntimeContract::default()
     };
-    let (topology, refuses) = (Topology::MajoritiesRing, false);
+    let topology = Topology::MajoritiesRing;
+    let refuses = false;
     let mut history = History::new(host, vec![FaultKind::Cut { topology, refuses }]);
     history.begins(1, 1).begins(2, 1).begins(3, 1).wait(20_000);
     history
@@ -40,7 +41,8 @@ fn a_store_operation_is_answered_once_and_in_time_unless_paused() {
         (2, false, Some("runtime_contract/not asked")),
     ] {
         let mut history = servers();
-        let (ticket, query) = (Ticket(1), Query::default());
+        let ticket = Ticket(1);
+        let query = Query::default();
         history.output(1, &Output::Read { ticket, query });
         for _ in 0..answers {
             history.reads(1);
@@ -113,7 +115,8 @@ fn the_link_to_a_dead_process_goes_down_unless_partitioned() {
         (false, true, None),
         (false, false, Some("runtime_contract/dead link")),
     ] {
-        let (mut history, peer) = (servers(), server(2, 1));
+        let mut history = servers();
+        let peer = server(2, 1);
         history.input(1, &Input::Link(LinkEvent::Up { peer: peer.clone() }));
         history.fault(0, cut, &[]).dies(&peer);
         if down {

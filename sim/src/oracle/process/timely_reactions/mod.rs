@@ -387,7 +387,8 @@ impl Server {
 
     /// Records an announcement. Servers that just resumed, or have other settings, are exempt.
     fn reads_of_split(&mut self, clock: Time, overtaken: bool, life: &Process, facts: &Facts) {
-        let (me, generation) = (&life.identity, self.generation);
+        let me = &life.identity;
+        let generation = self.generation;
         let split = facts.found.split.as_deref();
         if let Some(of) = self.announcements.higher_side(split, life, facts) {
             self.announcements.outranked_in = Some(of);

@@ -21,7 +21,8 @@ fn cluster_of_three() -> History {
     let listed = (1..=3).map(|one| server(one, 1)).collect();
     let generation = Generation(3);
     history.event(1, ClusterEvent::RosterChanged { generation, listed });
-    let (epoch, by) = (Epoch(1), TakenBy::Founding);
+    let epoch = Epoch(1);
+    let by = TakenBy::Founding;
     history.event(1, ClusterEvent::OfficeTaken { epoch, by });
     for number in 2..=3 {
         let peer = server(number, 1);
@@ -105,7 +106,8 @@ fn a_write_of_pulse_in_flight_answers_a_challenge() {
     asks_to_read(&mut history);
     history.reads(1);
     for (ticket, good) in [(8, true), (7, false)] {
-        let (ticket, outcome) = (Ticket(ticket), CommitOutcome::Unknown);
+        let ticket = Ticket(ticket);
+        let outcome = CommitOutcome::Unknown;
         history.input(1, &Input::Committed { ticket, outcome });
         history.wait(1_000).input(1, &Input::Timeout);
         history.wait(10).input(1, &Input::Timeout);
@@ -189,7 +191,8 @@ fn a_membership_change_is_gossiped_to_all_soon() {
         let member = server(3, 1);
         history.event(1, ClusterEvent::Unreachable { member });
         for number in told {
-            let (to, gossip) = (server(number, 1), Default::default());
+            let to = server(number, 1);
+            let gossip = Default::default();
             let message = Message::Gossip { to, gossip };
             sends(&mut history, server(number, 1), message);
         }
@@ -202,7 +205,8 @@ fn a_membership_change_is_gossiped_to_all_soon() {
 /// Time passes, and server 1 gossips.
 fn time_passes(history: &mut History) {
     for number in [2, 3] {
-        let (to, gossip) = (server(number, 1), std::sync::Arc::default());
+        let to = server(number, 1);
+        let gossip = std::sync::Arc::default();
         let message = Message::Gossip {
             to: to.clone(),
             gossip,

@@ -43,7 +43,8 @@ fn submits(history: &mut History, adhoc: Option<NewAdhoc>) {
         key: None,
         wait: Duration::from_secs(1),
     };
-    let (request, job) = (RequestId(1), job.into());
+    let request = RequestId(1);
+    let job = job.into();
     history.input(2, &Input::Command(Command::Submit { request, job }));
 }
 

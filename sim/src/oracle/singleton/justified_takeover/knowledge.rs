@@ -150,7 +150,8 @@ impl Knowledge {
         times: &Times,
     ) -> Option<String> {
         if shape.puts(Kind::Challenge) {
-            let (sent, answered) = (clock, None);
+            let sent = clock;
+            let answered = None;
             self.challenge = Some(Challenge {
                 ticket,
                 sent,
@@ -167,7 +168,8 @@ impl Knowledge {
         let challenge = self.challenge?;
         let answered = challenge.answered?;
         let took = answered.since(challenge.sent).min(times.store_call);
-        let (waited, owed) = (clock.since(answered), times.challenge_wait.max(took * 3));
+        let waited = clock.since(answered);
+        let owed = times.challenge_wait.max(took * 3);
         let hasty = waited < percent(owed, 98);
         hasty.then(|| {
             format!(

@@ -168,7 +168,8 @@ impl JustifiedTakeover {
                 self.proofs.insert(pair);
             }
             ClusterEvent::Challenged { member } => {
-                let (times, nothing) = (&facts.times, Knowledge::default());
+                let times = &facts.times;
+                let nothing = Knowledge::default();
                 let me = life.identity.incarnation;
                 let told = self.told.get(&me).unwrap_or(&nothing);
                 let beat = told.beats.get(&member.incarnation);
@@ -298,7 +299,8 @@ impl JustifiedTakeover {
         new: &SingletonRecord,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let (by, name) = (written.by, facts.name(written.by));
+        let by = written.by;
+        let name = facts.name(written.by);
         let nobody = Roster::default();
         let roster = facts.roster().unwrap_or(&nobody);
         ensure!(
@@ -461,7 +463,8 @@ impl JustifiedTakeover {
         old: &SingletonRecord,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let (by, holder) = (written.by.incarnation, old.holder.incarnation);
+        let by = written.by.incarnation;
+        let holder = old.holder.incarnation;
         if self.proofs.contains(&(by, holder)) {
             return Ok(());
         }

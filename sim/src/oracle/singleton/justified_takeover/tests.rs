@@ -40,7 +40,8 @@ fn beat(vacant: bool) -> Input {
 
 /// After a long store outage one more read fails, and the next succeeds.
 fn comes_back_to_the_store(history: &mut History) {
-    let (ticket, reason) = (Ticket(1), String::new());
+    let ticket = Ticket(1);
+    let reason = String::new();
     let outcome = ReadOutcome::Failed { reason };
     history.input(2, &Input::Read { ticket, outcome }).reads(2);
 }
@@ -89,7 +90,8 @@ fn a_paused_holder_loses_it_by_an_unanswered_challenge() {
 
 #[test]
 fn a_vacant_holder_is_challenged_at_once_and_loses_it_unanswered() {
-    let (two, member) = (server(2, 1), server(1, 1));
+    let two = server(2, 1);
+    let member = server(1, 1);
     for (vacant, challenges, rule) in [
         (true, true, None),
         (true, false, Some("justified_takeover/no reason")),
@@ -190,7 +192,8 @@ fn a_store_outage_does_not_count_as_a_stalled_pulse() {
 
 #[test]
 fn only_a_leaving_holder_hands_over() {
-    let (one, two) = (server(1, 1), server(2, 1));
+    let one = server(1, 1);
+    let two = server(2, 1);
     for leaves in [false, true] {
         let mut history = history();
         if leaves {
@@ -251,7 +254,8 @@ fn a_claim_waits_for_three_times_as_long_as_the_challenge_took() {
             .transaction()
             .put_any(layout().challenge(), "{}".into());
         history.sends(2, &challenge).wait(took);
-        let (ticket, stamp) = (Ticket(1), Stamp(1));
+        let ticket = Ticket(1);
+        let stamp = Stamp(1);
         let outcome = CommitOutcome::Committed { stamp };
         history.input(2, &Input::Committed { ticket, outcome });
         // The input that wakes it to claim.

@@ -95,7 +95,8 @@ fn roster(written: &Written<'_>, shape: &Shape<'_>, facts: &Facts) -> Broken {
         Change::Cluster(step) => Some(step),
         _ => None,
     })?;
-    let (before, after) = (&step.was()?.roster, &step.now()?.roster);
+    let before = &step.was()?.roster;
+    let after = &step.now()?.roster;
     let leaves_out = before.listed.iter().any(|one| !after.lists(one));
     if leaves_out && !shape.guards(Kind::Singleton) {
         return Some((

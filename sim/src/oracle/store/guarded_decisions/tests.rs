@@ -70,10 +70,8 @@ fn absence_and_presence_are_guarded() {
         let record = call_record("c", CallState::Settled { outcome });
         bare().create(layout().settled(&CallId::new("c")), encode(&record))
     };
-    let (name, context) = (
-        layout().context_name("c"),
-        layout().context(&ContextId::new("c")),
-    );
+    let name = layout().context_name("c");
+    let context = layout().context(&ContextId::new("c"));
     let first = server(1, 1);
     let gone = || settled(CallOutcome::ContextNotFound);
     let there = || settled(CallOutcome::ContextExists).check(name.clone(), Version(0));

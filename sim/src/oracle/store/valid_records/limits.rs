@@ -35,7 +35,8 @@ pub(super) fn kept(at: Time, by: &Process, facts: &Facts) -> Result<(), BrokenRu
     if !(makes || accepts) || facts.mixed || !facts.sound(by.node, span) {
         return Ok(());
     }
-    let (records, limits) = (&facts.records, &facts.limits);
+    let records = &facts.records;
+    let limits = &facts.limits;
     let others = known(records.contexts.values(), at, span);
     if makes && others >= limits.contexts_max {
         let max = limits.contexts_max;

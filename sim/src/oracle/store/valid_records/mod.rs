@@ -301,7 +301,8 @@ fn context(
     records: &Records,
 ) -> Result<(), BrokenRule> {
     use ContextState::{Restarting, Running, Started, Stopping};
-    let (old, new) = (step.was(), step.now());
+    let old = step.was();
+    let new = step.now();
     if let Some(new) = new {
         need(new.id == *id && !new.state.is_final(), "context", || {
             format!("context {id} is under context/ as {}", new.state.name())

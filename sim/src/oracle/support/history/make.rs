@@ -173,7 +173,8 @@ pub(crate) fn life(number: Option<u16>, phase: DriverPhase, count: u64) -> Conte
 }
 
 pub(crate) fn job_record(context: &str, job: &str, state: JobState) -> JobRecord {
-    let (id, context_id) = (JobId::new(job), ContextId::new(context));
+    let id = JobId::new(job);
+    let context_id = ContextId::new(context);
     JobRecord {
         state,
         ..JobRecord::new(id, context_id, context, "m", Stamp(1))

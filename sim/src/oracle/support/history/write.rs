@@ -50,7 +50,8 @@ impl History {
         };
         let singleton = self.facts.records.singleton.as_ref().unwrap();
         let takes = !roster.lists(&singleton.value.holder) && roster.lists(by);
-        let (version, epoch) = (singleton.version, singleton.value.epoch.0);
+        let version = singleton.version;
+        let epoch = singleton.value.epoch.0;
         let cluster_version = self.version_of_cluster();
         let transaction = self
             .transaction()
@@ -67,7 +68,8 @@ impl History {
     /// Takes the singleton, with the guards of rule S2.
     pub(crate) fn claims(&mut self, by: &Identity, holder: &Identity) -> &mut Self {
         let singleton = self.facts.records.singleton.as_ref().unwrap();
-        let (version, epoch) = (singleton.version, singleton.value.epoch.0 + 1);
+        let version = singleton.version;
+        let epoch = singleton.value.epoch.0 + 1;
         let cluster_version = self.version_of_cluster();
         let transaction = self
             .transaction()
@@ -184,7 +186,8 @@ impl History {
     pub(crate) fn creates_job(&mut self, by: &Identity, context: &str, job: &str) -> &mut Self {
         let id = ContextId::new(context);
         let version = self.facts.records.owners[&id].version;
-        let (key, place) = (layout().job(&id, &JobId::new(job)), JobId::new(job));
+        let key = layout().job(&id, &JobId::new(job));
+        let place = JobId::new(job);
         let transaction = self
             .transaction()
             .check(layout().owner(&id), version)

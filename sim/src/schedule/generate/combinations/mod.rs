@@ -145,7 +145,9 @@ impl Draw<'_> {
         } else {
             self.cast.server(&mut self.stream)
         };
-        let (act, nth, what) = (self.act(), self.stream.between_u32(1, 5), self.accident());
+        let act = self.act();
+        let nth = self.stream.between_u32(1, 5);
+        let what = self.accident();
         let accident = self.accident_at(at, target.clone(), act, nth, what);
         let leave = self.fault(at, FaultKind::Leave { target }, WHILE, LONG);
         vec![accident, leave]
@@ -189,7 +191,8 @@ impl Draw<'_> {
                 } else {
                     Act::Read
                 };
-                let (nth, what) = (self.stream.between_u32(1, 6), self.accident());
+                let nth = self.stream.between_u32(1, 6);
+                let what = self.accident();
                 faults.push(self.accident_at(at, target, act, nth, what));
             }
         }
@@ -322,7 +325,9 @@ impl Draw<'_> {
         let Some(driver) = self.cast.driver(&mut self.stream) else {
             return Vec::new();
         };
-        let (act, nth, what) = (self.act(), self.nth(), self.accident());
+        let act = self.act();
+        let nth = self.nth();
+        let what = self.accident();
         let mut faults = vec![self.accident_at(at, driver.clone(), act, nth, what)];
         if self.stream.percent(60) {
             let later = self.near(at, BLINK, WHILE);
@@ -382,7 +387,8 @@ impl Draw<'_> {
         }
         // The chosen server may begin to leave before the holder's request arrives.
         if self.stream.percent(20) {
-            let (later, target) = (self.near(at, MOMENT, BLINK), self.named_server());
+            let later = self.near(at, MOMENT, BLINK);
+            let target = self.named_server();
             faults.push(self.fault(later, FaultKind::Leave { target }, WHILE, LONG));
         }
         // Another holder may launch again before the first driver has started.
@@ -412,7 +418,8 @@ impl Draw<'_> {
                 } else {
                     Act::Read
                 };
-                let (nth, what) = (self.stream.between_u32(1, 3), self.accident());
+                let nth = self.stream.between_u32(1, 3);
+                let what = self.accident();
                 faults.push(self.accident_at(at, target, act, nth, what));
             }
         }
@@ -439,7 +446,8 @@ impl Draw<'_> {
         for target in self.cast.servers.clone() {
             if self.stream.percent(40) {
                 let later = self.near(back, MOMENT, SHORT);
-                let (nth, what) = (self.stream.between_u32(1, 4), self.accident());
+                let nth = self.stream.between_u32(1, 4);
+                let what = self.accident();
                 faults.push(self.accident_at(later, target, Act::Commit, nth, what));
             }
         }

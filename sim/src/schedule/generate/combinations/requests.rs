@@ -32,7 +32,8 @@ impl Draw<'_> {
                 } else {
                     Act::Effect
                 };
-                let (nth, what) = (self.stream.between_u32(1, 4), self.accident());
+                let nth = self.stream.between_u32(1, 4);
+                let what = self.accident();
                 self.at_act(target, act, nth, what)
             }
             4..=6 => FaultKind::AnswersLost {
@@ -86,7 +87,8 @@ impl Draw<'_> {
             };
             faults.push(self.fault(at, kind, WHILE, LONG));
         }
-        let (mut here, mut others) = (vec![driver.clone()], self.cast.servers.clone());
+        let mut here = vec![driver.clone()];
+        let mut others = self.cast.servers.clone();
         // Sometimes one server is on the driver's side: that of its host, or the holder.
         if others.len() > 1 && self.stream.percent(35) {
             // The first server is usually the holder.

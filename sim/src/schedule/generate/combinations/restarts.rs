@@ -27,7 +27,9 @@ impl Draw<'_> {
                 1 => (driver.clone(), self.near(at, BLINK, SHORT)),
                 _ => continue,
             };
-            let (act, nth, what) = (self.act(), self.stream.between_u32(1, 5), self.accident());
+            let act = self.act();
+            let nth = self.stream.between_u32(1, 5);
+            let what = self.accident();
             faults.push(self.accident_at(armed, target, act, nth, what));
         }
         faults

@@ -23,7 +23,8 @@ impl Draw<'_> {
                 refuses: self.stream.percent(40),
             },
         };
-        let (later, target) = (self.near(at, BLINK, SECOND), Target::SingletonHost);
+        let later = self.near(at, BLINK, SECOND);
+        let target = Target::SingletonHost;
         vec![
             self.fault(at, kind, WHILE, LONG),
             self.fault(later, FaultKind::Leave { target }, WHILE, LONG),
@@ -34,7 +35,8 @@ impl Draw<'_> {
     /// stays unavailable for long enough that its return does not hide a candidate that has stopped
     /// trying.
     pub(super) fn claim_outcome_unknown(&mut self, at: At) -> Vec<Fault> {
-        let (mut faults, what) = (Vec::new(), self.unknown_outcome());
+        let mut faults = Vec::new();
+        let what = self.unknown_outcome();
         for target in self.cast.servers.clone() {
             let kind = first_write(target, Family::Singleton, what);
             faults.push(self.fault(at, kind, TAKE_OVER, WHILE));
@@ -55,7 +57,8 @@ impl Draw<'_> {
         let (Some(target), Some(start)) = (self.cast.servers.first(), self.starts.first()) else {
             return Vec::new();
         };
-        let (target, at) = (target.clone(), At(start.0.saturating_add(1)));
+        let target = target.clone();
+        let at = At(start.0.saturating_add(1));
         if at >= self.heal {
             return Vec::new();
         }
@@ -74,13 +77,15 @@ impl Draw<'_> {
     /// A launch is slow, and the holder that recorded it loses the singleton but stays a member.
     pub(super) fn launch_outlives_holder(&mut self, at: At) -> Vec<Fault> {
         let created = self.edges.creation(self.heal, &mut self.stream);
-        let (at, how) = (created.unwrap_or(at), LaunchFault::Late);
+        let at = created.unwrap_or(at);
+        let how = LaunchFault::Late;
         let servers = self.cast.servers.iter().cloned();
         // Many creations are repeated or refused, so the launches of the seconds before are slow too.
         let from = At(at.0.saturating_sub(WHILE.0.saturating_sub(SECOND.0))).max(SECOND);
         let slow = |target| self.lasting(from, FaultKind::Launches { target, how }, WHILE);
         let mut faults: Vec<Fault> = servers.map(slow).collect();
-        let (later, target) = (self.near(at, BLINK, SECOND), Target::SingletonHost);
+        let later = self.near(at, BLINK, SECOND);
+        let target = Target::SingletonHost;
         faults.push(self.lasting(later, FaultKind::Pause { target }, TAKE_OVER));
         faults
     }

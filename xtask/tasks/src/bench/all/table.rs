@@ -11,7 +11,9 @@ const NO_FIGURE: &str = "–";
 /// The verdict is good only if every benchmark ran, passed and reported all its fields.
 pub(super) fn render(run: &Run, cases: &[Case]) -> (String, Verdict) {
     let seconds = run.outcomes.iter().fold(0.0, |sum, it| sum + it.seconds);
-    let (version, hardware, minutes) = (&run.version, &run.hardware, seconds / 60.0);
+    let version = &run.version;
+    let hardware = &run.hardware;
+    let minutes = seconds / 60.0;
     let mut lines = vec![
         format!("`{version}` on {hardware}. The run took {minutes:.0} min.\n"),
         line([

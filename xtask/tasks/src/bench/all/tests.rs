@@ -137,7 +137,8 @@ fn a_failure_keeps_the_figures_that_it_has() {
 #[test]
 fn a_null_or_missing_field_is_named_and_fails_the_run() {
     for name in ["p50_ms", "rows", "failed_calls", "noisy"] {
-        let (mut result, cell) = (result(), format!("**MISSING `{name}"));
+        let mut result = result();
+        let cell = format!("**MISSING `{name}");
         result[name] = Value::Null;
         check(&saved(None, Some(result.clone())), Verdict::Bad, &cell);
         result.as_object_mut().unwrap().remove(name);

@@ -59,7 +59,8 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
         .run_job(CONTEXT, "floor", "floor.Job", &json!({}))
         .await?;
     let direct = format!("sc://127.0.0.1:{port}");
-    let (urls, rounds) = ([&gateway, &direct], options.rounds);
+    let urls = [&gateway, &direct];
+    let rounds = options.rounds;
     measure(&python, "warm up with one row", 1, 40, urls)?;
     measure(&python, "warm up with ten million rows", ROWS, 1, urls)?;
 
@@ -91,7 +92,8 @@ async fn start(common: &BenchCommon, python: &Path) -> Result<(Cluster, String)>
     let program = build_doyen(common.profile.into())?;
     jvm::install_connect(&program, python)?;
     step.done("");
-    let (mut servers, port) = (Servers::new(&program, 1), ports::free(1)?[0]);
+    let mut servers = Servers::new(&program, 1);
+    let port = ports::free(1)?[0];
     servers.use_spark(python)?;
     servers.extra += &format!("doyen.connect.port = {port}\n");
     let cluster = say::step("start a server", Cluster::start(servers)).await?;

@@ -113,8 +113,10 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let mut cluster = say::step("start 3 servers", Cluster::start(servers)).await?;
     say::step("start Spark", prepare(&cluster.api(0), &options)).await?;
     let machine = Machine::before();
-    let (mut restarts, mut bare) = (Times::default(), Times::default());
-    let (done, mut finished) = (cluster.path().join("done"), Vec::new());
+    let mut restarts = Times::default();
+    let mut bare = Times::default();
+    let done = cluster.path().join("done");
+    let mut finished = Vec::new();
     let endless = Job::start(&cluster, "endless", &done).await?;
     let step = Step::begin(format!(
         "fail the {} {} times",

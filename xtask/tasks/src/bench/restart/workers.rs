@@ -30,7 +30,8 @@ impl Workers {
             ..Default::default()
         };
         let zookeeper = ZooKeeper::start(options, &mut |_| ()).await?;
-        let (folder, ports) = (tempfile::tempdir()?, Ports::free()?);
+        let folder = tempfile::tempdir()?;
+        let ports = Ports::free()?;
         let master = Master::start(python, &Host::local(), folder.path(), ports, None).await?;
         servers.use_zookeeper(&zookeeper.connection_string());
         servers.extra.push_str(&format!(
@@ -54,7 +55,8 @@ impl Workers {
 
     /// Replaces workers that were killed.
     pub(super) async fn refill(&mut self) -> Result<()> {
-        let (url, host) = (Master::url(&[&self.master]), Host::local());
+        let url = Master::url(&[&self.master]);
+        let host = Host::local();
         while self.workers.len() < WORKERS {
             let worker = Worker::start(&self.python, &host, self.folder.path(), &url, 2);
             self.workers.push(worker.await?);

@@ -66,10 +66,13 @@ impl Work {
 
     pub(super) async fn repeat(self, team: &Team<'_>, end: Instant) {
         let (name, seconds) = self.schedule();
-        let (account, interval) = (&team.run.account, Duration::from_secs(seconds));
+        let account = &team.run.account;
+        let interval = Duration::from_secs(seconds);
         // The teams take turns.
         let offset = interval.min(team.run.periods.run) / 8 * if team.index == 0 { 1 } else { 5 };
-        let (mut next, mut round, mut has_passed) = (Instant::now() + offset, 0, false);
+        let mut next = Instant::now() + offset;
+        let mut round = 0;
+        let mut has_passed = false;
         while next < end {
             sleep_until(next.into()).await;
             let order = account.order();

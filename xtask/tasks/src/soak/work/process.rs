@@ -80,7 +80,8 @@ impl Team<'_> {
                 .send()
                 .await
                 .and_then(reqwest::Response::error_for_status);
-            let (mut stream, mut seen) = (stream.map_err(broken)?, String::new());
+            let mut stream = stream.map_err(broken)?;
+            let mut seen = String::new();
             let mut read_until = async |wanted: &str| {
                 while !seen.contains(wanted) {
                     if seen.contains("event: missed") {
@@ -135,10 +136,8 @@ impl Team<'_> {
 
     /// Neither the other team nor an expired token reads a job.
     pub(super) async fn access(&self, order: u64) -> Checked {
-        let (call, credentials) = (
-            Call::get(self.echo(order, 0, "").await?),
-            &self.run.credentials,
-        );
+        let call = Call::get(self.echo(order, 0, "").await?);
+        let credentials = &self.run.credentials;
         let expired = credentials
             .expired_token(self.index)
             .map(|token| (token, 401));
@@ -154,7 +153,8 @@ impl Team<'_> {
 
     /// A large result survives cleanups and sweeps until its retention ends.
     pub(super) async fn history(&self, order: u64, end: Instant) -> Checked {
-        let (start, retention) = (Instant::now(), self.run.periods.retention());
+        let start = Instant::now();
+        let retention = self.run.periods.retention();
         let job = self.echo(order, LARGE, "").await?;
         sleep_until((start + retention * 9 / 10).min(end).into()).await;
         match self.expect_result(&job, self.config(order, LARGE)).await {
@@ -177,7 +177,8 @@ impl Team<'_> {
 
     /// Runs a job that returns its configuration, and returns its path.
     async fn echo(&self, order: u64, bytes: usize, parameters: &str) -> Checked<String> {
-        let (team, config) = (self.name, self.config(order, bytes));
+        let team = self.name;
+        let config = self.config(order, bytes);
         let path =
             format!("/jobs?context={team}-process&cp={team}-echo&mainClass=echo{parameters}");
         let job = self.submit(&path, order, &config).await?;

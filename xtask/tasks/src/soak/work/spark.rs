@@ -25,7 +25,8 @@ fn sum_query(order: u64) -> String {
 impl Team<'_> {
     /// Every few jobs, a new build replaces the classes in the driver.
     pub(super) async fn scala(&self, order: u64, round: usize) -> Checked {
-        let (team, build) = (self.name, (round / JOBS_PER_BUILD).to_string());
+        let team = self.name;
+        let build = (round / JOBS_PER_BUILD).to_string();
         if round.is_multiple_of(JOBS_PER_BUILD) {
             let mut files = self.run.tools.classes.clone();
             files.push(("soak/build".to_owned(), build.clone().into_bytes()));
@@ -41,7 +42,8 @@ impl Team<'_> {
 
     /// A new build of a job that reads a new data file.
     pub(super) async fn python(&self, order: u64) -> Checked {
-        let (team, source) = (self.name, include_str!("../jobs/job.py"));
+        let team = self.name;
+        let source = include_str!("../jobs/job.py");
         let files = [(
             "soak_job.py".to_owned(),
             format!("{source}# {order}\n").into_bytes(),
@@ -118,7 +120,8 @@ impl Team<'_> {
     pub(super) async fn session(&self, order: u64, round: usize) -> Checked {
         let request = json!({"conf": {"doyen.context": format!("{}-spark", self.name)}});
         let session = self.create_named("/sessions", order, request).await?;
-        let (query, ledger) = (sum_query(order), &self.run.account.ledger);
+        let query = sum_query(order);
+        let ledger = &self.run.account.ledger;
         let statements = async {
             self.wait(&session, "idle").await?;
             let table = self.statement(&session, "sql", &query).await?;
@@ -149,7 +152,9 @@ impl Team<'_> {
     }
 
     pub(super) async fn connect(&self, order: u64) -> Checked {
-        let (port, team, token) = (self.next_server().connect_port, self.name, self.token());
+        let port = self.next_server().connect_port;
+        let team = self.name;
+        let token = self.token();
         let mut client = Command::new(&self.run.tools.python);
         client.args(["-c", include_str!("../jobs/connect.py"), &sum_query(order)]);
         client.env(

@@ -58,8 +58,10 @@ pub(crate) fn while_logged_in(
     if identity.is_none() || response.body().size_hint().exact().is_some() {
         return response;
     }
-    let (app, caller) = (Arc::clone(app), request.caller.clone());
-    let (headers, connection) = (request.headers.clone(), connection.clone());
+    let app = Arc::clone(app);
+    let caller = request.caller.clone();
+    let headers = request.headers.clone();
+    let connection = connection.clone();
     // A task of its own: the body of a stalled client is not polled, and a check that stood still in
     // the queue for the token file would hold up every login.
     let mut check = JoinSet::new();

@@ -104,7 +104,10 @@ impl Limit {
 
     /// The 413 for `subject`, with its length if that was announced.
     pub(super) fn refusal(self, subject: &str, length: Option<u64>) -> Failure {
-        let (preface, bytes, name, remedy) = (self.preface, self.bytes, self.name, self.remedy);
+        let preface = self.preface;
+        let bytes = self.bytes;
+        let name = self.name;
+        let remedy = self.remedy;
         let length = length.map_or_else(String::new, |length| format!("it has {length} bytes; "));
         let text = format!(
             "{preface}{subject} exceeds the size limit of {bytes} bytes ({name}): {length}{remedy}"

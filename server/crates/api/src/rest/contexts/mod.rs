@@ -282,7 +282,8 @@ pub(super) async fn config(app: &App, request: &ApiRequest) -> Outcome {
 }
 
 pub(super) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let (service, caller) = (&app.service, &request.caller);
+    let service = &app.service;
+    let caller = &request.caller;
     let name = contexts::check_name(service, caller, request.segment(1)).await?;
     let posted = body::configuration(app, request, body).await?;
     let mut configuration = posted.value;
@@ -382,7 +383,8 @@ pub(super) async fn list_objects(app: &App, request: &ApiRequest) -> Outcome {
 }
 
 pub(super) async fn drop_object(app: &App, request: &ApiRequest) -> Outcome {
-    let (context, object) = (request.segment(1), request.segment(3));
+    let context = request.segment(1);
+    let object = request.segment(3);
     Ok(
         match objects::delete(&app.service, &request.caller, context, object).await? {
             Dropped::Done => reply::success(StatusCode::OK, Some("Object dropped")),

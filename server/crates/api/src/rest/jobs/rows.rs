@@ -24,7 +24,8 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> Outcome {
     let limit = query.parsed("limit", "a number of rows")?;
     let id = request.segment(1);
     let rows = rows::open(&app.service, &request.caller, id, offset, limit).await?;
-    let (row_count, end) = (rows.row_count, rows.range.end);
+    let row_count = rows.row_count;
+    let end = rows.range.end;
     let mut chunks = rows.encode(format)?.boxed();
     let first = chunks.next().await.transpose()?;
     let body = Body::from_stream(stream::iter(first.map(Ok)).chain(chunks));

@@ -106,7 +106,8 @@ pub(super) async fn respond(app: &App, submitted: submit::Submitted) -> Response
         response.headers_mut().append(WARNING, warning);
     }
     mark_repeat(&mut response, submitted.earlier);
-    let (job, context) = (submitted.job, submitted.context);
+    let job = submitted.job;
+    let context = submitted.context;
     response.extensions_mut().insert(Submitted { job, context });
     response
 }

@@ -79,7 +79,8 @@ fn requests(out: &mut Exposition, meters: &Meters) {
     let help = "Requests to the REST API, by route and status code.";
     out.counter("doyen_http_requests_total", help);
     for ((operation, status), count) in statuses {
-        let (operation, code) = (name_of(operation), status.to_string());
+        let operation = name_of(operation);
+        let code = status.to_string();
         out.sample(&[("operation", &operation), ("code", &code)], count);
     }
     let help = "Time until the response begins.";

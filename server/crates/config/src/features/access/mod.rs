@@ -142,10 +142,8 @@ fn logins(context: &mut Context<'_>) -> LoginSettings {
 }
 
 fn stored_tokens(context: &mut Context<'_>) -> Option<StoredTokenSettings> {
-    let (switch, age) = (
-        "doyen.access.stored-tokens",
-        "doyen.access.stored-tokens-max-age",
-    );
+    let switch = "doyen.access.stored-tokens";
+    let age = "doyen.access.stored-tokens-max-age";
     if !context.values.switch(switch) {
         for key in [FIRST_TOKEN_FILE, age] {
             if is_set(context, key) {

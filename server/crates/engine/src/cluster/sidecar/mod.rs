@@ -148,7 +148,8 @@ fn kill_application(mark: &str) {
 /// Tells the JVM where its driver listens, then copies the JVM's output to the stand-in.
 async fn relay(installed: &Installed, was_attached: &mut bool) -> io::Result<End> {
     let (read, mut write) = installed.listener.accept().await?.0.into_split();
-    let (mut read, mut address) = (BufReader::new(read), String::new());
+    let mut read = BufReader::new(read);
+    let mut address = String::new();
     read.read_line(&mut address).await?;
     say(address.trim_end())?;
     *was_attached = true;
@@ -191,7 +192,8 @@ impl Jvm {
         if is_closed || getppid() != Some(pid) {
             return Err(gone());
         }
-        let (watched, (alive, exit)) = (handle.try_clone()?, watch::channel(()));
+        let watched = handle.try_clone()?;
+        let (alive, exit) = watch::channel(());
         std::thread::spawn(move || {
             while poll(&mut [PollFd::new(&watched, PollFlags::IN)], None) == Err(Errno::INTR) {}
             drop(alive);

@@ -150,7 +150,8 @@ impl Kubernetes {
 #[async_trait]
 impl Manager for Kubernetes {
     fn name(&self) -> String {
-        let (url, namespace) = (self.api.url(), &self.namespace);
+        let url = self.api.url();
+        let namespace = &self.namespace;
         format!("Kubernetes at {url} (namespace {namespace})")
     }
 

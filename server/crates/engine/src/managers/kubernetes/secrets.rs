@@ -26,7 +26,8 @@ pub(super) fn jar_resource() -> String {
 
 impl Secrets {
     pub(super) fn of(pod_name: &str, submission: &Submission) -> Result<Self, SubmitError> {
-        let (mut settings, mut variables) = (BTreeMap::new(), BTreeMap::new());
+        let mut settings = BTreeMap::new();
+        let mut variables = BTreeMap::new();
         for (role, prefix, environment) in [
             ("driver", "", &submission.environment),
             ("executor", "executor.", &submission.executor_environment),
@@ -41,9 +42,11 @@ impl Secrets {
         let parts = parts.map_err(|error| {
             SubmitError::Refused(format!("cannot read {}: {error}", submission.jar.display()))
         })?;
-        let (mut data, mut jars) = (Vec::new(), Vec::new());
+        let mut data = Vec::new();
+        let mut jars = Vec::new();
         for (number, part) in (1..).zip(parts) {
-            let (mut suffix, mut file) = (String::new(), HOST_JAR.to_owned());
+            let mut suffix = String::new();
+            let mut file = HOST_JAR.to_owned();
             if number > 1 {
                 (suffix, file) = (format!("-{number}"), format!("doyen-part-{number}.jar"));
                 jars.push(format!("local://{JAR_FOLDER}{suffix}/{file}"));
@@ -66,7 +69,8 @@ impl Secrets {
     /// The pod's container waits for them, and as their owner the pod takes them along when it is
     /// deleted.
     pub(super) fn objects(&self, pod: &Value) -> Vec<Value> {
-        let (name, uid) = (&pod["metadata"]["name"], &pod["metadata"]["uid"]);
+        let name = &pod["metadata"]["name"];
+        let uid = &pod["metadata"]["uid"];
         let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid});
         let objects = self.data.iter().map(|(name, data)| {
             json!({

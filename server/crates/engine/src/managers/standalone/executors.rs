@@ -103,7 +103,8 @@ impl Standalone {
     }
 
     async fn ask_worker(&self, worker: &Worker, app: &App) -> (ExecutorState, String) {
-        let (id, ui) = (&worker.id, worker.webuiaddress.trim_end_matches('/'));
+        let id = &worker.id;
+        let ui = worker.webuiaddress.trim_end_matches('/');
         let request = self.client.get(format!("{ui}/json/"));
         let detail = match ask::<WorkerOverview>(request.timeout(WORKER_ANSWERS_WITHIN)).await {
             Ok(found) if found.id != *id => format!("{ui} is not the web UI of {id}"),

@@ -312,7 +312,8 @@ impl Overview {
 fn masters(url: &str, rest: Option<u16>, ui: Option<u16>) -> anyhow::Result<Vec<Master>> {
     let master = |address: &str| {
         let parsed = Url::parse(&format!("spark://{}", address.trim())).ok()?;
-        let (host, port) = (parsed.host_str()?, parsed.port()?);
+        let host = parsed.host_str()?;
+        let port = parsed.port()?;
         let named = (port != RPC_PORT_DEFAULT).then_some(port);
         Some(Master {
             rest: format!(

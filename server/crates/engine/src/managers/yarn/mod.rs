@@ -104,10 +104,8 @@ impl Yarn {
             }
             // With a proxy user, the owner is not the user of this server.
             owner = report["app"]["user"].as_str().map(str::to_owned);
-            let (path, user) = (
-                format!("{path}/state"),
-                owner.as_ref().unwrap_or(&self.user),
-            );
+            let path = format!("{path}/state");
+            let user = owner.as_ref().unwrap_or(&self.user);
             let kill = |request: RequestBuilder| request.json(&json!({"state": "KILLED"}));
             self.request(Method::PUT, &path, user, kill).await.map(drop)
         };
@@ -135,7 +133,8 @@ impl Yarn {
         user: &str,
         complete: impl Fn(RequestBuilder) -> RequestBuilder + Send + Sync,
     ) -> Result<Answer, Failure> {
-        let (mut reasons, mut is_denied) = (Vec::new(), false);
+        let mut reasons = Vec::new();
+        let mut is_denied = false;
         for address in &self.addresses {
             let url = format!("{address}/ws/v1/cluster/{path}");
             match rest::send(complete(self.client.request(method.clone(), url)), user).await {

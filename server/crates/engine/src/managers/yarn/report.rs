@@ -178,7 +178,8 @@ mod tests {
             ("FAILED", &exit_of("7_0002_000001", 1)),
             ("FINISHED", &exit(1)),
         ] {
-            let (node_url, id) = ("http://n:1".to_owned(), FIRST.unwrap().to_owned());
+            let node_url = "http://n:1".to_owned();
+            let id = FIRST.unwrap().to_owned();
             let expected = Verdict::AskNode(Container { node_url, id });
             assert_eq!(verdict(state, FIRST, diagnostics), expected);
         }

@@ -37,10 +37,8 @@ pub(super) fn of_exit(exit: &Exit, files: &JobFiles) -> JobEnd {
         Some(code) => of_code(code, files),
         // As a shell has it.
         None => {
-            let (code, cause) = (
-                128 + exit.signal.unwrap_or(0),
-                format!("it {}", signals::explained(exit)),
-            );
+            let code = 128 + exit.signal.unwrap_or(0);
+            let cause = format!("it {}", signals::explained(exit));
             failure(code, Some(&cause), last_output(files))
         }
     }

@@ -186,7 +186,8 @@ fn conflict_of_folder(conf: &Path) -> Option<String> {
     if !conf.is_absolute() || conf.to_string_lossy().contains(':') {
         return Some(format!("Spark's folder `{shown}` is not one absolute path"));
     }
-    let (mut open, mut count) = (vec![conf.to_owned()], 0);
+    let mut open = vec![conf.to_owned()];
+    let mut count = 0;
     while let Some(folder) = open.pop() {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let path = entry.path();

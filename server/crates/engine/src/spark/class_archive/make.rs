@@ -163,14 +163,16 @@ impl Maker<'_> {
             archive.class_path = self.class_path(&distinct, false)?;
             self.check(&archive).await?;
         }
-        let (origin, folder) = (self.origin.clone(), built.clone());
+        let origin = self.origin.clone();
+        let folder = built.clone();
         tokio::task::spawn_blocking(move || origin.seal(&folder, &archive.class_path)).await??;
         Ok(built)
     }
 
     /// Returns the jars of the class path that Spark's launcher has chosen.
     async fn train(&self, archive: &Path) -> io::Result<Vec<PathBuf>> {
-        let (home, scratch) = (&self.origin.spark_home, &self.scratch);
+        let home = &self.origin.spark_home;
+        let scratch = &self.scratch;
         let mut submit = self.command(&home.join("bin/spark-submit"));
         let recording = quoted(&format!("-XX:ArchiveClassesAtExit={}", archive.display()));
         let options = format!("{recording} -XX:-UsePerfData -XX:TieredStopAtLevel=1");
@@ -276,7 +278,8 @@ mod tests {
                 connect_jar: None,
                 folders: vec![site.root.join("file/jvm"), site.root.join(second)],
             };
-            let (environment, urgency) = (BTreeMap::new(), Urgency::Background);
+            let environment = BTreeMap::new();
+            let urgency = Urgency::Background;
             let found = ensure(&site.spark, &part, &environment, urgency, &|_: &str| {}).await;
             assert_eq!(found.is_ok(), is_found, "{found:?}");
         }

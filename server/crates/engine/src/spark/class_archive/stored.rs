@@ -121,7 +121,8 @@ impl Origin {
 
     /// The first usable archive in these folders.
     pub(super) fn find(&self, folders: &[PathBuf]) -> Result<Archive, Unusable> {
-        let (name, mut why) = (self.name(), Unusable::Missing);
+        let name = self.name();
+        let mut why = Unusable::Missing;
         for folder in folders {
             match Archive::open(&folder.join(&name)) {
                 Ok(archive) => return Ok(archive),
@@ -236,7 +237,8 @@ pub(super) fn check_folder(folder: &Path) -> Result<(), Unusable> {
 /// mapped one keeps it.
 pub(super) fn remove_old(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)?.flatten() {
-        let (name, path) = (entry.file_name(), entry.path());
+        let name = entry.file_name();
+        let path = entry.path();
         let name = name.to_string_lossy();
         let is_old = entry.metadata().is_ok_and(|found| {
             let age = found.modified().ok().and_then(|made| made.elapsed().ok());
@@ -365,7 +367,8 @@ pub(super) mod tests {
     #[test]
     fn an_archive_that_others_may_change_is_not_used() {
         let site = Site::new();
-        let (file, above) = (site.find().unwrap(), site.root.join("jvm"));
+        let file = site.find().unwrap();
+        let above = site.root.join("jvm");
         for (path, open, closed) in [(&file, 0o664, 0o444), (&above, 0o757, 0o1777)] {
             chmod(path, open);
             assert_eq!(site.find(), Err(Unusable::Untrusted(path.clone())));
@@ -383,7 +386,8 @@ pub(super) mod tests {
     #[test]
     fn stale_archives_are_removed_after_a_day() {
         let site = Site::new();
-        let (jvm, stale) = (site.root.join("jvm"), site.find().unwrap());
+        let jvm = site.root.join("jvm");
+        let stale = site.find().unwrap();
         site.write("spark/jars/a.jar", "changed");
         site.write("jvm/archive-of-the-operator/file", "");
         let current = site.make();

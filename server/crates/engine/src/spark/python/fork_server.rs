@@ -117,7 +117,8 @@ impl ForkServer {
     pub(super) async fn start(number: u64, launch: &Launch) -> Result<Self, JobError> {
         let mut child = launch.keeper.child(launch.child(number)).await;
         let warning = version::warning(&launch.keeper, launch.child(number), &launch.spark).await;
-        let (python, version) = (&launch.python, &launch.spark.version);
+        let python = &launch.python;
+        let version = &launch.spark.version;
         let (why, stack) = loop {
             match child.next().await {
                 Some(ChildEvent::Started) => {}

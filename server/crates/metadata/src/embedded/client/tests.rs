@@ -34,7 +34,8 @@ async fn the_store_tells_a_driver_of_its_own_records_alone() {
     // Once a read is answered, the store has the watch, which was sent before it.
     let read = driver.read(Query::default()).await;
     assert!(matches!(read, ReadOutcome::Snapshot(_)), "{read:?}");
-    let (mut all, mut own) = (server.watch().await, driver.watch().await);
+    let mut all = server.watch().await;
+    let mut own = driver.watch().await;
     for key in ["job/b/1", "context/a", "context/b", "job/a/2"] {
         let id = TransactionId(key.to_owned());
         let create = Transaction::new(id).create(Key::new(key), "{}".into());

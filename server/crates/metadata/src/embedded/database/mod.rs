@@ -163,7 +163,8 @@ impl Database {
         transactions: &[&Transaction],
         stamp: Stamp,
     ) -> rusqlite::Result<(Vec<CommitOutcome>, BTreeSet<Key>)> {
-        let (mut outcomes, mut changed) = (Vec::new(), BTreeSet::new());
+        let mut outcomes = Vec::new();
+        let mut changed = BTreeSet::new();
         let run = |sql: &str| self.connection.prepare_cached(sql)?.execute([]);
         run("BEGIN IMMEDIATE")?;
         for transaction in transactions {

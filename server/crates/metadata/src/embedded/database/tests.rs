@@ -19,7 +19,8 @@ fn commit(database: &mut Database, transaction: &Transaction) -> CommitOutcome {
 fn the_transactions_of_a_group_see_each_other_and_fail_alone() {
     let temporary = tempfile::tempdir().unwrap();
     let mut database = open(temporary.path());
-    let (a, b) = (Key::new("f/a"), Key::new("b"));
+    let a = Key::new("f/a");
+    let b = Key::new("b");
     let group = [
         transaction("1").create(a.clone(), "1".into()),
         transaction("2")

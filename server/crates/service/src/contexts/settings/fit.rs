@@ -155,7 +155,8 @@ impl Fixed {
     fn differences<'a>(&'a self, other: &'a Self) -> Vec<&'a str> {
         let names: BTreeSet<&String> = self.0.keys().chain(other.0.keys()).collect();
         let differing = names.into_iter().filter_map(|name| {
-            let (ours, theirs) = (self.0.get(name), other.0.get(name));
+            let ours = self.0.get(name);
+            let theirs = other.0.get(name);
             let is_same = ours.map(|it| &it.meaning) == theirs.map(|it| &it.meaning);
             let named = ours.or(theirs).filter(|_| !is_same)?;
             Some(named.spelling.as_str())

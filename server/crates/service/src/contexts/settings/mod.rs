@@ -128,7 +128,8 @@ impl Layer {
                 let entry = self.values.entry(name);
                 entry.or_insert_with(|| (path[depth..].to_vec(), value.to_json()));
             } else if self.warnings.len() < NAMED_MAX {
-                let (at, name) = (value.origin, cut(&name, NAME_CHARS_MAX));
+                let at = value.origin;
+                let name = cut(&name, NAME_CHARS_MAX);
                 self.warnings
                     .push(format!("{}:{}: {name}: {HIDDEN}", at.line, at.column));
             }

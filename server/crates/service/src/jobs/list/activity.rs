@@ -83,12 +83,14 @@ pub async fn get(service: &Arc<Service>, caller: &Caller) -> Result<Option<Activ
 
 /// Starts a count if one is due. The channel closes when it has ended.
 fn start_count(service: &Arc<Service>) -> Option<oneshot::Receiver<()>> {
-    let (mut state, begun) = (lock(&service.activity.0), Instant::now());
+    let mut state = lock(&service.activity.0);
+    let begun = Instant::now();
     if state.is_counting || state.paused_until.is_some_and(|until| begun < until) {
         return None;
     }
     state.is_counting = true;
-    let ((ended, done), shared) = (oneshot::channel(), Arc::clone(service));
+    let (ended, done) = oneshot::channel();
+    let shared = Arc::clone(service);
     service.extras.tasks.spawn("the count of jobs", async move {
         let count = count(&shared).await;
         let pause = (begun.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
@@ -107,7 +109,8 @@ async fn count(service: &Service) -> Result<Count, Error> {
     let minute = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 60;
     let since = Stamp((minute + 1).saturating_sub(MINUTES as u64) * MINUTE_MS);
     service.history.touch(service, &service.layout()?);
-    let (mut live, mut census) = (BTreeSet::new(), BTreeMap::new());
+    let mut live = BTreeSet::new();
+    let mut census = BTreeMap::new();
     for job in all_live(service).await? {
         let position = Uuid::try_parse(job.id.as_str()).ok();
         live.extend(position);

@@ -90,7 +90,8 @@ pub(super) struct JobFilter {
 
 impl JobFilter {
     pub(super) fn new(caller: &Caller, query: &JobQuery) -> Self {
-        let (since, until) = (query.since, query.until);
+        let since = query.since;
+        let until = query.until;
         let started = since.unwrap_or_default()..until.unwrap_or(Stamp(u64::MAX));
         let latest = until.map(|until| position_at(until.0.saturating_add(CLOCK_SKEW_MS_MAX)));
         let end = query.cursor.into_iter().chain(latest).min();

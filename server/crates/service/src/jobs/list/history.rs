@@ -42,11 +42,10 @@ pub(super) async fn add_final(
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 3600;
     // Ids are made by servers' clocks: an hour ahead of ours is asked for, too.
     let hours = (now + 1).saturating_sub(kept)..now + 2;
-    let (oldest, wanted) = (start_of(hours.start), page.filter.positions.clone());
-    let (floor, mut position) = (
-        oldest.max(wanted.start),
-        start_of(hours.end).min(wanted.end),
-    );
+    let oldest = start_of(hours.start);
+    let wanted = page.filter.positions.clone();
+    let floor = oldest.max(wanted.start);
+    let mut position = start_of(hours.end).min(wanted.end);
     let recent = index::recent();
     let layout = service.layout()?;
     let is_long = hours_of(&(floor..position)).count() > HOURS_UNLISTED_MAX;
@@ -172,7 +171,8 @@ impl Walk<'_> {
             .await?;
         let mut position = range.end;
         for (hour, folder) in hours.into_iter().zip(&folders) {
-            let (floor, mut found) = (start_of(hour).max(range.start), Arc::clone(&newest));
+            let floor = start_of(hour).max(range.start);
+            let mut found = Arc::clone(&newest);
             loop {
                 position = self.see_page(&found, folder, floor..position);
                 if self.page.is_full() {
@@ -198,7 +198,8 @@ impl Walk<'_> {
         let below = || Scanned::below(range.end.min(self.recent));
         let mut scanned = self.scanned.take().unwrap_or_else(below);
         let keys: Vec<&Key> = found.in_folder(folder).map(|(key, _)| key).collect();
-        let (mut reached, mut has_more) = (range.end, found.more.contains(folder));
+        let mut reached = range.end;
+        let mut has_more = found.more.contains(folder);
         for key in keys.into_iter().rev() {
             let Ok(position) = Uuid::try_parse(key.name()) else {
                 continue;

@@ -179,7 +179,8 @@ impl HistoryIndex {
         begun: Instant,
         live: &BTreeSet<Uuid>,
     ) -> bool {
-        let (mut state, range) = (self.state(), scanned.range.clone());
+        let mut state = self.state();
+        let range = scanned.range.clone();
         let first = (may_be_first && !range.is_empty()).then_some(range.end..range.end);
         let Some(covered) = state.covered.clone().or(first) else {
             return false;

@@ -50,7 +50,9 @@ pub async fn list(
     gaps.stopped_at = candidates.last_position().map(str::to_owned);
     // Only imported jobs have a position other than their id, and they have no description.
     let listed: Vec<_> = candidates.jobs.into_values().rev().take(JOBS_MAX).collect();
-    let (begun, mut objects, mut reached) = (Instant::now(), 0, None);
+    let begun = Instant::now();
+    let mut objects = 0;
+    let mut reached = None;
     for chunk in listed.chunks(JOBS_PER_READ) {
         let is_full = reached.is_some() && page.last_position() >= reached;
         if is_full || objects >= OBJECTS_MAX || begun.elapsed() >= SEARCH_TIMEOUT {

@@ -132,11 +132,9 @@ impl Followed {
         }
         let waker = Arc::new(Notify::new());
         self.wakers.insert(job.to_owned(), Arc::clone(&waker));
-        let (sender, layout, job) = (
-            Arc::clone(&self.sender),
-            self.layout.clone(),
-            job.to_owned(),
-        );
+        let sender = Arc::clone(&self.sender);
+        let layout = self.layout.clone();
+        let job = job.to_owned();
         self.tasks.spawn(async move {
             sender
                 .follow(layout, JobId::new(job.as_str()), &waker)

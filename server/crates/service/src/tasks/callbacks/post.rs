@@ -74,7 +74,8 @@ impl Poster {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let timestamp = now.unwrap_or_default().as_secs();
         // Length and signature precede the body, so it is read twice and never held in memory.
-        let (mut signer, mut length) = (self.signer.begin(job.as_str(), timestamp), 0);
+        let mut signer = self.signer.begin(job.as_str(), timestamp);
+        let mut length = 0;
         let mut content = message.open(&*self.binaries).await.map_err(unreadable)?;
         while let Some(piece) = content.next().await {
             let piece = piece.map_err(unreadable)?;

@@ -19,9 +19,11 @@ const COUNTED_BYTES_MIN: u64 = 64 << 10;
 pub(super) fn file_name(identity: &Identity, wall: Duration) -> String {
     let format = format_description!("[year][month][day]T[hour][minute][second]Z");
     let start = (OffsetDateTime::UNIX_EPOCH + wall).format(format);
-    let (start, address) = (start.unwrap_or_default(), &identity.address);
+    let start = start.unwrap_or_default();
+    let address = &identity.address;
     let host = address.host().replace([':', '%'], "_");
-    let (port, incarnation) = (address.port(), identity.incarnation);
+    let port = address.port();
+    let incarnation = identity.incarnation;
     format!("{start}-{host}-{port}-{incarnation}{SUFFIX}")
 }
 

@@ -72,7 +72,8 @@ impl Recorder {
 
     fn spawn_writer(&self, path: PathBuf, encoder: Encoder) -> Arc<Queue> {
         let queue = Arc::new(Queue::new(path));
-        let (settings, steps) = (self.settings.clone(), Arc::clone(&queue));
+        let settings = self.settings.clone();
+        let steps = Arc::clone(&queue);
         let write = move || writer::run(&settings, &steps, encoder);
         match thread::Builder::new().name("recorder".into()).spawn(write) {
             Ok(thread) => {

@@ -163,7 +163,8 @@ impl Queue {
     }
 
     fn warn(&self, why: &str) {
-        let (event, file) = ("recording-ended", self.path.display());
+        let event = "recording-ended";
+        let file = self.path.display();
         tracing::warn!(event, %file, why, "the flight recording has ended; the server continues");
     }
 
@@ -213,7 +214,8 @@ mod tests {
     fn the_input_of_a_step_that_is_never_finished_is_recorded() {
         let config = Config::new(Vec::new()).validate().unwrap();
         let me = Identity::new(Address::new("h", 1), Incarnation(1));
-        let (cluster, secret) = (ClusterId::new("k"), Secret("s".into()));
+        let cluster = ClusterId::new("k");
+        let secret = Secret("s".into());
         let server = ServerProcess::new(config, me, Founding { cluster, secret }, Time::ZERO);
         let queue = Arc::new(Queue::new(PathBuf::new()));
         let tap = (queue.clone(), Step::new(Time::ZERO, Duration::ZERO, None));

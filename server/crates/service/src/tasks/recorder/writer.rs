@@ -25,7 +25,8 @@ const FREE_BYTES_MIN: u64 = 64 << 20;
 pub(super) fn run(settings: &RecorderSettings, queue: &Queue, encoder: Encoder) {
     let record = AssertUnwindSafe(|| {
         let file = folder::create(queue.path(), settings.history_bytes_max)?;
-        let (event, path) = ("recording-started", queue.path().display());
+        let event = "recording-started";
+        let path = queue.path().display();
         tracing::info!(event, file = %path, "writing a flight recording");
         let limits = Limits {
             file_bytes_max: settings.file_bytes_max,
@@ -122,7 +123,8 @@ mod tests {
     fn recorded(file_bytes_max: u64, free_bytes_min: u64) -> (u64, usize, Option<Ending>) {
         let me = Identity::new(Address::new("h", 1), Incarnation(1));
         let config = Config::new(vec![me.address.clone()]).validate().unwrap();
-        let (cluster, secret) = (ClusterId::new("k"), Secret("s".into()));
+        let cluster = ClusterId::new("k");
+        let secret = Secret("s".into());
         let founding = Founding { cluster, secret };
         let encoder = Encoder::new(&config, &me, &founding, Time::ZERO, Duration::ZERO);
         let mut server = ServerProcess::new(config, me, founding, Time::ZERO);

@@ -231,7 +231,8 @@ async fn rounds_go_on_where_the_last_one_ended_and_read_all_pages_of_records() {
     for n in 0..policy.round_objects {
         objects.put_old(&format!("result-{n}")).await;
     }
-    let (sweeper, mut sweep) = (Sweeper::new(Arc::new(store), objects.dao()), new_sweep());
+    let sweeper = Sweeper::new(Arc::new(store), objects.dao());
+    let mut sweep = new_sweep();
     let first = sweeper.round(&mut sweep, &|| true).await.unwrap() as usize;
     let second = sweeper.round(&mut sweep, &|| true).await.unwrap() as usize;
     assert!(first > 0 && second > 0, "{first} and {second}");
@@ -266,7 +267,8 @@ async fn the_content_of_a_data_file_stays_as_long_as_its_record() {
 
 #[tokio::test]
 async fn a_deleted_jar_stays_while_a_context_has_it_in_its_class_path() {
-    let ([objects, _], store) = (Objects::both(), MemoryStore::new());
+    let [objects, _] = Objects::both();
+    let store = MemoryStore::new();
     for n in 1..=2 {
         objects.put_old(&hash(n)).await;
     }
@@ -283,7 +285,8 @@ async fn a_deleted_jar_stays_while_a_context_has_it_in_its_class_path() {
 
 #[tokio::test]
 async fn a_segment_stays_as_long_as_its_log_names_it() {
-    let ([objects, _], store) = (Objects::both(), MemoryStore::new());
+    let [objects, _] = Objects::both();
+    let store = MemoryStore::new();
     let [named, left_over] = [9, 5].map(|end| Segment::new(IntentNumber(1), 0, end));
     let stay = [named.object(JOB), "log-of_a_user".to_owned()];
     for name in stay.iter().chain([&left_over.object(JOB)]) {

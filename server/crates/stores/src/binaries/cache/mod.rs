@@ -133,7 +133,8 @@ impl BinaryCache {
 
     /// Removes the least recently used files until so many bytes more fit.
     async fn make_room(&self, bytes: u64) -> Result<(), BinaryError> {
-        let (folder, keep) = (self.folder.clone(), self.bytes_max.saturating_sub(bytes));
+        let folder = self.folder.clone();
+        let keep = self.bytes_max.saturating_sub(bytes);
         let made = blocking(move || {
             let mut files = cached(&folder)?;
             files.sort();

@@ -61,12 +61,15 @@ fn files(folder: &TempDir) -> Vec<PathBuf> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn concurrent_callers_download_once_and_get_one_path() {
-    let (folder, dao) = (tempfile::tempdir().unwrap(), Counting::default());
+    let folder = tempfile::tempdir().unwrap();
+    let dao = Counting::default();
     let hash = stored(&dao, "a jar").await;
     let cache = Arc::new(cache(&folder, 1_000));
     let callers: Vec<_> = (0..16)
         .map(|_| {
-            let (cache, dao, hash) = (cache.clone(), dao.clone(), hash.clone());
+            let cache = cache.clone();
+            let dao = dao.clone();
+            let hash = hash.clone();
             tokio::spawn(async move { cache.fetch(&dao, &hash, "jar").await.unwrap() })
         })
         .collect();
@@ -80,8 +83,10 @@ async fn concurrent_callers_download_once_and_get_one_path() {
 
 #[tokio::test]
 async fn files_that_can_be_fetched_again_give_way_on_a_full_disk() {
-    let (folder, mut dao) = (tempfile::tempdir().unwrap(), Counting::default());
-    let (old, new) = (stored(&dao, "old").await, stored(&dao, "new").await);
+    let folder = tempfile::tempdir().unwrap();
+    let mut dao = Counting::default();
+    let old = stored(&dao, "old").await;
+    let new = stored(&dao, "new").await;
     let cache = cache(&folder, 1_000);
     dao.full = Some(cache.fetch(&dao, &old, "jar").await.unwrap());
     let path = cache.fetch(&dao, &new, "jar").await.unwrap();
@@ -92,7 +97,8 @@ async fn files_that_can_be_fetched_again_give_way_on_a_full_disk() {
 fn a_folder_is_taken_by_what_it_is_also_behind_a_link() {
     use std::os::unix::fs::{PermissionsExt, symlink};
     let folder = tempfile::tempdir().unwrap();
-    let (real, link) = (folder.path().join("private"), folder.path().join("cache"));
+    let real = folder.path().join("private");
+    let link = folder.path().join("cache");
     fs::create_dir(&real).unwrap();
     symlink(&real, &link).unwrap();
     let cache = BinaryCache::open(&link, 1_000).unwrap();
@@ -112,7 +118,8 @@ fn a_link_of_another_user_is_not_followed() {
 #[ignore = "needs Root"]
 fn a_cache_behind_a_link_of_another_user_is_refused() {
     let folder = tempfile::tempdir().unwrap();
-    let (real, link) = (folder.path().join("private"), folder.path().join("cache"));
+    let real = folder.path().join("private");
+    let link = folder.path().join("cache");
     fs::create_dir(&real).unwrap();
     std::os::unix::fs::symlink(&real, &link).unwrap();
     std::os::unix::fs::lchown(&link, Some(1), None).expect("remedy: run the tests as root");
@@ -123,7 +130,8 @@ fn a_cache_behind_a_link_of_another_user_is_refused() {
 
 #[tokio::test]
 async fn what_another_process_fetched_is_not_downloaded() {
-    let (folder, dao) = (tempfile::tempdir().unwrap(), Counting::default());
+    let folder = tempfile::tempdir().unwrap();
+    let dao = Counting::default();
     let hash = stored(&dao, "an egg").await;
     for _ in 0..2 {
         cache(&folder, 1_000)
@@ -136,7 +144,8 @@ async fn what_another_process_fetched_is_not_downloaded() {
 
 #[tokio::test]
 async fn a_damaged_object_is_refused_and_leaves_nothing() {
-    let (folder, dao) = (tempfile::tempdir().unwrap(), Counting::default());
+    let folder = tempfile::tempdir().unwrap();
+    let dao = Counting::default();
     let hash = "0".repeat(63) + "1";
     let content = stream::iter([Ok(Bytes::from_static(b"other"))]).boxed();
     dao.put(&hash, content).await.unwrap();
@@ -156,7 +165,8 @@ async fn a_damaged_object_is_refused_and_leaves_nothing() {
 
 #[tokio::test]
 async fn the_predecessors_hash_without_leading_zeros_is_understood() {
-    let (folder, dao) = (tempfile::tempdir().unwrap(), MemoryBinaries::new());
+    let folder = tempfile::tempdir().unwrap();
+    let dao = MemoryBinaries::new();
     let text = (0..).map(|n| n.to_string()).find(|text| {
         let digest = Sha256::digest(text.as_bytes());
         digest[0] == 0
@@ -175,7 +185,8 @@ async fn the_predecessors_hash_without_leading_zeros_is_understood() {
 
 #[tokio::test]
 async fn the_least_recently_used_go_first_and_files_of_others_stay() {
-    let (folder, dao) = (tempfile::tempdir().unwrap(), MemoryBinaries::new());
+    let folder = tempfile::tempdir().unwrap();
+    let dao = MemoryBinaries::new();
     let foreign = folder.path().join("wordcount-20240305_101011_120.jar");
     fs::write(&foreign, "x".repeat(5_000)).unwrap();
     let cache = cache(&folder, 250);
@@ -206,7 +217,8 @@ async fn the_least_recently_used_go_first_and_files_of_others_stay() {
 
 #[tokio::test]
 async fn no_hash_or_extension_leaves_the_folder() {
-    let (folder, dao) = (tempfile::tempdir().unwrap(), MemoryBinaries::new());
+    let folder = tempfile::tempdir().unwrap();
+    let dao = MemoryBinaries::new();
     let cache = cache(&folder, 1_000);
     let hash = "a".repeat(64);
     for (hash, extension) in [

@@ -30,7 +30,8 @@ pub fn read_file(options: HdfsOptions) -> impl Stream<Item = io::Result<Bytes>> 
 async fn send(options: HdfsOptions, pieces: &mpsc::Sender<Bytes>) -> io::Result<()> {
     let mut names = NameNodes::new(options).map_err(io::Error::other)?;
     names.resolver = &USER_NAMES;
-    let (url, path) = (&names.site.url, &names.site.folder);
+    let url = &names.site.url;
+    let path = &names.site.folder;
     let describe = |trouble: Trouble| match trouble.kind {
         Kind::Missing => io::Error::other(format!("HDFS at {url} has no file {path}")),
         Kind::Denied => io::Error::other(format!(

@@ -15,7 +15,8 @@ impl HdfsFolder {
     /// Fails unless the folder exists.
     pub async fn open(options: HdfsOptions) -> anyhow::Result<Self> {
         let names = NameNodes::new(options).map_err(anyhow::Error::msg)?;
-        let (url, folder) = (&names.site.url, format!("{}/", names.site.folder));
+        let url = &names.site.url;
+        let folder = format!("{}/", names.site.folder);
         match there(names.status(&folder).await) {
             Ok(Some(_)) => Ok(Self { names }),
             Ok(None) => Err(anyhow!("{url}{folder} does not exist")),
@@ -26,7 +27,8 @@ impl HdfsFolder {
     /// `None` if the folder has no file at this relative path.
     pub async fn read(&self, path: &str) -> Result<Option<Content>, BinaryError> {
         let site = &self.names.site;
-        let (url, path) = (site.url.clone(), format!("{}/{path}", site.folder));
+        let url = site.url.clone();
+        let path = format!("{}/{path}", site.folder);
         let found = there(self.names.read(&path).await);
         let at = move |trouble: &Trouble| trouble.at(&url, &path);
         let reader = found.map_err(|trouble| at(&trouble))?;

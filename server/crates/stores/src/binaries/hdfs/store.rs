@@ -91,7 +91,8 @@ impl HdfsBinaries {
     }
 
     async fn find(&self, name: &str, path: &str) -> Result<Option<FileReader>, Trouble> {
-        let (places, old) = (self.places(path), self.of_predecessor(name));
+        let places = self.places(path);
+        let old = self.of_predecessor(name);
         for path in places.iter().chain(&old) {
             if let Some(reader) = there(self.names.read(path).await)? {
                 return Ok(Some(reader));
@@ -157,7 +158,8 @@ impl HdfsBinaries {
     }
 
     fn at(&self, path: &str) -> impl Fn(&Trouble) -> BinaryError + Clone + use<> {
-        let (url, path) = (self.names.site.url.clone(), path.to_owned());
+        let url = self.names.site.url.clone();
+        let path = path.to_owned();
         move |trouble| trouble.at(&url, &path)
     }
 
@@ -306,7 +308,8 @@ impl BinaryDao for HdfsBinaries {
     }
 
     async fn list(&self) -> Result<Vec<String>, BinaryError> {
-        let (mut names, mut after) = (Vec::new(), None);
+        let mut names = Vec::new();
+        let mut after = None;
         loop {
             let page = self.page_behind(after.as_deref()).await;
             let page = page.map_err(|e| self.at(&self.folder())(&e))?;

@@ -50,7 +50,8 @@ impl Drop for Temporary {
             return;
         };
         if !self.is_published {
-            let (names, path) = (Arc::clone(&self.names), std::mem::take(&mut self.path));
+            let names = Arc::clone(&self.names);
+            let path = std::mem::take(&mut self.path);
             // What cannot be deleted now is swept later.
             runtime.spawn(async move { names.delete(&path).await });
         }
@@ -129,7 +130,9 @@ async fn begin(
 ) -> Result<(Open, Option<u32>), Trouble> {
     let begun = Instant::now();
     let normal = names.site.block_bytes;
-    let (mut replicas, mut wanted, mut block) = (None, None, normal);
+    let mut replicas = None;
+    let mut wanted = None;
+    let mut block = normal;
     for number in 0.. {
         let tried = Instant::now();
         let mut file = Open::create(names, replicas, block).await?;

@@ -109,7 +109,8 @@ impl BinaryDao for PostgresBinaries {
         }
         let id = uuid::Uuid::new_v4().simple().to_string();
         let discard = {
-            let (session, id) = (Arc::clone(&self.session), id.clone());
+            let session = Arc::clone(&self.session);
+            let id = id.clone();
             Cleanup::new(async move {
                 if let Err(error) = session.write(DISCARD, Values::of_upload(&id)).await {
                     tracing::debug!(%error, "a partial upload is left to the sweep");
@@ -138,10 +139,8 @@ impl BinaryDao for PostgresBinaries {
     }
 
     async fn get(&self, name: &str) -> Result<Content, BinaryError> {
-        let (find, escaped) = (
-            "SELECT id, bytes FROM doyen_objects WHERE name = $1",
-            escape(name),
-        );
+        let find = "SELECT id, bytes FROM doyen_objects WHERE name = $1";
+        let escaped = escape(name);
         let rows = self.session.query(find, &[text(&escaped)]).await;
         let rows = rows.map_err(BinaryError::from);
         self.monitor.observe(&rows);

@@ -30,7 +30,8 @@ impl DnsResolver for Names {
 impl S3Options {
     /// The URL of the service, unless a proxy may be in between.
     fn direct_url(&self) -> Option<Url> {
-        let (bucket, region) = (&self.location.bucket, &self.region);
+        let bucket = &self.location.bucket;
+        let region = &self.region;
         let proxy = Proxy::of(self.endpoint.as_deref(), variable).ok()?;
         let url = match (proxy, &self.endpoint) {
             (Some(_), _) => return None,

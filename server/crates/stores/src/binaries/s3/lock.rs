@@ -41,7 +41,8 @@ pub(super) async fn with_lock<T>(
 
 /// Returns when the successful request began.
 async fn acquire(bucket: &Bucket, key: &Path) -> Result<Instant, BinaryError> {
-    let (mut holder, mut since) = (None, Instant::now());
+    let mut holder = None;
+    let mut since = Instant::now();
     let mut retry = POLL.start();
     loop {
         let mode = match holder.clone() {

@@ -142,14 +142,17 @@ impl S3Binaries {
         let upload = self.bucket.writer.create_multipart(key).await;
         let upload = upload.map_err(failure)?;
         let abort = {
-            let (client, key, upload) = (client.clone(), key.clone(), upload.clone());
+            let client = client.clone();
+            let key = key.clone();
+            let upload = upload.clone();
             Cleanup::new(async move {
                 if let Err(error) = client.abort_multipart(&key, &upload).await {
                     tracing::debug!(%key, %error, "cannot abort a multipart upload");
                 }
             })
         };
-        let (mut parts, mut size) = (Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut size = 0;
         while !part.is_empty() {
             size += part.len() as u64;
             parts.push(

@@ -55,7 +55,8 @@ impl Keystore {
     }
 
     fn open(&self, policy: Pkcs12ImportPolicy) -> anyhow::Result<KeyStore> {
-        let (bytes, shown) = (pem::read(&self.file)?, self.file.display());
+        let bytes = pem::read(&self.file)?;
+        let shown = self.file.display();
         if JAVA_MAGIC.iter().any(|magic| bytes.starts_with(magic)) {
             let converted = self.file.with_extension("p12");
             bail!(

@@ -52,13 +52,15 @@ pub fn identity(first: &Path, second: Option<&Path>) -> anyhow::Result<reqwest::
     let pem = text(first)? + &second.map(text).transpose()?.unwrap_or_default();
     reqwest::Identity::from_pem(pem.as_bytes()).map_err(|_| {
         let second = second.map(|file| format!(" and {}", file.display()));
-        let (first, second) = (first.display(), second.unwrap_or_default());
+        let first = first.display();
+        let second = second.unwrap_or_default();
         anyhow!("{first}{second}: expected a PEM certificate and its unencrypted key")
     })
 }
 
 pub fn key(file: &Path) -> anyhow::Result<PrivateKeyDer<'static>> {
-    let (text, shown) = (text(file)?, file.display());
+    let text = text(file)?;
+    let shown = file.display();
     if text.contains("ENCRYPTED") {
         bail!("{shown} is encrypted; write the plain key with `openssl pkey -in {shown}`");
     }

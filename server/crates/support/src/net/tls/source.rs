@@ -76,7 +76,8 @@ fn check_dates(file: &Path, certificate: &CertificateDer<'_>) -> anyhow::Result<
     let parsed = x509_parser::parse_x509_certificate(certificate);
     let (_, parsed) =
         parsed.map_err(|error| anyhow!("{shown} has an invalid certificate: {error}"))?;
-    let (validity, now) = (parsed.validity(), ASN1Time::now());
+    let validity = parsed.validity();
+    let now = ASN1Time::now();
     if now > validity.not_after {
         bail!(
             "the certificate in {shown} expired on {}; renew it",
