@@ -62,7 +62,7 @@ impl Member {
         let id = random_hex(1)?;
         let secret = random_hex(4)?;
         let (publisher, fence) = watch::channel(None);
-        let store_call = config.times().store_call;
+        let store_call = config.times().store_timeout();
         let make = move |identity: Identity, now| {
             let founding = Founding {
                 cluster: ClusterId::new(format!("{id}{}", identity.incarnation)),

@@ -87,7 +87,7 @@ impl Follower {
         self.overtaken = false;
         self.dirty = false;
         self.last = Some(state.now);
-        let barrier = state.times().idle_barrier;
+        let barrier = state.times().store_probe_interval();
         self.next = state.now.next(barrier.saturating_sub(barrier / 5));
         if self.scope.is_none() {
             self.query = Query::keys([cluster_key()]);
@@ -119,7 +119,7 @@ impl Follower {
         Some(if state.holds_singleton() {
             self.next
         } else {
-            last.after(state.times().idle_barrier)
+            last.after(state.times().store_probe_interval())
         })
     }
 

@@ -42,7 +42,7 @@ impl Heartbeats {
         let age = state.store_age();
         // S7: only while another member has the store, so that the singleton does not move in vain.
         let vacant = state.holds_singleton()
-            && age >= state.times().vacant_after
+            && age >= state.times().store_unreachable_after()
             && others_have_store(state, detector, Duration::MAX);
         let beat = Beat {
             from: state.me.clone(),
@@ -55,7 +55,7 @@ impl Heartbeats {
             vacant,
         };
         if topology.is_ring_broken {
-            self.to_all_until = state.now.after(state.times().detection);
+            self.to_all_until = state.now.after(state.times().unreachable_after());
         }
         let to_all = state.now < self.to_all_until;
         let plan = BeatPlan {
@@ -92,13 +92,18 @@ pub(super) fn others_have_store(state: &State, detector: &Detector, age_max: Dur
     let times = state.times();
     // A heartbeat may be `beat_age_max` old when it is sent, and the store operation that it
     // reports is older by as much.
-    let later = state.store.last_contact().after(times.vacant_after);
+    let later = state
+        .store
+        .last_contact()
+        .after(times.store_unreachable_after());
     let later = later.after(times.beat_age_max());
     let mut others = state.members().iter().filter(|member| **member != state.me);
     let has_store = |member: &Identity| {
         detector.heard(member).is_some_and(|(at, beat)| {
             let age = Duration::from_millis(beat.store_age_ms);
-            state.now.since(at) < times.detection && at >= later.after(age) && age < age_max
+            state.now.since(at) < times.unreachable_after()
+                && at >= later.after(age)
+                && age < age_max
         })
     };
     planted!(OthersAllHaveStore => return others.all(has_store));
@@ -115,8 +120,8 @@ fn targets(
     joiners: &Joiners,
     to_all: bool,
 ) -> Arc<BTreeMap<Address, Duration>> {
-    let fast = state.times().beat;
-    let slow = state.times().slow_beat;
+    let fast = state.times().heartbeat_interval();
+    let slow = state.times().member_heartbeat_interval();
     let members = state.members();
     let me = &state.me;
     let is_other = |peer: &&Identity| peer.address != me.address;
@@ -128,7 +133,7 @@ fn targets(
     let maybe_members = topology.hears.iter().filter(|_| !state.has_store());
     let ahead = members.iter().chain(maybe_members).filter(|member| {
         detector.heard(member).is_some_and(|(at, beat)| {
-            is_ahead(state, beat) && state.now.since(at) < state.times().detection
+            is_ahead(state, beat) && state.now.since(at) < state.times().unreachable_after()
         })
     });
     let all = members.iter().filter(|_| to_all);

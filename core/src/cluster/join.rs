@@ -104,7 +104,7 @@ impl Join {
         } else if state.is_member() {
             // Without the store we cannot admit a joiner, and must not keep it from bootstrapping
             // the cluster again.
-            let detection = state.times().detection;
+            let detection = state.times().unreachable_after();
             let silent = state.store_age() >= detection;
             // The same holds if we can read but not replace a holder that is gone. While the holder
             // is alive, an outage of writes may be the store's, and is no reason to replace the
@@ -341,7 +341,7 @@ impl Join {
         };
         Some(
             self.since
-                .after(wait.saturating_add(nth(state.times().seed_takeover, turn))),
+                .after(wait.saturating_add(nth(state.times().bootstrap_delay(), turn))),
         )
     }
 
@@ -391,17 +391,23 @@ impl Join {
     fn rebootstrap_turn(&self, state: &State) -> Time {
         let seeds = &state.config.get().seeds;
         let turn = seeds.iter().position(|seed| *seed == state.me.address);
-        let wait = nth(state.times().seed_takeover, turn.unwrap_or(seeds.len()));
-        planted!(RefoundIgnoresPulse => return self.since.after(state.times().refound_after));
+        let wait = nth(state.times().bootstrap_delay(), turn.unwrap_or(seeds.len()));
+        planted!(RefoundIgnoresPulse => return self.since.after(state.times().rebootstrap_after()));
         let times = state.times();
         let back = state.store.reachable_since();
         let stalled = state.store.reaches_uptime(state.records.pulse_uptime);
         planted!(OutageRestartsTurn => let stalled = stalled.max(back));
-        planted!(RefoundTooSoon => return stalled.after(times.refound_after / 8));
-        let turn = stalled.after(times.refound_after.saturating_add(wait));
-        let latest = turn.after(times.refound_after.saturating_mul(RESTARTS_MAX));
-        let turn = back.after(times.refound_after).clamp(turn, latest);
-        turn.max(back.after(times.pulse.saturating_add(times.store_call)))
+        planted!(RefoundTooSoon => return stalled.after(times.rebootstrap_after() / 8));
+        let turn = stalled.after(times.rebootstrap_after().saturating_add(wait));
+        let latest = turn.after(times.rebootstrap_after().saturating_mul(RESTARTS_MAX));
+        let turn = back.after(times.rebootstrap_after()).clamp(turn, latest);
+        turn.max(
+            back.after(
+                times
+                    .store_heartbeat_interval()
+                    .saturating_add(times.store_timeout()),
+            ),
+        )
     }
 
     fn refound(

@@ -78,7 +78,7 @@ impl Leave {
         let Some(since) = self.since else {
             return Departure::Quiet;
         };
-        if state.joined_in.is_none() || state.now >= since.after(state.times().leave_bound) {
+        if state.joined_in.is_none() || state.now >= since.after(state.times().shutdown_timeout()) {
             return Departure::Over;
         }
         // The commit that admits a joiner may have succeeded before our roster shows it.
@@ -126,7 +126,7 @@ impl Leave {
     pub(super) fn deadline(&self, state: &State) -> Option<Time> {
         let since = self.since?;
         let drained = since.after(state.times().drain_delay);
-        let bound = since.after(state.times().leave_bound);
+        let bound = since.after(state.times().shutdown_timeout());
         Some(if state.now < drained { drained } else { bound })
     }
 }

@@ -245,7 +245,7 @@ impl<S: Service> Node<S> {
             state.update_health(|health, now| health.committed(now, pending.sent, outcome));
             // Only the cluster's own writes count: a service's may fail for their size.
             let now = state.now;
-            let window = state.times().detection;
+            let window = state.times().unreachable_after();
             state.store.wrote(now, window, outcome);
             self.cluster_committed(&pending, outcome);
         } else if let Some(pending) = self.operations.take(state, ticket, outcome.is_response()) {
@@ -416,7 +416,7 @@ impl<S: Service> Node<S> {
         let now = state.now;
         if self.due.is_some_and(|due| due <= now) {
             // A peer may have become unreachable.
-            detector.look(now, state.times().detection);
+            detector.look(now, state.times().unreachable_after());
         }
         let is_settled = state.joined_in.is_some() && !state.leaving;
         let has_work = roster.has_waiting() || self.service.needs_step();

@@ -82,7 +82,7 @@ impl Protocol {
         self.detector.reset(now, late);
         self.roster
             .resolver
-            .restart_timers(now, late, self.state.times().detection);
+            .restart_timers(now, late, self.state.times().unreachable_after());
     }
 
     pub(super) fn heartbeat(&mut self, beat: Beat) {
@@ -239,7 +239,7 @@ impl Protocol {
         if update.awaits_neighbour {
             self.roster
                 .resolver
-                .settle(state.now, state.times().detection);
+                .settle(state.now, state.times().unreachable_after());
         }
         let peers = self.topology.peers(&self.membership, &self.detector);
         self.roster.step(state, peers, update.changed);
@@ -308,7 +308,7 @@ impl Protocol {
             self.roster.deadline(state),
             self.leave.deadline(state),
             self.detector
-                .next_expiry(state.now, state.times().detection),
+                .next_expiry(state.now, state.times().unreachable_after()),
             service,
         ];
         let others = deadlines.into_iter().flatten().min();

@@ -66,6 +66,6 @@ impl Seal {
             }
             state.commit(seal, Purpose::Seal);
         }
-        state.now.since(since) >= state.times().detection
+        state.now.since(since) >= state.times().unreachable_after()
     }
 }

@@ -267,7 +267,8 @@ impl State {
 
     /// Whether that was within `vacant-after` (S7).
     pub(super) fn has_store(&self) -> bool {
-        self.store.last_success().is_some() && self.store_age() < self.times().vacant_after
+        self.store.last_success().is_some()
+            && self.store_age() < self.times().store_unreachable_after()
     }
 
     pub(super) fn warn(&mut self, text: &impl ToString) {

@@ -11,7 +11,8 @@ use crate::view::{ClusterView, MemberView};
 pub(super) fn view(protocol: &Protocol, now: Time) -> ClusterView {
     let state = &protocol.state;
     // In an outage for all servers, the one that lost the store first is as ready as the others.
-    let others_have_store = others_have_store(state, &protocol.detector, state.times().detection);
+    let others_have_store =
+        others_have_store(state, &protocol.detector, state.times().unreachable_after());
     let damage = state.damage.as_ref();
     let not_ready = damage
         .map(ToString::to_string)

@@ -66,15 +66,19 @@ impl<T> StoreQueue<T> {
         ticket: Ticket,
         has_responded: bool,
     ) -> Option<Box<Pending<T>>> {
-        self.window
-            .ended(state.now, ticket, has_responded, state.times().store_call);
+        self.window.ended(
+            state.now,
+            ticket,
+            has_responded,
+            state.times().store_timeout(),
+        );
         self.sent.take(ticket)
     }
 
     /// Removes the operations that will not be sent: all during an outage, those that were decided
     /// in an earlier epoch, and those that have waited for too long.
     pub(super) fn take_unsendable(&mut self, state: &State) -> Vec<Pending<T>> {
-        let wait_max = state.times().store_call * WAIT_TIMEOUTS_MAX;
+        let wait_max = state.times().store_timeout() * WAIT_TIMEOUTS_MAX;
         let is_unsendable = |operation: &mut Pending<T>| {
             !state.store.is_reachable()
                 || operation.epoch != state.epoch()

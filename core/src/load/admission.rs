@@ -122,8 +122,8 @@ impl Admission {
     #[must_use]
     pub fn new(times: &Times) -> Self {
         Self {
-            store_timeout: times.store_call,
-            outage_timeout: times.gateway_hold,
+            store_timeout: times.store_timeout(),
+            outage_timeout: times.operation_timeout(),
             limit: Limit::default(),
             store: ResponseTime::default(),
             throughput: BTreeMap::new(),

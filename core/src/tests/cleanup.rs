@@ -23,8 +23,12 @@ const HOUR: Duration = Duration::from_secs(3_600);
 fn calm() -> Config {
     let mut config = config();
     let times = &mut config.times;
-    [times.beat_renewal, times.idle_barrier, times.pulse] = [secs(30); 3];
-    [times.vacant_after, times.hung_after, times.refound_after] = [secs(90); 3];
+    times.beat_renewal = secs(30);
+    times.idle_barrier = secs(30);
+    times.pulse = secs(30);
+    times.vacant_after = secs(90);
+    times.hung_after = secs(90);
+    times.refound_after = secs(90);
     config
 }
 

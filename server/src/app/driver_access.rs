@@ -51,7 +51,7 @@ impl DriverStores {
                 rolled_back: stores.rolled_back,
                 relayed: None,
                 part: Part::None,
-                timeout: times.store_call,
+                timeout: times.store_timeout(),
             });
         };
         let member = &config.cluster.member;
@@ -70,7 +70,7 @@ impl DriverStores {
             relayed: Some(store),
             part: Part::Driver(credential),
             // The route ends each operation itself, and knows whether it was sent.
-            timeout: Route::timeout(times) + times.store_call,
+            timeout: Route::timeout(times) + times.store_timeout(),
         })
     }
 }

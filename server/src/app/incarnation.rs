@@ -57,7 +57,7 @@ pub(super) fn parts(
         cluster_name: config.cluster.member.name.clone(),
         metadata: Arc::clone(metadata),
         launcher,
-        store_call: config.cluster.core.times().store_call,
+        store_call: config.cluster.core.times().store_timeout(),
     };
     (parts, lists)
 }

@@ -454,11 +454,15 @@ fn http_settings(config: &Configuration, data_dir: &Path) -> Result<HttpSettings
     http.context_creation_timeout = config.jobs.limits.context_creation_timeout;
     http.context_deletion_timeout = config.jobs.limits.context_deletion_timeout;
     let times = config.cluster.core.times();
-    http.gateway_hold = times.gateway_hold;
+    http.gateway_hold = times.operation_timeout();
     // A store that may take longer is waited for by readers, too. A read may first wait for another.
-    let longest_read = times.store_call.saturating_add(Duration::from_millis(200));
+    let longest_read = times
+        .store_timeout()
+        .saturating_add(Duration::from_millis(200));
     http.read_deadline = http.read_deadline.max(longest_read);
-    let lost = times.vacant_after.saturating_add(times.store_call);
+    let lost = times
+        .store_unreachable_after()
+        .saturating_add(times.store_timeout());
     http.store_lost_after = http.store_lost_after.max(lost);
     http.retention = config.jobs.limits.dao_cleanup_after;
     http.context_defaults = context_defaults(config);

@@ -124,7 +124,7 @@ fn metadata(
                 StoreError::NetworkFileSystem { .. } => Failure::usage(error),
                 _ => Failure::failed(error),
             })?;
-            let bound = settings.core.times().store_call;
+            let bound = settings.core.times().store_timeout();
             let folders = Arc::new(EmbeddedFolders(data_dir.to_owned()));
             Ok((Arc::new(store.with_store_call(bound)), folders, None))
         }

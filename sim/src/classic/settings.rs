@@ -40,9 +40,11 @@ impl Settings {
         Self {
             stable_after: times.stable_after,
             down_if_alone: config.down_if_alone,
-            heartbeat_interval: times.slow_beat,
+            heartbeat_interval: times.member_heartbeat_interval(),
             // Phi adds one interval and a margin to the pause, so both detectors take about as long.
-            acceptable_pause: times.detection.saturating_sub(times.slow_beat * 2),
+            acceptable_pause: times
+                .unreachable_after()
+                .saturating_sub(times.member_heartbeat_interval() * 2),
             monitored_by: config.limits.monitored_by,
             seed_node_timeout: times.seed_node_timeout,
             join_retry: times.join_retry,

@@ -187,7 +187,7 @@ fn default_hold(variants: &[Variant]) -> At {
     let decisions = variants.iter().filter_map(|variant| {
         let config = config_of(&variant.apply(&base), None).ok()?;
         let times = config.times();
-        Some(times.detection + times.stable_after + times.witness_delay)
+        Some(times.unreachable_after() + times.stable_after + times.downing_delay())
     });
     let hold = decisions.max().unwrap_or_default() * DECISIONS;
     At(0).after(hold).rounded_up()

@@ -87,7 +87,8 @@ impl Case {
         let may_end_the_survivors =
             matches!(self.fault, SecondFault::Crash | SecondFault::StoreLoss)
                 && self.sides.contains(&vec![self.target])
-                && self.offset + times.slow_beat >= times.detection + times.stable_after;
+                && self.offset + times.member_heartbeat_interval()
+                    >= times.unreachable_after() + times.stable_after;
         // The first seed node has the first turn, unless it is the target.
         let bootstrap =
             may_end_the_survivors.then(|| delays::bootstrap(times, usize::from(self.target == 0)));

@@ -13,14 +13,16 @@ pub(crate) const BRIEF_OUTAGE_COST: Duration = Duration::from_secs(5);
 
 /// How long a side of a partition waits for another that should survive in its place.
 pub(crate) fn extension(times: &Times) -> Duration {
-    times.detection + times.witness_delay
+    times.unreachable_after() + times.downing_delay()
 }
 
 /// The longest stall after which a server still counts as alive. A longer one misses an announcement,
 /// or makes the server unreachable.
 pub(crate) fn tolerated_stall(times: &Times) -> Duration {
-    let unnoticed = times.detection.saturating_sub(times.slow_beat);
-    times.witness_delay.min(unnoticed) * 3 / 4
+    let unnoticed = times
+        .unreachable_after()
+        .saturating_sub(times.member_heartbeat_interval());
+    times.downing_delay().min(unnoticed) * 3 / 4
 }
 
 /// How long the singleton may be moving after a brief outage. Outages count as brief only if they are
@@ -31,14 +33,14 @@ pub(crate) fn outage_recovery(times: &Times) -> Duration {
 
 /// How long it may take to resolve a partition with this many successive downings.
 pub(crate) fn resolution(times: &Times, downings: usize) -> Duration {
-    let downing = times.detection + times.stable_after + extension(times) * 4;
-    let takeover = times.hung_after + times.claim_after + times.challenge_wait;
+    let downing = times.unreachable_after() + times.stable_after + extension(times) * 4;
+    let takeover = times.hung_after + times.challenge_after() + times.challenge_timeout();
     repeated(downing.max(takeover), downings) + times.join_retry + SLACK
 }
 
 /// How much longer it may take if the seed node with this index must bootstrap the cluster.
 pub(crate) fn bootstrap(times: &Times, turn: usize) -> Duration {
-    times.refound_after.max(times.seed_node_timeout) + repeated(times.seed_takeover, turn)
+    times.rebootstrap_after().max(times.seed_node_timeout) + repeated(times.bootstrap_delay(), turn)
 }
 
 pub(crate) fn repeated(time: Duration, count: usize) -> Duration {

@@ -72,7 +72,7 @@ impl Schedule {
     pub(super) fn round_trip_max(&self) -> Duration {
         let servers = self.servers.iter();
         let configs = servers.filter_map(|server| config_of(self, Some(server)).ok());
-        let timeout = configs.map(|config| config.times().store_call).min();
+        let timeout = configs.map(|config| config.times().store_timeout()).min();
         timeout.unwrap_or_default() / 8 * 7
     }
 }

@@ -45,25 +45,25 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
     };
     let claim = t
         .hung_after
-        .saturating_add(t.claim_after)
-        .saturating_add(t.challenge_wait)
-        .saturating_add(t.candidate_step.saturating_mul(servers));
+        .saturating_add(t.challenge_after())
+        .saturating_add(t.challenge_timeout())
+        .saturating_add(t.candidate_delay().saturating_mul(servers));
     let all = [
         ("last ask", last_ask(schedule)),
-        ("detection", t.detection),
+        ("detection", t.unreachable_after()),
         ("stable-after", t.stable_after),
-        ("witness-delay", t.witness_delay),
+        ("witness-delay", t.downing_delay()),
         ("2 × join-retry", t.join_retry.saturating_mul(2)),
-        ("refound-after", t.refound_after),
+        ("refound-after", t.rebootstrap_after()),
         ("seed-node-timeout", t.seed_node_timeout),
         (
             "seed-takeover × turns",
-            t.seed_takeover.saturating_mul(turns),
+            t.bootstrap_delay().saturating_mul(turns),
         ),
         ("hung-after + claim-after + challenge-wait + turns", claim),
         (
             "drain-delay + leave-bound",
-            t.drain_delay.saturating_add(t.leave_bound),
+            t.drain_delay.saturating_add(t.shutdown_timeout()),
         ),
         ("client-deadline", t.client_deadline),
         ("driver-take", t.driver_take),

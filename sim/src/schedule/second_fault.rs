@@ -63,7 +63,7 @@ impl SecondFault {
             Self::StoreLoss => vec![outage(vec![target])],
             Self::CommonOutage => {
                 let first = at.after(extension(times));
-                let last = first.after(times.detection.saturating_sub(MARGIN));
+                let last = first.after(times.unreachable_after().saturating_sub(MARGIN));
                 let until = |side: &[Target]| if side.contains(&target) { first } else { last };
                 sides
                     .iter()
@@ -76,20 +76,20 @@ impl SecondFault {
 
 /// The times after the start of a partition that lie just before and after each timer's boundary.
 pub(crate) fn offsets(times: &Times) -> Vec<Duration> {
-    let decision = times.detection + times.stable_after;
+    let decision = times.unreachable_after() + times.stable_after;
     let boundaries = [
-        times.detection,
+        times.unreachable_after(),
         // A fault at these two is detected at the next two.
         times.stable_after,
-        times.stable_after + times.witness_delay,
+        times.stable_after + times.downing_delay(),
         decision,
-        decision + times.witness_delay,
+        decision + times.downing_delay(),
         decision + extension(times),
     ];
     // Timers run from the last heartbeat before the partition, so they fire up to one interval early.
     let around = |boundary: Duration| {
         [
-            boundary.saturating_sub(times.slow_beat + MARGIN),
+            boundary.saturating_sub(times.member_heartbeat_interval() + MARGIN),
             boundary + MARGIN,
         ]
     };

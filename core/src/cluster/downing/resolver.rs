@@ -226,14 +226,14 @@ impl Resolver {
         let times = state.times();
         let steady_for = if self.contest.is_some() || self.has_announced() {
             // The members of one change come or go one by one, up to a heartbeat interval apart.
-            (times.witness_delay * 3 / 4).max(times.slow_beat * 3 / 2)
+            (times.downing_delay() * 3 / 4).max(times.member_heartbeat_interval() * 3 / 2)
         } else {
             times.stable_after
         };
         let steady = self.since?.after(steady_for.min(times.stable_after));
         let (due, action) = match self.announcement {
             Some(own) if !own.rank.is_preferred => {
-                let waited = own.committed?.after(times.witness_delay);
+                let waited = own.committed?.after(times.downing_delay());
                 (waited.max(self.outage_wait_ends(state)?), Action::Replace)
             }
             _ if self.rank.is_preferred => (steady, Action::Replace),
@@ -262,7 +262,7 @@ impl Resolver {
     fn yield_budget(&self, state: &State) -> Option<Duration> {
         let contest = self.contest.filter(|_| !self.rank.is_preferred)?;
         let others = u32::try_from(self.unconnected.len()).unwrap_or(u32::MAX);
-        let turn = state.times().witness_delay.saturating_mul(others);
+        let turn = state.times().downing_delay().saturating_mul(others);
         let budget = extensions(state, YIELDS_MAX).saturating_add(turn);
         Some(contest.began.saturating_add(budget))
     }
@@ -303,8 +303,8 @@ impl Resolver {
 fn extensions(state: &State, count: u32) -> Duration {
     let times = state.times();
     times
-        .detection
-        .saturating_add(times.witness_delay)
+        .unreachable_after()
+        .saturating_add(times.downing_delay())
         .saturating_mul(count)
 }
 

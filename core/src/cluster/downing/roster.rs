@@ -129,7 +129,7 @@ impl RosterKeeper {
         planted!(LeaderAloneLists if !older.is_empty() => return None);
         let turn = ADMISSION_DELAY.saturating_mul(u32::try_from(older.len()).unwrap_or(u32::MAX));
         let now = state.now;
-        let detection = state.times().detection;
+        let detection = state.times().unreachable_after();
         let me = &state.me;
         let detector = peers.detector;
         let known = |joiner: &Identity| {

@@ -53,7 +53,7 @@ impl Topology {
         membership: &mut Membership,
     ) -> Update {
         let mut update = self.update_neighbours(state, detector, membership);
-        detector.look(state.now, state.times().detection);
+        detector.look(state.now, state.times().unreachable_after());
         update.changed = update.changed || self.is_stale(state, detector, membership.gossip());
         if update.changed {
             self.update_connectivity(state, detector, membership.gossip());
@@ -102,7 +102,7 @@ impl Topology {
 
     fn update_connectivity(&mut self, state: &State, detector: &Detector, gossip: &Arc<Gossip>) {
         let now = state.now;
-        let detection = state.times().detection;
+        let detection = state.times().unreachable_after();
         let observed = Observations {
             me: &state.me,
             neighbours: &self.neighbours,
@@ -144,7 +144,7 @@ impl Topology {
         let times = state.times();
         let new = Neighbours::new(me, &roster.listed, holder, state.limits().monitored_by);
         let old = &self.neighbours;
-        let hears = detector.hears(state.now, times.detection);
+        let hears = detector.hears(state.now, times.unreachable_after());
         let added = new.of(me).filter(|peer| !old.contains(me, peer));
         for peer in added.filter(|peer| !hears.contains(*peer)) {
             detector.expect_anew(state.now, peer);
@@ -154,9 +154,9 @@ impl Topology {
             update.observed |= membership.observe(peer, true);
         }
         let interval = if state.holds_singleton() {
-            times.beat
+            times.heartbeat_interval()
         } else {
-            times.slow_beat
+            times.member_heartbeat_interval()
         };
         let others = new.of(me).filter(|peer| peer.address != me.address);
         let targets = others.map(|peer| (peer.address.clone(), interval));
@@ -177,7 +177,9 @@ impl Topology {
             let reachable = self.hears.contains(member);
             let silence = || detector.silence(state.now, member);
             // No heartbeat has arrived yet, and the detection time has not passed: no verdict.
-            if !reachable && silence().is_none_or(|silence| silence < state.times().detection) {
+            if !reachable
+                && silence().is_none_or(|silence| silence < state.times().unreachable_after())
+            {
                 continue;
             }
             if membership.observe(member, reachable) {

@@ -32,7 +32,9 @@ pub(crate) fn candidates<'a>(
 /// non-neighbour need only be reachable; the transaction's guards catch a wrong guess.
 pub(crate) fn is_alive(state: &State, peers: Peers<'_>, one: &Identity) -> bool {
     let times = state.times();
-    let fresh = times.vacant_after.saturating_add(times.slow_beat);
+    let fresh = times
+        .store_unreachable_after()
+        .saturating_add(times.member_heartbeat_interval());
     planted!(CandidateWithoutStore => let fresh = Duration::MAX);
     if *one == state.me {
         return true;
@@ -41,6 +43,7 @@ pub(crate) fn is_alive(state: &State, peers: Peers<'_>, one: &Identity) -> bool 
         return peers.connectivity.is_reachable(one);
     }
     peers.detector.heard(one).is_some_and(|(at, beat)| {
-        state.now.since(at) < times.detection && Duration::from_millis(beat.store_age_ms) < fresh
+        state.now.since(at) < times.unreachable_after()
+            && Duration::from_millis(beat.store_age_ms) < fresh
     })
 }

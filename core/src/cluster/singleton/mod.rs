@@ -199,8 +199,11 @@ impl Singleton {
             }
             SingletonOp::Challenge if done => {
                 // Any time beyond the store timeout was a pause of this process.
-                let took = state.now.since(sent).min(state.times().store_call);
-                let wait = state.times().challenge_wait.max(took.saturating_mul(3));
+                let took = state.now.since(sent).min(state.times().store_timeout());
+                let wait = state
+                    .times()
+                    .challenge_timeout()
+                    .max(took.saturating_mul(3));
                 if let Some(challenged) = &mut self.challenged {
                     challenged.claim_at = Some(state.now.after(wait));
                 }
@@ -278,7 +281,7 @@ impl Singleton {
         let answers = state
             .store
             .reachable_since()
-            .after(state.times().challenge_wait);
+            .after(state.times().challenge_timeout());
         let is_void = |at: Time| at < answers;
         self.challenged
             .take_if(|one| one.epoch != epoch || one.claim_at.is_some_and(is_void));
@@ -311,7 +314,10 @@ impl Singleton {
     /// From when the holder's `vacant` flag counts (S7). Its heartbeat may have been delayed: a
     /// holder that has just advanced `pulse` has the store, and any other is challenged.
     fn vacant_at(&self, state: &State) -> Option<Time> {
-        let without = state.records.pulse_moved.after(state.times().vacant_after);
+        let without = state
+            .records
+            .pulse_moved
+            .after(state.times().store_unreachable_after());
         self.vacant_since.map(|at| at.max(without))
     }
 
@@ -326,7 +332,7 @@ impl Singleton {
             is_first_candidate(state),
             "neighbours of another roster"
         );
-        let by_silence = expects_heartbeats.then(|| silent.after(times.claim_after));
+        let by_silence = expects_heartbeats.then(|| silent.after(times.challenge_after()));
         // While the store is unavailable we cannot see `pulse`, and the holder cannot advance it.
         let latest = state.store.reaches_uptime(state.records.pulse_uptime);
         let latest = latest.after(times.hung_after.saturating_mul(RESTARTS_MAX));
@@ -339,7 +345,7 @@ impl Singleton {
         let due = first.after(wait);
         let pause = self
             .last_challenge
-            .map(|last| last.after(times.challenge_pause));
+            .map(|last| last.after(times.challenge_interval()));
         pause.map_or(due, |pause| due.max(pause))
     }
 
@@ -438,13 +444,13 @@ fn turn(state: &State, peers: Peers<'_>) -> Option<Duration> {
     let older = candidates(state, peers).position(|one| *one == state.me)?;
     let older = u32::try_from(older).unwrap_or(u32::MAX);
     planted!(CandidatesAtOnce => let older = 0);
-    Some(state.times().candidate_step.saturating_mul(older))
+    Some(state.times().candidate_delay().saturating_mul(older))
 }
 
 /// When the holder next advances `pulse`: half-way between two of its periodic listings of all
 /// records, so that these need not wait for the write.
 fn next_pulse(state: &State) -> Time {
-    let pulse = state.times().pulse;
+    let pulse = state.times().store_heartbeat_interval();
     state.now.after(pulse / 2).next(pulse).before(pulse / 2)
 }
 

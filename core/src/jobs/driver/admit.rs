@@ -27,7 +27,7 @@ const SLOT_WAIT_TIMEOUTS: u32 = 5;
 /// How many jobs may wait for slots that only wait for the store. Behind more of them, on a distant
 /// store, every job would start after its client's timeout.
 fn places_behind_slots(slots: usize, env: &Env) -> usize {
-    let wait = env.config.times().store_call * SLOT_WAIT_TIMEOUTS;
+    let wait = env.config.times().store_timeout() * SLOT_WAIT_TIMEOUTS;
     let held = env.window.distance() * (SLOT_ROUND_TRIPS + u32::from(env.policy.is_some()));
     let places = (wait.as_millis() * slots as u128).checked_div(held.as_millis());
     places

@@ -181,7 +181,7 @@ impl Attempt {
         planted!(RollbackUnsealed => return None);
         let seal = env.outbox.transaction().check(key.clone(), version);
         env.outbox.commit(seal.delete_any(env.layout.singleton()));
-        env.sealing_until = env.now.after(env.config.times().store_call);
+        env.sealing_until = env.now.after(env.config.times().store_timeout());
         Some(AttemptEnd::Lost(format!(
             "the store went back to an earlier state: `{key}` lacks writes of this driver"
         )))
@@ -386,7 +386,7 @@ impl Attempt {
         let adhoc = env.context().is_some_and(|one| one.adhoc);
         match self.engine {
             Engine::Ready { at } if adhoc && !self.jobs.seen => {
-                Some(at.after(env.config.times().adhoc_idle))
+                Some(at.after(env.config.times().adhoc_idle_timeout()))
             }
             Engine::Ready { .. }
             | Engine::Starting

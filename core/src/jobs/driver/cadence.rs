@@ -48,7 +48,7 @@ impl Cadence {
         if self.is_idle() {
             sent.next(idle_interval(times))
         } else {
-            sent.next(times.driver_beat)
+            sent.next(times.driver_heartbeat_interval())
         }
     }
 }
@@ -57,9 +57,10 @@ impl Cadence {
 /// isolated (E8).
 fn idle_interval(times: &Times) -> Duration {
     let max = IDLE_INTERVAL_MAX.min(times.driver_lost_after / 20);
-    let mut multiples = (2..=STRETCH_MAX).map(|factor| times.driver_beat.saturating_mul(factor));
+    let mut multiples =
+        (2..=STRETCH_MAX).map(|factor| times.driver_heartbeat_interval().saturating_mul(factor));
     let longest = multiples.rfind(|interval| *interval <= max);
-    longest.unwrap_or(times.driver_beat)
+    longest.unwrap_or(times.driver_heartbeat_interval())
 }
 
 #[cfg(test)]

@@ -266,7 +266,7 @@ impl DriverStatus {
 }
 
 fn write_interval(env: &Env) -> Duration {
-    let interval = env.config.times().driver_stamp;
+    let interval = env.config.times().driver_store_heartbeat_interval();
     let lease = env.policy.map(|policy| policy.lease());
     let renewal = lease.map(Lease::renewal_interval);
     renewal.map_or(interval, |renewal| renewal.min(interval))

@@ -239,7 +239,7 @@ impl DriverProcess {
     }
 
     fn committed(&mut self, ticket: Ticket, outcome: &CommitOutcome) {
-        let store_timeout = self.env.config.times().store_call;
+        let store_timeout = self.env.config.times().store_timeout();
         self.env
             .window
             .ended(self.env.now, ticket, outcome.is_response(), store_timeout);

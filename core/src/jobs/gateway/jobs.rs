@@ -81,7 +81,7 @@ pub(super) struct JobRequest {
 
 impl JobRequest {
     pub(super) fn new(job: NewJob, pin: Option<ContextId>, node: &NodeHandle<'_>) -> Self {
-        let hold = node.times().gateway_hold;
+        let hold = node.times().operation_timeout();
         let adhoc = job.adhoc.as_ref();
         let wait = adhoc.map_or(job.wait, |adhoc| hold.min(adhoc.wait));
         let deadline = node.now().after(wait);
@@ -659,7 +659,7 @@ impl JobRequest {
     /// job. Without that write, its client can be told that nothing is stored.
     fn is_too_late_to_write(&self, node: &NodeHandle<'_>) -> bool {
         let left = self.deadline.since(node.now());
-        self.may_await_restart && !self.in_doubt && left < node.times().store_call
+        self.may_await_restart && !self.in_doubt && left < node.times().store_timeout()
     }
 
     fn settle(

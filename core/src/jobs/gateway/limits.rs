@@ -59,7 +59,7 @@ impl Gateway {
     /// Notes a heartbeat of the driver that owns this context. Without the store it cannot work.
     pub(crate) fn note_heartbeat(&mut self, node: &NodeHandle<'_>, context_name: &str) {
         if node.store_reachable_since().is_some() {
-            let until = node.now().after(node.times().driver_beat);
+            let until = node.now().after(node.times().driver_heartbeat_interval());
             self.busy_contexts.driver_is_alive(context_name, until);
         }
     }
@@ -119,7 +119,7 @@ impl Gateway {
 /// The time over which a driver's backlog is judged. Jobs on their way through a distant store are none.
 fn round(node: &NodeHandle<'_>) -> Duration {
     let pickup = node.store_distance() * PICKUP_ROUND_TRIPS;
-    pickup.max(node.times().store_call)
+    pickup.max(node.times().store_timeout())
 }
 
 impl Request {

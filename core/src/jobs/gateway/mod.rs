@@ -159,7 +159,7 @@ impl Gateway {
         let settings_bytes = settings_bytes(&command);
         let (request, kind, wait) = match command {
             Command::Call { request, call } => {
-                let hold = node.times().gateway_hold;
+                let hold = node.times().operation_timeout();
                 let wait = match call.wait {
                     Duration::ZERO => hold,
                     wait => hold.min(wait),
@@ -422,7 +422,7 @@ impl Gateway {
             Request::Kill(kill) => Next::Answer(kill.on_deadline()),
         };
         // The remaining work has a short timeout: enough for one read and one commit.
-        let timeout = node.times().store_call.saturating_mul(2);
+        let timeout = node.times().store_timeout().saturating_mul(2);
         held.deadline = node.now().after(timeout);
         if node.now() >= held.cutoff {
             // This process was paused, and the store may well give a definite answer.
@@ -525,12 +525,12 @@ impl Gateway {
 /// How long the read after an own write waits for an event other than its echo. Most drivers and
 /// holders have read the record and written their response by then.
 fn echo_delay(node: &NodeHandle<'_>) -> Duration {
-    POLL_INTERVAL.min(node.times().store_call / 2)
+    POLL_INTERVAL.min(node.times().store_timeout() / 2)
 }
 
 /// Settling an overdue request takes four store timeouts at most, unless its operations queue (A6).
 fn cutoff_after(node: &NodeHandle<'_>, deadline: Time) -> Time {
-    deadline.after(node.times().store_call.saturating_mul(5))
+    deadline.after(node.times().store_timeout().saturating_mul(5))
 }
 
 fn answer(node: &mut NodeHandle<'_>, request: RequestId, answer: Answer) {

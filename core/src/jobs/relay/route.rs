@@ -114,8 +114,9 @@ impl Route {
         let mut route = Self {
             driver,
             timeout: Self::timeout(times),
-            silence_max: (times.driver_beat * MISSED_HEARTBEATS).max(Self::timeout(times)),
-            heartbeat_interval: times.driver_beat,
+            silence_max: (times.driver_heartbeat_interval() * MISSED_HEARTBEATS)
+                .max(Self::timeout(times)),
+            heartbeat_interval: times.driver_heartbeat_interval(),
             resumed: now,
             stretch: 1,
             seeds: members.iter().chain(seeds).cloned().collect(),
@@ -144,7 +145,7 @@ impl Route {
     /// and one for the store.
     #[must_use]
     pub fn timeout(times: &Times) -> Duration {
-        times.store_call * 2
+        times.store_timeout() * 2
     }
 
     /// The servers to which the driver sends heartbeats.

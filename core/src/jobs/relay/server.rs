@@ -103,13 +103,13 @@ impl Relay {
     pub fn new(layout: Layout, times: &Times, uploads: UploadPolicy) -> Self {
         Self {
             layout,
-            store_timeout: times.store_call,
+            store_timeout: times.store_timeout(),
             uploads,
             sessions: BTreeMap::new(),
             requests: BTreeMap::new(),
             bytes: 0,
             queue: Queue::new(),
-            merger: Merger::new(times.store_call),
+            merger: Merger::new(times.store_timeout()),
             outputs: VecDeque::new(),
             last_ticket: 0,
             uninformed: BTreeSet::new(),

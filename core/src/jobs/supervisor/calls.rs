@@ -100,7 +100,7 @@ impl Supervisor {
         if call.remaining(node.store_time()).is_none() {
             // Our estimate of the store's time is past the deadline. The store's next response will
             // confirm that.
-            self.wake(node.now().after(node.times().idle_barrier));
+            self.wake(node.now().after(node.times().store_probe_interval()));
             return None;
         }
         let max = node.limits().calls_max;

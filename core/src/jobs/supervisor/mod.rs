@@ -108,7 +108,7 @@ impl Supervisor {
         self.step_down();
         (self.phase, self.epoch) = (Phase::TakingOver, node.epoch());
         self.spares.since = node.now();
-        self.relist_at = node.now().after(node.times().pulse);
+        self.relist_at = node.now().after(node.times().store_heartbeat_interval());
         self.reads.wants_relist = true;
         self.refresh(node);
     }
@@ -247,7 +247,7 @@ impl Supervisor {
         }
         if node.now() >= self.relist_at {
             self.find_silent_drivers(node, drivers);
-            self.relist_at = node.now().next(node.times().pulse);
+            self.relist_at = node.now().next(node.times().store_heartbeat_interval());
             self.reads.wants_relist = true;
             self.refresh(node);
         } else if self.reads.retry_at.is_some_and(|at| node.now() >= at) {

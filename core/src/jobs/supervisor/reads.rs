@@ -259,7 +259,7 @@ impl Supervisor {
         }
         if self.phase == Phase::TakingOver && is_relist {
             self.phase = Phase::Serving;
-            self.relist_at = node.now().after(node.times().pulse);
+            self.relist_at = node.now().after(node.times().store_heartbeat_interval());
             node.event(ClusterEvent::OfficeReady { epoch: self.epoch });
         }
         self.has_changes = true;

@@ -175,7 +175,8 @@ impl Supervisor {
             return error;
         };
         // If the response to the last renewal was lost, the driver counts from the one before.
-        let unconfirmed = Lease::renewal_interval(lease).saturating_add(node.times().store_call);
+        let unconfirmed =
+            Lease::renewal_interval(lease).saturating_add(node.times().store_timeout());
         if proven.after(unconfirmed) >= records.life.modified.after(lease) {
             error.message = format!(
                 "Context's driver did not renew its lease of {} s and was found dead: it could not \

@@ -67,7 +67,7 @@ impl Supervisor {
         planted!(SilenceUnnoticed => return None);
         let slack = node
             .times()
-            .driver_beat
+            .driver_heartbeat_interval()
             .saturating_mul(MISSED_HEARTBEATS_MAX);
         // A driver that reaches only other servers is reported at this interval.
         let mut timeout = REPORT_INTERVAL.saturating_add(slack);
@@ -91,7 +91,7 @@ impl Supervisor {
         let heartbeat_stamp = heartbeat.map(|at| stamp_of(node, at));
         if heartbeat_stamp.is_none_or(|stamp| life.modified > stamp.after(timeout)) {
             // It reaches no server, so only its store heartbeats can be missed (E8).
-            timeout = timeout.saturating_add(node.times().driver_stamp);
+            timeout = timeout.saturating_add(node.times().driver_store_heartbeat_interval());
         }
         let local = self.locals.get(id)?;
         let (_, status_seen) = local.life.filter(|(seen, _)| *seen == life.version)?;

@@ -117,7 +117,7 @@ impl Supervisor {
     pub(super) fn find_ready_spares(&mut self, node: &NodeHandle<'_>, drivers: &Contacts) {
         let silence = node
             .times()
-            .driver_beat
+            .driver_heartbeat_interval()
             .saturating_mul(HEARTBEATS_MISSED_MAX);
         let ids = Vec::from_iter(&self.view.spares);
         planted!(SpareGivenTwice => let ids = Vec::from_iter(self.view.contexts.keys()));

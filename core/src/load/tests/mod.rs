@@ -246,7 +246,7 @@ fn a_modest_user_has_four_seats_at_the_smallest_limit() {
     let (mut server, _) = Server::full();
     for _ in 0..200 {
         server.send(INITIAL, "flood", Class::Write);
-        server.respond_after(Times::default().store_call);
+        server.respond_after(Times::default().store_timeout());
     }
     assert_eq!(server.admission.status(server.now).limit, MIN);
     let modest = server.send(4, "modest", Class::Write);

@@ -117,7 +117,10 @@ fn values_are_read_with_their_places() {
     assert_eq!(settings.spark_master, "yarn");
     assert_eq!(settings.http.port, 9000);
     assert_eq!(settings.http.request_timeout, Duration::from_secs(20));
-    assert_eq!(settings.core.times().gateway_hold, Duration::from_secs(15));
+    assert_eq!(
+        settings.core.times().operation_timeout(),
+        Duration::from_secs(15)
+    );
     assert_eq!(settings.http.max_content_length, 10_000_000);
     assert_eq!(settings.http.allowed_origins, ["http://h"]);
     assert_eq!(settings.http.host_names, ["jobs.example"]);

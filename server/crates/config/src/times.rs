@@ -44,7 +44,7 @@ pub(super) fn core(
 /// Rule E8: a server keeps confirming a driver until it detects that both are partitioned from the
 /// holder, and its last report of that driver to the holder may be a tenth of `driver-lost-after` older.
 fn warn_of_two_drivers(context: &mut Context<'_>, times: &Times) {
-    let least = times.detection.saturating_mul(10);
+    let least = times.unreachable_after().saturating_mul(10);
     if times.driver_lost_after < least {
         let least = show_duration(least);
         let what = format!(
@@ -165,7 +165,7 @@ mod tests {
         ] {
             let set: Vec<String> = set.iter().map(|&one| one.to_owned()).collect();
             let (settings, _) = Settings::load_with(None, &set).unwrap();
-            let detection = settings.core.times().detection;
+            let detection = settings.core.times().unreachable_after();
             assert_eq!(detection, Duration::from_secs(seconds), "{set:?}");
         }
     }
@@ -183,7 +183,7 @@ mod tests {
                 "akka.http.server.idle-timeout=300s".to_owned(),
             ];
             let (settings, _) = Settings::load_with(None, &set).unwrap();
-            let hold = settings.core.times().gateway_hold;
+            let hold = settings.core.times().operation_timeout();
             assert_eq!(hold, Duration::from_secs(seconds), "{set:?}");
         }
     }

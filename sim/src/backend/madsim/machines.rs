@@ -118,7 +118,7 @@ impl Executor for Machines {
             launcher: Arc::new(port.clone()),
             store_call: match node.is_relayed() {
                 true => Route::timeout(node.config.times()),
-                false => node.config.times().store_call,
+                false => node.config.times().store_timeout(),
             },
         };
         // After a kill, a madsim node runs no task until it is restarted.

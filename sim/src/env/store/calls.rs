@@ -199,7 +199,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         match call.what {
             Call::Client(..) => READ_DEADLINE,
             Call::Commit(..) | Call::Read(..) | Call::Rest(..) => {
-                self.nodes[call.life.node].config.times().store_call
+                self.nodes[call.life.node].config.times().store_timeout()
             }
         }
     }
@@ -303,7 +303,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let node = &mut self.nodes[id];
         let session_over = self.store.profile == StoreProfile::Zookeeper
             && now.since(node.process.paused_at) > SESSION;
-        let timeout = node.config.times().store_call;
+        let timeout = node.config.times().store_timeout();
         for event in backlog.iter_mut() {
             if let Event::StoreAnswer(_, sent, _, input) = event
                 && now.since(*sent) > timeout

@@ -85,7 +85,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let mut policy = Policy::default();
         policy.retention = Duration::from_secs(4);
         policy.name_retention = Duration::from_secs(1);
-        policy.call_timeout = self.nodes[node].config.times().gateway_hold;
+        policy.call_timeout = self.nodes[node].config.times().operation_timeout();
         policy.objects_max = 3;
         policy.statements_kept = 2;
         policy.statements_waiting_max = 5;
@@ -133,7 +133,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         let layout = self.layout(cluster);
         let id = self.new_id();
-        let timeout = self.nodes[node].config.times().gateway_hold;
+        let timeout = self.nodes[node].config.times().operation_timeout();
         let writer = self.livy_writer(node, layout.clone());
         let mut account = self.schedule.account(&user);
         let (operation, object) = match self.new_livy_object(&layout, &id, what) {

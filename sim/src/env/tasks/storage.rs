@@ -76,7 +76,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 what,
             },
         );
-        let timeout = self.nodes[node].config.times().gateway_hold;
+        let timeout = self.nodes[node].config.times().operation_timeout();
         let change = Change::new(layout.clone(), edit, TransactionId(id.clone()), timeout);
         let change = self.charged(life, change, layout, account);
         let takes = self.preparation_time(node);

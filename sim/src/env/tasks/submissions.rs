@@ -57,7 +57,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 &job.id,
                 CallbackRecord::new("url", "url"),
                 TransactionId(format!("submission/{}", job.id)),
-                self.nodes[life.node].config.times().gateway_hold,
+                self.nodes[life.node].config.times().operation_timeout(),
                 CLEANUP_TIMEOUT,
             ));
         }

@@ -117,7 +117,7 @@ impl Oracle for DriverSelfFencing {
                 let way = self.servers.get(node);
                 let clock = clock_of(*node, facts);
                 // A resumed server first treats every member as reachable (S5).
-                let span = facts.times.detection;
+                let span = facts.times.unreachable_after();
                 let classes = envelope::STOPPED | envelope::CLOCK;
                 let runs = facts.envelope.spared(at, span, classes, *node);
                 ensure!(
@@ -182,7 +182,7 @@ impl Reachability {
     /// One failed operation is no outage: an outage counts from `vacant-after`.
     fn is_lost(&self, clock: Time, facts: &Facts) -> bool {
         let holder = self.holder.as_ref();
-        let long = facts.times.vacant_after.saturating_mul(2);
+        let long = facts.times.store_unreachable_after().saturating_mul(2);
         let storeless = self
             .storeless
             .is_some_and(|since| clock.since(since) > long);

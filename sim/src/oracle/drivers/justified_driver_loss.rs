@@ -322,11 +322,11 @@ impl JustifiedDriverLoss {
             // Servers without the store may acknowledge each other's drivers until it is back.
             self.lost.values_mut().for_each(|since| *since = at);
         }
-        let decided = times.detection + times.stable_after + times.witness_delay;
+        let decided = times.unreachable_after() + times.stable_after + times.downing_delay();
         if !facts.true_times() || times.driver_lost_after < decided {
             return Ok(());
         }
-        let room = times.detection + times.driver_beat + ENGINE;
+        let room = times.unreachable_after() + times.driver_heartbeat_interval() + ENGINE;
         let room = room.saturating_sub(times.driver_lost_after / 10);
         let odd = envelope::STOPPED | envelope::CLOCK | envelope::LAUNCH;
         for (driver, since) in &self.lost {
@@ -426,7 +426,7 @@ fn are_storeless(views: &[(NodeId, ClusterView)], facts: &Facts) -> bool {
     let servers = views.iter().map(|(_, view)| view).filter(is_server);
     let without = servers.clone().filter(|view| {
         let age = view.store_age_ms.map(Duration::from_millis);
-        age.is_none_or(|age| age > facts.times.vacant_after)
+        age.is_none_or(|age| age > facts.times.store_unreachable_after())
     });
     2 * without.count() > servers.count()
 }

@@ -39,7 +39,7 @@ pub(crate) struct TruthfulSilence {
 }
 
 fn timeout(facts: &Facts) -> Duration {
-    Duration::from_secs(10) + facts.times.driver_beat * 5
+    Duration::from_secs(10) + facts.times.driver_heartbeat_interval() * 5
 }
 
 impl Oracle for TruthfulSilence {
@@ -130,7 +130,7 @@ impl TruthfulSilence {
         let can_know =
             |span| holder.lives() && facts.true_times() && facts.sound(holder.node, span);
         let recent = percent(timeout(facts), 95);
-        let slack = SLACK + facts.times.pulse;
+        let slack = SLACK + facts.times.store_heartbeat_interval();
         if let Some(heard) = heard.filter(|heard| at.since(heard.end) < recent) {
             return (at.since(heard.start.max(owner.at)) > slack && can_know(slack))
                 .then_some(false);
@@ -138,7 +138,7 @@ impl TruthfulSilence {
         let last = heard.map(|heard| heard.end);
         let mut due = timeout(facts) + slack;
         if last.is_none_or(|last| status.at.since(last) > recent) {
-            due += facts.times.driver_stamp;
+            due += facts.times.driver_store_heartbeat_interval();
         }
         let changed = context.at.max(owner.at).max(status.at).max(tenure.at);
         let is_watched =

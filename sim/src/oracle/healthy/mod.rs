@@ -22,6 +22,6 @@ fn is_healthy(facts: &Facts) -> bool {
     !facts.mixed
         && facts.load.is_absent()
         && facts.flooding.is_empty()
-        && facts.times.store_call >= STORE_TIMEOUT_MIN
+        && facts.times.store_timeout() >= STORE_TIMEOUT_MIN
         && !has_had_fault(facts)
 }

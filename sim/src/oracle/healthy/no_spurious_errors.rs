@@ -117,14 +117,14 @@ fn is_alarm(node: NodeId, event: &ClusterEvent, facts: &Facts) -> bool {
                 .filter(|life| life.role == Role::Server);
             servers
                 .filter_map(|life| life.ended)
-                .all(|ended| facts.at.since(ended) > facts.times.driver_beat)
+                .all(|ended| facts.at.since(ended) > facts.times.driver_heartbeat_interval())
         }
         // The silence of S5 includes the time as a joiner, to which the holder owes no heartbeats.
         ClusterEvent::Challenged { .. } => {
             let server = facts.at_node(node);
             let joined =
                 server.and_then(|server| facts.members_since.get(&server.identity.incarnation));
-            joined.is_none_or(|joined| facts.at.since(*joined) >= facts.times.claim_after)
+            joined.is_none_or(|joined| facts.at.since(*joined) >= facts.times.challenge_after())
         }
         ClusterEvent::Unreachable { .. } | ClusterEvent::StoreReachable { .. } => true,
         _ => false,

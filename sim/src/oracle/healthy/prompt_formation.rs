@@ -55,7 +55,7 @@ impl Oracle for PromptFormation {
             } => _ = self.confirmed.insert(*node),
             Seen::Views { views } if is_healthy(facts) => {
                 check_servers(at, views, facts)?;
-                let limit = STEP_MAX + REDIAL_MAX + facts.times.driver_beat;
+                let limit = STEP_MAX + REDIAL_MAX + facts.times.driver_heartbeat_interval();
                 for driver in facts
                     .living()
                     .filter(|process| process.role == Role::Driver)
@@ -85,7 +85,7 @@ fn check_servers(
         return check_bootstrap(at, facts);
     };
     let roster = &cluster.value.roster;
-    let limit = STEP_MAX + facts.times.slow_beat.max(REDIAL_MAX) * 2;
+    let limit = STEP_MAX + facts.times.member_heartbeat_interval().max(REDIAL_MAX) * 2;
     let starts = facts.servers().map(|server| server.began);
     let waited = at.since(starts.fold(cluster.at, Time::max));
     if waited <= limit || facts.seeds.len() > facts.limits.members_max {

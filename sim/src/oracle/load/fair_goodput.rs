@@ -66,7 +66,7 @@ impl Oracle for FairGoodput {
         );
         let is_refused_early = outcome == LoadOutcome::Refused
             && load.ask != LoadRequest::ReadContext
-            && waited < facts.times.gateway_hold;
+            && waited < facts.times.operation_timeout();
         ensure!(
             NAME,
             at,

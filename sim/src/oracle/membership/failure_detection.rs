@@ -167,7 +167,7 @@ impl Observer {
         facts: &Facts,
     ) -> Result<(), Violation> {
         let clock = life.clock;
-        let span = facts.times.detection.saturating_mul(2);
+        let span = facts.times.unreachable_after().saturating_mul(2);
         let true_clock = || facts.envelope.spared(at, span, envelope::CLOCK, life.node);
         match event {
             ClusterEvent::RosterChanged { .. } | ClusterEvent::SingletonMoved { .. } => {
@@ -176,7 +176,7 @@ impl Observer {
                 }
             }
             ClusterEvent::Unreachable { member } => {
-                let detection = percent(facts.times.detection, 95);
+                let detection = percent(facts.times.unreachable_after(), 95);
                 let proved = self
                     .proof
                     .as_ref()
@@ -235,7 +235,7 @@ impl Observer {
     }
 
     fn beats(&self, at: Time, life: &Process, beat: &Beat, facts: &Facts) -> Result<(), Violation> {
-        let bound = facts.times.detection.saturating_add(SLACK);
+        let bound = facts.times.unreachable_after().saturating_add(SLACK);
         let silent = |one: &&Identity| {
             let last = self.last(one);
             last.is_none_or(|last| life.clock.since(last.perhaps) > bound)
@@ -257,7 +257,7 @@ impl Observer {
 
 /// Whether a process had no pause and no clock fault recently enough to matter.
 fn runs(at: Time, life: &Process, facts: &Facts) -> bool {
-    let span = facts.times.detection.saturating_mul(2);
+    let span = facts.times.unreachable_after().saturating_mul(2);
     let classes = envelope::STOPPED | envelope::CLOCK;
     facts.envelope.spared(at, span, classes, life.node)
 }

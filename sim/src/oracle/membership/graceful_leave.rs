@@ -67,7 +67,7 @@ impl Oracle for GracefulLeave {
                 if let Some(life) = life.filter(|life| life.role == Role::Server) {
                     let listed = facts.roster().map_or(0, |roster| roster.listed.len());
                     // The response to the commit that added a member may still be in flight.
-                    let call = facts.times.store_call;
+                    let call = facts.times.store_timeout();
                     let lately = self.accompanied.is_some_and(|when| at.since(when) <= call);
                     self.told.entry(*node).or_insert(Leaver {
                         incarnation: life.identity.incarnation,
@@ -105,7 +105,7 @@ impl Oracle for GracefulLeave {
                     else {
                         continue;
                     };
-                    let bound = facts.times.leave_bound.saturating_add(SLACK);
+                    let bound = facts.times.shutdown_timeout().saturating_add(SLACK);
                     let classes = envelope::STOPPED | envelope::CLOCK;
                     let runs = facts.envelope.spared(at, SLACK, classes, *node);
                     let took = life.clock.since(told.clock);
@@ -201,12 +201,14 @@ fn left_in_order(
 ) -> Result<(), Violation> {
     let holds = facts.holder() == Some(identity);
     let since_long =
-        |life: &Process| life.lives() && life.began.after(facts.times.detection) < since;
+        |life: &Process| life.lives() && life.began.after(facts.times.unreachable_after()) < since;
     let heir = facts.roster().is_some_and(|roster| {
         let mut others = roster.listed.iter().filter(|one| *one != identity);
         others.any(|one| facts.life(one.incarnation).is_some_and(since_long))
     });
-    let span = at.since(since).saturating_add(facts.times.detection);
+    let span = at
+        .since(since)
+        .saturating_add(facts.times.unreachable_after());
     let calm = facts.envelope.free_of(
         at,
         span,
@@ -222,7 +224,7 @@ fn left_in_order(
     );
     // A server that just became a member may not know it yet.
     let listed = facts.records.cluster.as_ref().is_some_and(|cluster| {
-        let known = since.since(cluster.at) > facts.times.detection;
+        let known = since.since(cluster.at) > facts.times.unreachable_after();
         known && cluster.value.roster.lists(identity)
     });
     ensure_unless!(

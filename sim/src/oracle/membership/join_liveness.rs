@@ -37,7 +37,7 @@ impl Oracle for JoinLiveness {
         let Some(roster) = facts.roster() else {
             return Ok(());
         };
-        let span = facts.times.detection;
+        let span = facts.times.unreachable_after();
         let has_store =
             |life: &&Process| facts.envelope.spared(at, span, envelope::STORE, life.node);
         let able = facts.servers().filter(has_store);

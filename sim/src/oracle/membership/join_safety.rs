@@ -241,7 +241,7 @@ fn apart(
     if of_joiner.is_none_or(|of_joiner| !of_joiner.may_hear(me)) {
         return Some(me.clone());
     }
-    let detection = facts.times.detection;
+    let detection = facts.times.unreachable_after();
     let connected = |told: &Heartbeat| {
         !told.lost && told.hears.contains(me) && lister.clock.since(told.clock) < detection
     };

@@ -103,7 +103,7 @@ impl OneCluster {
             return Ok(());
         };
         let turn = u32::try_from(turn).unwrap_or(u32::MAX);
-        let wait = percent(facts.times.seed_takeover.saturating_mul(turn), 98);
+        let wait = percent(facts.times.bootstrap_delay().saturating_mul(turn), 98);
         ensure_unless!(
             !facts.true_times(),
             NAME,

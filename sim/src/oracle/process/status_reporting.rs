@@ -150,7 +150,7 @@ fn ready(
     views: &[(NodeId, ClusterView)],
     facts: &Facts,
 ) -> Result<(), Violation> {
-    let bound = facts.times.vacant_after.saturating_mul(3) + SLACK;
+    let bound = facts.times.store_unreachable_after().saturating_mul(3) + SLACK;
     let age = view.store_age_ms.map(Duration::from_millis);
     let (Some(cluster), Some(age)) = (&facts.records.cluster, age.filter(|age| *age > bound))
     else {
@@ -207,7 +207,7 @@ fn lists(at: Time, node: NodeId, facts: &Facts) -> Result<(), Violation> {
     };
     let away = facts.envelope.troubles().iter().filter(is_away);
     let away = away.map(|one| at.since(one.from)).max();
-    let bound = facts.times.detection.saturating_add(SLACK);
+    let bound = facts.times.unreachable_after().saturating_add(SLACK);
     let still = envelope::STOPPED | envelope::CLOCK;
     ensure!(
         NAME,

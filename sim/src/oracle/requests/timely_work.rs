@@ -88,7 +88,11 @@ fn office(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> Result<(),
     let Some(holder) = holder else {
         return Ok(());
     };
-    let slow = facts.times.pulse.saturating_mul(2).saturating_add(SOON);
+    let slow = facts
+        .times
+        .store_heartbeat_interval()
+        .saturating_mul(2)
+        .saturating_add(SOON);
     let pulse = records.pulse.as_ref().map(|one| one.at);
     ensure!(
         NAME,

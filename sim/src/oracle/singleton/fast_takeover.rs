@@ -121,9 +121,9 @@ fn in_turn(
 ) -> Result<(), Violation> {
     // The holder is no candidate, and the first candidate does not wait.
     let others = u32::try_from(listed.saturating_sub(2)).unwrap_or(u32::MAX);
-    let turn = facts.times.candidate_step.saturating_mul(others);
+    let turn = facts.times.candidate_delay().saturating_mul(others);
     let waited = life.clock.since(since);
-    let span = facts.times.vacant_after.saturating_add(waited);
+    let span = facts.times.store_unreachable_after().saturating_add(waited);
     let leaves = facts.servers().any(|one| one.leaves);
     let classes = envelope::STOPPED | envelope::CLOCK | envelope::STORE;
     ensure_unless!(

@@ -149,8 +149,8 @@ impl Knowledge {
         let peer = &mut self.peers[index];
         let limit = facts
             .times
-            .vacant_after
-            .saturating_add(facts.times.slow_beat);
+            .store_unreachable_after()
+            .saturating_add(facts.times.member_heartbeat_interval());
         let store = (Duration::from_millis(beat.store_age_ms) < limit).then_some(clock);
         if beat.sequence > peer.sequence {
             (peer.sequence, peer.had_store, peer.has_store) = (beat.sequence, store, store);
@@ -195,7 +195,7 @@ impl Knowledge {
             excused!(NAME, "unfit", "leaving", "passed over");
             return Ok(());
         }
-        let is_recent = |heard: Time| holder.clock.since(heard) < facts.times.detection;
+        let is_recent = |heard: Time| holder.clock.since(heard) < facts.times.unreachable_after();
         let mut candidates = self.members.iter().take(CANDIDATES);
         let had_store = self.peer(successor).and_then(|peer| peer.had_store);
         ensure_unless!(

@@ -146,7 +146,8 @@ impl TimelyFailover {
     /// Whether the holder's death is the only fault, and a member can take over.
     fn can_move(&self, holder: &Process, died: Time, facts: &Facts) -> bool {
         let whole = self.whole.map(|(_, since)| since);
-        let whole = whole.filter(|since| since.after(facts.times.pulse) <= died);
+        let whole =
+            whole.filter(|since| since.after(facts.times.store_heartbeat_interval()) <= died);
         let is_old = |at: Time| whole.is_some_and(|whole| at <= whole);
         let others_hit = facts.envelope.troubles().iter().any(|one| {
             let of_life = one.hits == [holder.node] && one.classes & envelope::DEATH != 0;
@@ -193,7 +194,7 @@ fn stands_still(at: Time, facts: &Facts) -> Result<(), Violation> {
     let able = cluster.value.roster.listed.iter().find(|one| {
         let life = facts.life(one.incarnation).filter(|life| life.lives());
         life.is_some_and(|life| {
-            let since = at.since(life.began) > span.saturating_add(facts.times.detection);
+            let since = at.since(life.began) > span.saturating_add(facts.times.unreachable_after());
             **one != office.value.holder && since && facts.sound(life.node, span)
         })
     });
@@ -215,18 +216,18 @@ fn calm_before(facts: &Facts) -> Duration {
     facts
         .times
         .stable_after
-        .saturating_add(facts.times.detection)
+        .saturating_add(facts.times.unreachable_after())
 }
 
 fn bound(facts: &Facts) -> Duration {
     let times = &facts.times;
     let servers = u32::try_from(facts.seeds.len()).unwrap_or(u32::MAX);
     times
-        .claim_after
-        .saturating_add(times.challenge_wait)
-        .saturating_add(times.challenge_pause)
-        .saturating_add(times.candidate_step.saturating_mul(servers))
-        .saturating_add(times.store_call.saturating_mul(2))
+        .challenge_after()
+        .saturating_add(times.challenge_timeout())
+        .saturating_add(times.challenge_interval())
+        .saturating_add(times.candidate_delay().saturating_mul(servers))
+        .saturating_add(times.store_timeout().saturating_mul(2))
         .saturating_add(SLACK)
 }
 

@@ -408,7 +408,7 @@ impl Facts {
     pub(crate) fn store_timeout(&self, node: NodeId) -> Duration {
         match self.relayed.contains(&node) {
             true => Route::timeout(&self.times),
-            false => self.times.store_call,
+            false => self.times.store_timeout(),
         }
     }
 

@@ -95,9 +95,9 @@ pub fn is_never_founded(facts: &Facts) -> bool {
 pub fn membership_bound(facts: &Facts) -> Duration {
     let times = &facts.times;
     let split = times
-        .detection
+        .unreachable_after()
         .saturating_add(times.stable_after)
-        .saturating_add(times.witness_delay);
+        .saturating_add(times.downing_delay());
     // A server that is not on its own seed list never bootstraps.
     let turn = |name: &String| {
         let seeds = facts.seeds.get(name)?;
@@ -106,9 +106,9 @@ pub fn membership_bound(facts: &Facts) -> Duration {
     let turn = facts.servers().filter_map(|life| turn(&life.name)).min();
     let turn = u32::try_from(turn.unwrap_or_default()).unwrap_or(u32::MAX);
     let found = times
-        .refound_after
+        .rebootstrap_after()
         .max(times.seed_node_timeout)
-        .saturating_add(times.seed_takeover.saturating_mul(turn));
+        .saturating_add(times.bootstrap_delay().saturating_mul(turn));
     split
         .max(found)
         .saturating_add(times.join_retry.saturating_mul(2))

@@ -35,7 +35,7 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
         faults.extend(
             crashes
                 .next()
-                .map(|crash| crash.until(at.after(times.detection))),
+                .map(|crash| crash.until(at.after(times.unreachable_after()))),
         );
         faults.extend(crashes);
     }
@@ -79,7 +79,7 @@ fn partition(at: At, servers: &[Target], times: &Times, stream: &mut Stream) -> 
     let offsets = offsets(times);
     for _ in 0..=u8::from(stream.percent(25)) {
         let near = at.after(offsets[stream.index(offsets.len())]);
-        let at = stream.time(near, near.after(times.slow_beat));
+        let at = stream.time(near, near.after(times.member_heartbeat_interval()));
         let target = servers[stream.index(servers.len())].clone();
         let second = SecondFault::ALL[stream.index(SecondFault::ALL.len())];
         faults.extend(second.faults(at, target, &sides, times));

@@ -240,9 +240,9 @@ fn times(common: &BTreeMap<String, Setting>) -> Times {
 fn heal(common: &BTreeMap<String, Setting>, stream: &mut Stream) -> At {
     let times = times(common);
     let decided = times
-        .detection
+        .unreachable_after()
         .saturating_add(times.stable_after)
-        .saturating_add(times.witness_delay);
+        .saturating_add(times.downing_delay());
     let decided = if times.driver_lost_after <= LOST_SOON {
         decided.max(times.driver_lost_after)
     } else {

@@ -205,8 +205,8 @@ mod tests {
             let times = &config.times;
             let signs = [
                 times.driver_lost_after,
-                times.driver_stamp,
-                times.driver_beat,
+                times.driver_store_heartbeat_interval(),
+                times.driver_heartbeat_interval(),
             ];
             signs.map(|time| time.as_millis())
         };

@@ -61,19 +61,21 @@ impl Edges {
         let applied = settings::apply(&mut config, common);
         debug_assert!(applied.is_ok(), "drawn settings are valid");
         let times = &config.times;
-        let split = times.detection.saturating_add(times.stable_after);
+        let split = times.unreachable_after().saturating_add(times.stable_after);
         let spans = [
-            times.vacant_after,
-            times.claim_after,
-            times.claim_after.saturating_add(times.challenge_wait),
+            times.store_unreachable_after(),
+            times.challenge_after(),
+            times
+                .challenge_after()
+                .saturating_add(times.challenge_timeout()),
             times.hung_after,
-            times.detection,
+            times.unreachable_after(),
             times.stable_after,
             split,
-            split.saturating_add(times.witness_delay),
-            times.refound_after,
-            times.leave_bound,
-            times.gateway_hold,
+            split.saturating_add(times.downing_delay()),
+            times.rebootstrap_after(),
+            times.shutdown_timeout(),
+            times.operation_timeout(),
             times.driver_take,
             times.driver_lost_after.saturating_mul(4) / 5,
             times.driver_lost_after,
@@ -91,7 +93,7 @@ impl Edges {
                 .collect(),
             dues: workload
                 .iter()
-                .flat_map(|ask| dues(ask, of(times.gateway_hold)))
+                .flat_map(|ask| dues(ask, of(times.operation_timeout())))
                 .filter(|due| due.asked >= FORMED)
                 .collect(),
             rivals: rivals(workload),

@@ -133,7 +133,7 @@ fn a_page_without_room_is_read_alone() {
 #[test]
 fn a_failure_separates_the_parts() {
     let reads = [OWN, OTHER].map(|number| (number, Query::keys([job_key(number)])));
-    let timeout = Times::default().store_call;
+    let timeout = Times::default().store_timeout();
     for (delay, served) in [(timeout / 2, 2), (timeout, 0)] {
         let mut site = Site::new();
         site.make_busy();

@@ -81,7 +81,7 @@ fn a_request_that_has_waited_for_the_store_timeout_is_never_sent() {
     let mut site = Site::new();
     let in_flight = site.send(OWN, &read(OWN), 100);
     site.relay.close(&attempt(OWN));
-    site.now = site.now.after(Times::default().store_call);
+    site.now = site.now.after(Times::default().store_timeout());
     assert_eq!(site.relay.deadline(), Some(site.now));
     site.relay.step(site.now);
     let expired = site.outputs();

@@ -75,7 +75,7 @@ pub async fn serve(setup: Setup, first: Accepted, mut later: mpsc::Receiver<Acce
         layout,
         clock: Clock::start(),
         metadata: setup.metadata,
-        store_timeout: setup.times.store_call,
+        store_timeout: setup.times.store_timeout(),
         objects: Arc::new(Objects::new(setup.binaries, setup.spool_dir)),
         peers: BTreeMap::new(),
         waiting: BTreeMap::new(),

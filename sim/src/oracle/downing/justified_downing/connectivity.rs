@@ -88,8 +88,8 @@ impl Connectivity {
         let silent = clock.since(last.clock);
         match last.apart {
             Some(since) => Connection::Lost(facts.at.since(since)),
-            None if silent < facts.times.detection => Connection::Connected,
-            None => Connection::Lost(silent.saturating_sub(facts.times.detection)),
+            None if silent < facts.times.unreachable_after() => Connection::Connected,
+            None => Connection::Lost(silent.saturating_sub(facts.times.unreachable_after())),
         }
     }
 
@@ -125,7 +125,7 @@ impl Connectivity {
                 first.insert(Heartbeat { apart, ..taken });
             }
         }
-        let detection = facts.times.detection;
+        let detection = facts.times.unreachable_after();
         let connected = |one: &Identity| {
             let last = heard
                 .get(&one.incarnation)
@@ -184,7 +184,7 @@ impl Connectivity {
         let heard = self.heard.get_mut(&life.identity.incarnation);
         if let Some(last) = heard.and_then(|heard| heard.get_mut(&member.incarnation)) {
             let silent = life.clock.since(last.clock);
-            let apart = silent.saturating_sub(facts.times.detection);
+            let apart = silent.saturating_sub(facts.times.unreachable_after());
             last.mutual = false;
             last.apart.get_or_insert(facts.at.before(apart));
         }

@@ -20,10 +20,10 @@ const SLACK: Duration = Duration::from_secs(5);
 fn bound(facts: &Facts) -> Duration {
     let times = &facts.times;
     times
-        .detection
+        .unreachable_after()
         .saturating_add(times.stable_after)
-        .saturating_add(times.witness_delay)
-        .saturating_add(times.store_call.saturating_mul(3))
+        .saturating_add(times.downing_delay())
+        .saturating_add(times.store_timeout().saturating_mul(3))
         .saturating_add(SLACK)
 }
 

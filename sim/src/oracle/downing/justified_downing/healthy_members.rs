@@ -97,14 +97,14 @@ fn span(facts: &Facts) -> Duration {
     facts
         .times
         .stable_after
-        .saturating_add(facts.times.detection.saturating_mul(2))
+        .saturating_add(facts.times.unreachable_after().saturating_mul(2))
         .saturating_add(if soon { RECONNECTS } else { BACKLOG })
 }
 
 /// Whether a process resumed from a pause less than `detection` ago, and had no other fault or
 /// earlier pause.
 fn just_woke(at: Time, span: Duration, node: NodeId, facts: &Facts) -> bool {
-    let short = percent(facts.times.detection, 95);
+    let short = percent(facts.times.unreachable_after(), 95);
     let others = envelope::NET | envelope::CLOCK;
     let within = |one: &Disruption, span| one.until.is_none_or(|until| until.after(span) >= at);
     let earlier = facts.envelope.troubles().iter().any(|one| {

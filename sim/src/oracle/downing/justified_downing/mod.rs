@@ -289,7 +289,7 @@ impl JustifiedDowning {
         };
         let stable = percent(facts.times.stable_after, 98);
         // Gossip may report a member that it does not monitor sooner than silence would (R3).
-        let counted = stable.saturating_add(facts.times.detection);
+        let counted = stable.saturating_add(facts.times.unreachable_after());
         let was_crowded = self.crowded.is_some_and(|until| at.since(until) <= counted);
         for one in out {
             let apart = self.connectivity.apart(by, one, writer.clock, facts);
@@ -308,7 +308,7 @@ impl JustifiedDowning {
                 writer.name
             );
         }
-        let span = facts.times.detection.saturating_mul(2);
+        let span = facts.times.unreachable_after().saturating_mul(2);
         let classes = envelope::STOPPED | envelope::CLOCK;
         let was_disturbed = !facts.envelope.spared(at, span, classes, writer.node);
         for one in new.listed.iter().filter(|one| *one != by) {
@@ -330,7 +330,7 @@ impl JustifiedDowning {
 
 /// A side that is not preferred acts no sooner than `witness-delay` after its announcement.
 fn after_announcement(at: Time, name: &str, first: Time, facts: &Facts) -> Result<(), Violation> {
-    let wait = percent(facts.times.witness_delay, 98);
+    let wait = percent(facts.times.downing_delay(), 98);
     ensure!(
         NAME,
         at,
@@ -339,7 +339,7 @@ fn after_announcement(at: Time, name: &str, first: Time, facts: &Facts) -> Resul
         "{name} downed members {:.3?} after its announcement, before witness-delay \
          ({:.3?})",
         at.since(first),
-        facts.times.witness_delay
+        facts.times.downing_delay()
     );
     Ok(())
 }
@@ -353,7 +353,7 @@ fn hasty(
     facts: &Facts,
 ) -> Result<(), Violation> {
     let stable = percent(facts.times.stable_after, 98);
-    let gap = facts.times.detection.saturating_add(BACKLOG);
+    let gap = facts.times.unreachable_after().saturating_add(BACKLOG);
     let trouble = facts.envelope.troubled_since(at, gap);
     let since = |one: &Identity| {
         let died = facts.life(one.incarnation).and_then(|life| life.ended);

@@ -156,9 +156,11 @@ impl LastingService {
                 Err(last) => facts.roster().map(|_| last),
             });
             limit += delays::bootstrap(times, turns.min().unwrap_or_default());
-            if steady.brief_outages > 0 && times.refound_after > delays::outage_recovery(times) {
+            if steady.brief_outages > 0
+                && times.rebootstrap_after() > delays::outage_recovery(times)
+            {
                 // The holder's time to reconnect may not fit between two outages (F4).
-                limit += times.refound_after * 3;
+                limit += times.rebootstrap_after() * 3;
             }
         }
         limit + delays::repeated(BRIEF_OUTAGE_COST, steady.brief_outages)

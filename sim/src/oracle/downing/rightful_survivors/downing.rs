@@ -119,13 +119,17 @@ struct Window<'a> {
 
 impl<'a> Window<'a> {
     fn of(downing: &'a Downing, facts: &'a Facts) -> Self {
-        let detection = facts.times.detection;
+        let detection = facts.times.unreachable_after();
         let starting = |from| Self {
             downing,
             facts,
             from,
         };
-        let plain = starting(downing.sent.before(detection + facts.times.slow_beat * 2));
+        let plain = starting(
+            downing
+                .sent
+                .before(detection + facts.times.member_heartbeat_interval() * 2),
+        );
         let from = plain
             .from
             .before(plain.stalled(downing.writer).min(detection));
@@ -211,7 +215,7 @@ impl<'a> Window<'a> {
         let truth = &self.facts.truth;
         let times = &self.facts.times;
         let downing = self.downing;
-        let noticeable = times.idle_barrier + times.store_call * 2;
+        let noticeable = times.store_probe_interval() + times.store_timeout() * 2;
         let is_common = |outage: Period| {
             let mut writers =
                 truth.periods(Failure::Store(downing.writer), outage.from, outage.until);
@@ -219,7 +223,7 @@ impl<'a> Window<'a> {
                 let stalls = truth.periods(Failure::Stall(downing.writer), own.from, own.until);
                 own.until <= downing.sent
                     && own.length() >= noticeable + stalls.map(Period::length).sum::<Duration>()
-                    && outage.until <= own.until.after(times.detection)
+                    && outage.until <= own.until.after(times.unreachable_after())
             })
         };
         let outage = Failure::Store(member.process.node);
@@ -246,7 +250,7 @@ impl<'a> Window<'a> {
         let until = self.downing.committed;
         let nodes = self.nodes(self.from);
         let lately = self.from.before(RECONNECT);
-        let announced = lately.before(facts.times.witness_delay);
+        let announced = lately.before(facts.times.downing_delay());
         let is_unusual = |member: &Member| {
             let node = member.process.node;
             let needs_store = !member.survives || node == self.downing.writer;

@@ -95,8 +95,9 @@ impl Oracle for RightfulSurvivors {
                 }
             }
             Seen::Views { .. } => {
-                let is_due =
-                    |downing: &Downing| at.since(downing.committed) > facts.times.detection;
+                let is_due = |downing: &Downing| {
+                    at.since(downing.committed) > facts.times.unreachable_after()
+                };
                 while self.pending.first().is_some_and(is_due) {
                     self.pending.remove(0).judge(at, facts)?;
                 }

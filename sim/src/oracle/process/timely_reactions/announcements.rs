@@ -84,7 +84,7 @@ impl Announcements {
         let stored = split.filter(|stored| self.split != Some(stored.version))?;
         let split: SplitRecord = stored.value.read().ok()?;
         let roster = facts.roster()?;
-        let is_recent = |at: &Time| reader.clock.since(*at) < facts.times.detection;
+        let is_recent = |at: &Time| reader.clock.since(*at) < facts.times.unreachable_after();
         let own = roster.listed.iter().filter(|member| {
             **member == reader.identity
                 || self

@@ -223,10 +223,10 @@ impl Oracle for TimelyReactions {
 /// The deadline for deciding after reading an announcement. In a steady partition there is nothing
 /// to wait for, and the other side acts after `witness-delay`.
 fn decision_timeout(facts: &Facts) -> Duration {
-    let delay = facts.times.witness_delay;
+    let delay = facts.times.downing_delay();
     // A side must have been unchanged for this long (R4).
     let steady = (delay * 3 / 4).max(PAUSE * 4);
-    let known = facts.times.detection.saturating_add(steady);
+    let known = facts.times.unreachable_after().saturating_add(steady);
     if facts.envelope.is_steady(facts.at, known) {
         delay / 2
     } else {
@@ -238,7 +238,7 @@ fn decision_timeout(facts: &Facts) -> Duration {
 fn is_still(facts: &Facts) -> bool {
     let known = facts
         .times
-        .detection
+        .unreachable_after()
         .saturating_mul(2)
         .saturating_add(PAUSE);
     let classes = envelope::ANY & !envelope::STORE;
@@ -249,7 +249,7 @@ fn is_still(facts: &Facts) -> bool {
 fn runs_true(life: &Process, more: Duration, facts: &Facts) -> bool {
     let span = facts
         .times
-        .detection
+        .unreachable_after()
         .saturating_add(PAUSE)
         .saturating_add(more);
     let odd = envelope::STOPPED | envelope::CLOCK;

@@ -203,7 +203,7 @@ impl NoLostRequest {
             Command::Call { request, call } => {
                 let NewCall { id, key, wait, .. } = &**call;
                 let digest = key.as_ref().map(|key| key.digest.clone());
-                let hold = facts.times.gateway_hold;
+                let hold = facts.times.operation_timeout();
                 let hold = if wait.is_zero() {
                     hold
                 } else {
@@ -213,7 +213,7 @@ impl NoLostRequest {
             }
             Command::Submit { request, job } => {
                 // The wait for an ad-hoc context comes first.
-                let adhoc = job.adhoc.as_ref().map(|_| facts.times.gateway_hold);
+                let adhoc = job.adhoc.as_ref().map(|_| facts.times.operation_timeout());
                 let wait = job.wait.saturating_add(adhoc.unwrap_or_default());
                 let name = job.context_name.clone();
                 (request, wait, RequestKind::Submit(name, job.id.clone()))
@@ -364,7 +364,7 @@ impl NoLostRequest {
         answer: &Answer,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let longest = facts.times.gateway_hold.saturating_add(SLACK);
+        let longest = facts.times.operation_timeout().saturating_add(SLACK);
         if !facts.calm_for(longest) || facts.mixed || facts.leaves(held.by) {
             return Ok(());
         }
@@ -392,7 +392,7 @@ impl NoLostRequest {
 fn may_time_out_at_quota(facts: &Facts) -> bool {
     facts.load.has_quotas
         && facts.load.promised_rate > 0
-        && facts.times.gateway_hold < Times::default().gateway_hold
+        && facts.times.operation_timeout() < Times::default().operation_timeout()
 }
 
 /// An outcome is that of the operation's settled record, or of one with the same idempotency key.
@@ -473,7 +473,7 @@ fn may_time_out(
 
 /// The slack after a request's timeout, for this store's latency.
 fn room(facts: &Facts) -> Duration {
-    SLACK.max(facts.times.store_call.saturating_mul(3) + SLACK / 2)
+    SLACK.max(facts.times.store_timeout().saturating_mul(3) + SLACK / 2)
 }
 
 /// The time after which the server has certainly looked for the request's object. A running server

@@ -119,7 +119,7 @@ impl Knowledge {
                 self.cut_off_at = clock;
             }
             self.is_cut_off |=
-                Some(ticket) >= self.latest && silent > times.store_call.saturating_mul(2);
+                Some(ticket) >= self.latest && silent > times.store_timeout().saturating_mul(2);
             return;
         }
         self.answered = clock;
@@ -167,9 +167,9 @@ impl Knowledge {
         }
         let challenge = self.challenge?;
         let answered = challenge.answered?;
-        let took = answered.since(challenge.sent).min(times.store_call);
+        let took = answered.since(challenge.sent).min(times.store_timeout());
         let waited = clock.since(answered);
-        let owed = times.challenge_wait.max(took * 3);
+        let owed = times.challenge_timeout().max(took * 3);
         let hasty = waited < percent(owed, 98);
         hasty.then(|| {
             format!(

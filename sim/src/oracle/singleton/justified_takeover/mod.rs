@@ -178,7 +178,7 @@ impl JustifiedTakeover {
                 let moved = told.moved.map(|at| life.clock.since(at));
                 let turn = self.turn(life, member, told, facts);
                 let after = |span| percent(span, 95).saturating_add(turn);
-                let silent = heard.is_none_or(|heard| heard >= after(times.claim_after));
+                let silent = heard.is_none_or(|heard| heard >= after(times.challenge_after()));
                 // Outages restart the wait, but not for ever (S6).
                 let restarts = told.unchanged_for(life.clock) < Some(after(times.hung_after * 4));
                 let back = told
@@ -215,7 +215,7 @@ impl JustifiedTakeover {
         if listed.len() > facts.limits.monitored_by.saturating_add(1) || refuses(facts) {
             return Duration::ZERO;
         }
-        let fresh = facts.times.detection / 3;
+        let fresh = facts.times.unreachable_after() / 3;
         let surely = |one: &&Identity| {
             let beat = told.beats.get(&one.incarnation);
             // It may have proof that a dead one is dead.
@@ -228,7 +228,7 @@ impl JustifiedTakeover {
         };
         let older = listed.iter().take_while(|one| **one != life.identity);
         let older = u32::try_from(older.filter(surely).count()).unwrap_or_default();
-        percent(facts.times.candidate_step.saturating_mul(older), 90)
+        percent(facts.times.candidate_delay().saturating_mul(older), 90)
     }
 
     fn written(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> Result<(), Violation> {
@@ -276,7 +276,7 @@ impl JustifiedTakeover {
         let known = self.challenges.get(&by.incarnation).copied();
         let (first, last) = known.map_or((at, None), |(first, last)| (first, Some(last)));
         self.challenges.insert(by.incarnation, (first, at));
-        let pause = percent(facts.times.challenge_pause, 60);
+        let pause = percent(facts.times.challenge_interval(), 60);
         // A challenge whose response was lost may commit long after it was sent.
         let late = !facts.envelope.free_of(at, SOUND, envelope::STORE);
         ensure_unless!(
@@ -373,17 +373,17 @@ impl JustifiedTakeover {
         let turn = u32::try_from(turn).unwrap_or(u32::MAX);
         let times = &facts.times;
         let wait = times
-            .refound_after
-            .saturating_add(times.seed_takeover.saturating_mul(turn));
+            .rebootstrap_after()
+            .saturating_add(times.bootstrap_delay().saturating_mul(turn));
         let looked = life.map_or(Duration::MAX, |life| at.since(life.began));
         let told = self.told.get(&by.incarnation);
         let looked = looked.min(told.and_then(|told| told.watched).unwrap_or(looked));
         let had_store = told.and_then(|told| told.had_store);
-        let is_overdue = looked >= percent(wait + times.refound_after * 3, 98);
+        let is_overdue = looked >= percent(wait + times.rebootstrap_after() * 3, 98);
         let reconnects = if is_overdue {
-            times.pulse
+            times.store_heartbeat_interval()
         } else {
-            percent(times.refound_after, 98)
+            percent(times.rebootstrap_after(), 98)
         };
         ensure!(
             NAME,
@@ -505,7 +505,7 @@ impl JustifiedTakeover {
             !facts.true_times(),
             NAME,
             at,
-            waited >= percent(facts.times.challenge_wait, 98),
+            waited >= percent(facts.times.challenge_timeout(), 98),
             "no wait",
             "{name} took the singleton {waited:.3?} after its challenge, before challenge-wait"
         );

@@ -60,7 +60,7 @@ pub(super) struct Servers(BTreeMap<NodeId, Server>);
 /// A lost read and a lost seal, the period of reads, and a second for the rest.
 fn limit(facts: &Facts) -> Duration {
     let times = &facts.truth.slowest;
-    times.store_call * 2 + times.idle_barrier + Duration::from_secs(1)
+    times.store_timeout() * 2 + times.store_probe_interval() + Duration::from_secs(1)
 }
 
 fn is_hindered(node: NodeId, facts: &Facts) -> bool {

@@ -68,6 +68,8 @@ fn known<'a, T: 'a>(
 /// context. One read may fail, and a timed-out commit may arrive late.
 fn known_after(facts: &Facts) -> Duration {
     let times = &facts.times;
-    let twice = times.pulse.saturating_add(times.store_call);
+    let twice = times
+        .store_heartbeat_interval()
+        .saturating_add(times.store_timeout());
     twice.saturating_mul(2)
 }

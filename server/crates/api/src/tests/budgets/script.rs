@@ -88,8 +88,13 @@ impl Script {
                 None => None,
             };
             // Servers' periodic timers ring together, and would hide a request's timer.
-            self.until(|site| site.now.before(TICK).next(site.config.times().beat) == site.now)
-                .await;
+            self.until(|site| {
+                site.now
+                    .before(TICK)
+                    .next(site.config.times().heartbeat_interval())
+                    == site.now
+            })
+            .await;
             lock(&self.site).refresh_views();
             let routers: Vec<_> = (0..SERVERS).map(|server| self.router(server)).collect();
             self.pass(TICK).await;

@@ -303,7 +303,12 @@ impl Site {
     fn tick(&mut self) {
         self.now = self.now.after(TICK);
         self.cause = Cause::Periodic;
-        if self.now.before(TICK).next(self.config.times().beat) == self.now {
+        if self
+            .now
+            .before(TICK)
+            .next(self.config.times().heartbeat_interval())
+            == self.now
+        {
             (0..self.relays.len()).for_each(|server| self.send_heartbeats(server));
         }
     }
