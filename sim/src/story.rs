@@ -77,14 +77,9 @@ pub(crate) fn fault_text(fault: &Fault) -> String {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one table of all fault kinds")]
 fn kind_text(kind: &FaultKind) -> String {
-    let text = network_text(kind).or_else(|| process_text(kind));
-    text.unwrap_or_else(|| service_text(kind))
-}
-
-/// Describes a network fault.
-fn network_text(kind: &FaultKind) -> Option<String> {
-    Some(match kind {
+    match kind {
         FaultKind::Cut { topology, refuses } => {
             let how = if *refuses { "refused" } else { "dropped" };
             format!("{}; packets are {how}", topology_text(topology))
@@ -126,13 +121,6 @@ fn network_text(kind: &FaultKind) -> Option<String> {
             all_of(to)
         ),
         FaultKind::Replay { from, to } => format!("an old message of {from} reaches {to} again"),
-        _ => return None,
-    })
-}
-
-/// Describes a fault of a process or its clock.
-fn process_text(kind: &FaultKind) -> Option<String> {
-    Some(match kind {
         FaultKind::Pause { target } => format!("{target} is paused"),
         FaultKind::Crash { target } => format!("{target} is killed"),
         FaultKind::CrashLoop { target, every } => format!("{target} is killed every {every}"),
@@ -165,13 +153,6 @@ fn process_text(kind: &FaultKind) -> Option<String> {
             suspended: true,
         } => format!("the host of {target} is suspended for {by}"),
         FaultKind::ClockFreeze { target } => format!("the clock of {target} freezes"),
-        _ => return None,
-    })
-}
-
-/// Describes a fault of the store, a launcher or an engine.
-fn service_text(kind: &FaultKind) -> String {
-    match kind {
         FaultKind::StampStep { millis } => format!("the store's clock jumps by {millis} ms"),
         FaultKind::StoreSlow { targets, latency } => {
             format!("the store takes {latency} longer for {}", all_of(targets))
@@ -222,8 +203,6 @@ fn service_text(kind: &FaultKind) -> String {
         FaultKind::RecordLost { record } => {
             format!("the store loses `{record:?}` and awaits repair").to_lowercase()
         }
-        // The other two functions describe the remaining kinds.
-        other => format!("{other:?}"),
     }
 }
 

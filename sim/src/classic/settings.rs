@@ -1,8 +1,9 @@
 //! What the baseline takes from a schedule, what it ignores, and what it refuses.
 
 use crate::env::HarnessFault;
-use crate::schedule::model::{Ask, FaultKind, Request, Schedule};
+use crate::schedule::model::{Ask, Request, Schedule};
 use crate::schedule::names::{FAULTS, SETTINGS};
+use crate::schedule::properties::Classic;
 use doyen_core::config::Config;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -54,12 +55,13 @@ impl Settings {
 
 /// Refuses a schedule that would mean something else on the baseline.
 pub(super) fn check(schedule: &Schedule) -> Result<(), HarnessFault> {
-    let mut faults = schedule.faults.iter();
-    if let Some(index) = faults.position(|fault| matches!(fault.kind, FaultKind::AtAct { .. })) {
-        return Err(HarnessFault(format!(
-            "`faults[{index}]`: classic cannot run a `crash-point`, which counts Doyen's \
-             operations: use `crash` or `pause` at a fixed time"
-        )));
+    for (index, fault) in schedule.faults.iter().enumerate() {
+        if let Classic::Refused(why) = fault.kind.properties().classic {
+            let name = FAULTS.clear(fault.kind.name());
+            return Err(HarnessFault(format!(
+                "`faults[{index}]`: classic cannot run a `{name}`, {why}"
+            )));
+        }
     }
     let launches = |ask: &&Ask| {
         matches!(
@@ -80,7 +82,7 @@ pub(super) fn check(schedule: &Schedule) -> Result<(), HarnessFault> {
 /// like "fault `store-slow`".
 pub(crate) fn ignored(schedule: &Schedule) -> BTreeSet<String> {
     let kinds = schedule.faults.iter().map(|fault| &fault.kind);
-    let faults = kinds.filter(|kind| !has_effect(kind));
+    let faults = kinds.filter(|kind| kind.properties().classic == Classic::Ignored);
     let faults = faults.map(|kind| format!("fault `{}`", FAULTS.clear(kind.name())));
     let servers = schedule.servers.iter();
     let names = servers.flat_map(|server| server.settings.keys());
@@ -92,25 +94,6 @@ pub(crate) fn ignored(schedule: &Schedule) -> BTreeSet<String> {
     let restart = requests.find(|ask| ask.options().restart.is_some());
     let restart = restart.map(|_| "option `restart`".to_owned());
     faults.chain(settings).chain(restart).collect()
-}
-
-/// False for faults of mechanisms that the baseline's membership and singleton do not have.
-pub(super) const fn has_effect(kind: &FaultKind) -> bool {
-    !matches!(
-        kind,
-        FaultKind::Replay { .. }
-            | FaultKind::StampStep { .. }
-            | FaultKind::StoreSlow { .. }
-            | FaultKind::SessionLost { .. }
-            | FaultKind::AnswersLost { .. }
-            | FaultKind::EventsMerged { .. }
-            | FaultKind::Launches { .. }
-            | FaultKind::IgnoresTerm { .. }
-            | FaultKind::DataLost { .. }
-            | FaultKind::Manager { .. }
-            | FaultKind::StoreRollback { .. }
-            | FaultKind::RecordLost { .. }
-    )
 }
 
 #[cfg(test)]

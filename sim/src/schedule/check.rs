@@ -5,6 +5,7 @@ use super::model::{
     Act, Ask, At, FORMAT, Family, Fault, FaultKind, Request, Schedule, Target, Topology,
 };
 pub use super::path::{Path, Step};
+use super::properties::Tag;
 use super::settings;
 use doyen_core::config::Limits;
 use doyen_core::records::spare::is_slot_name;
@@ -418,12 +419,12 @@ fn faults(schedule: &Schedule, names: &Names<'_>) -> Checked {
                 return wrong(at("until"), what);
             }
         }
-        for (key, target) in targets(fault) {
+        for (key, target) in fault.kind.properties().targets.by_key() {
             names.target(at(key), target, key == "topology")?;
         }
         bounds(fault, &at)?;
         let mut earlier = schedule.faults.iter().take(index);
-        if fault.kind.is_damage() && earlier.any(|other| other.kind.is_damage()) {
+        if fault.kind.is(Tag::Damage) && earlier.any(|other| other.kind.is(Tag::Damage)) {
             let what = "a schedule has at most one `store-rollback` or `record-lost`";
             return wrong(at("kind"), what);
         }
@@ -432,52 +433,6 @@ fn faults(schedule: &Schedule, names: &Names<'_>) -> Checked {
         }
     }
     Ok(())
-}
-
-/// The targets of a fault, each with the key that names it.
-fn targets(fault: &Fault) -> Vec<(&'static str, &Target)> {
-    match &fault.kind {
-        FaultKind::Cut { topology, .. } | FaultKind::Flap { topology, .. } => topology
-            .targets()
-            .into_iter()
-            .map(|target| ("topology", target))
-            .collect(),
-        FaultKind::Link { from, to, .. } => {
-            let to = to.iter().map(|target| ("to", target));
-            from.iter()
-                .map(|target| ("from", target))
-                .chain(to)
-                .collect()
-        }
-        FaultKind::Replay { from, to } => vec![("from", from), ("to", to)],
-        FaultKind::Swizzle { targets, .. }
-        | FaultKind::StoreSlow { targets, .. }
-        | FaultKind::StoreAway { targets, .. }
-        | FaultKind::SessionLost { targets }
-        | FaultKind::AnswersLost { targets, .. }
-        | FaultKind::EventsMerged { targets, .. } => {
-            targets.iter().map(|target| ("targets", target)).collect()
-        }
-        FaultKind::Pause { target }
-        | FaultKind::Crash { target }
-        | FaultKind::CrashLoop { target, .. }
-        | FaultKind::Leave { target }
-        | FaultKind::Start { target }
-        | FaultKind::AtAct { target, .. }
-        | FaultKind::ClockDrift { target, .. }
-        | FaultKind::ClockStep { target, .. }
-        | FaultKind::ClockFreeze { target }
-        | FaultKind::EngineDeath { target }
-        | FaultKind::Launches { target, .. }
-        | FaultKind::IgnoresTerm { target }
-        | FaultKind::PidReused { target }
-        | FaultKind::DataLost { target } => vec![("target", target)],
-        FaultKind::CrashAll { .. }
-        | FaultKind::StampStep { .. }
-        | FaultKind::Manager { .. }
-        | FaultKind::StoreRollback { .. }
-        | FaultKind::RecordLost { .. } => Vec::new(),
-    }
 }
 
 fn bounds(fault: &Fault, at: &impl Fn(&str) -> Path) -> Checked {

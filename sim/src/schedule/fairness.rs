@@ -2,6 +2,7 @@
 //! terms from its settings, so it is finite and allows every legal run.
 
 use super::model::{At, FaultKind, Request, Schedule};
+use super::properties::{Tag, Timing};
 use super::settings;
 use doyen_core::config::{Config, Times};
 use doyen_core::records::restart::Lease;
@@ -81,7 +82,10 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
         .filter_map(|ask| ask.options().restart_policy());
     let lease = policies.map(|one| one.lease()).max();
     let lease = lease.map(|lease| ("lease + margin", lease.saturating_add(Lease::MARGIN)));
-    let is_repaired = schedule.faults.iter().any(|fault| fault.kind.is_damage());
+    let is_repaired = schedule
+        .faults
+        .iter()
+        .any(|fault| fault.kind.is(Tag::Damage));
     let repair = lease
         .filter(|_| is_repaired)
         .map(|(_, lasts)| ("repair", lasts));
@@ -112,13 +116,10 @@ pub fn end(schedule: &Schedule) -> At {
 
 /// Whether a server stays down, so that its turn to bootstrap passes unused.
 fn stays_away(schedule: &Schedule) -> bool {
-    schedule.faults.iter().any(|fault| {
-        fault.until.is_none()
-            && matches!(
-                fault.kind,
-                FaultKind::Leave { .. } | FaultKind::Crash { .. }
-            )
-    })
+    schedule
+        .faults
+        .iter()
+        .any(|fault| fault.until.is_none() && fault.kind.properties().timing == Timing::Exit)
 }
 
 fn last_ask(schedule: &Schedule) -> Duration {

@@ -2,6 +2,7 @@
 
 use super::crash_point::{Accident, Act, Family};
 use super::model::Rest;
+use super::properties::Timing;
 use super::tagged;
 use super::words::{At, Target};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -43,18 +44,9 @@ impl Fault {
     /// Whether the fault has a duration, as opposed to being instantaneous.
     #[must_use]
     pub const fn lasts(&self) -> bool {
-        match self.kind {
-            FaultKind::Replay { .. }
-            | FaultKind::Leave { .. }
-            | FaultKind::Start { .. }
-            | FaultKind::StampStep { .. }
-            | FaultKind::SessionLost { .. }
-            | FaultKind::EngineDeath { .. }
-            | FaultKind::PidReused { .. }
-            | FaultKind::DataLost { .. }
-            | FaultKind::Crash { .. } => self.until.is_some(),
-            FaultKind::ClockStep { suspended, .. } => suspended || self.until.is_some(),
-            _ => true,
+        match self.kind.properties().timing {
+            Timing::Instant | Timing::Exit => self.until.is_some(),
+            Timing::Timed | Timing::Lasting | Timing::Repeating => true,
         }
     }
 }
@@ -422,30 +414,6 @@ impl Topology {
 }
 
 impl FaultKind {
-    /// Whether the fault affects all processes, as opposed to the targets that it names.
-    #[must_use]
-    pub fn hits_everybody(&self) -> bool {
-        match self {
-            Self::Link { from, to, .. } => from.is_empty() && to.is_empty(),
-            Self::StoreSlow { targets, .. }
-            | Self::StoreAway { targets, .. }
-            | Self::SessionLost { targets }
-            | Self::AnswersLost { targets, .. }
-            | Self::EventsMerged { targets, .. } => targets.is_empty(),
-            // An isolated store is unavailable to all processes.
-            Self::Cut { topology, .. } | Self::Flap { topology, .. } => {
-                matches!(topology, Topology::Isolate(alone) if alone.contains(&Target::Store))
-            }
-            Self::StampStep { .. } | Self::Manager { .. } => true,
-            _ => self.is_damage(),
-        }
-    }
-
-    /// Whether the store loses committed writes.
-    pub(crate) const fn is_damage(&self) -> bool {
-        matches!(self, Self::StoreRollback { .. } | Self::RecordLost { .. })
-    }
-
     /// The fault's lists of targets, such as the sides of a partition or the ends of a link.
     pub(crate) fn lists_mut(&mut self) -> Vec<&mut Vec<Target>> {
         match self {
@@ -462,43 +430,26 @@ impl FaultKind {
             | Self::SessionLost { targets }
             | Self::AnswersLost { targets, .. }
             | Self::EventsMerged { targets, .. } => vec![targets],
-            _ => Vec::new(),
-        }
-    }
-
-    /// The released name of this kind, with which schedules are written.
-    #[must_use]
-    pub const fn name(&self) -> &'static str {
-        match self {
-            Self::Cut { .. } => "cut",
-            Self::Flap { .. } => "flap",
-            Self::Swizzle { .. } => "swizzle",
-            Self::Link { .. } => "link",
-            Self::Replay { .. } => "replay",
-            Self::Pause { .. } => "pause",
-            Self::Crash { .. } => "crash",
-            Self::CrashLoop { .. } => "crash-loop",
-            Self::CrashAll { .. } => "crash-all",
-            Self::Leave { .. } => "leave",
-            Self::Start { .. } => "start",
-            Self::AtAct { .. } => "at-act",
-            Self::ClockDrift { .. } => "clock-drift",
-            Self::ClockStep { .. } => "clock-step",
-            Self::ClockFreeze { .. } => "clock-freeze",
-            Self::StampStep { .. } => "stamp-step",
-            Self::StoreSlow { .. } => "store-slow",
-            Self::StoreAway { .. } => "store-away",
-            Self::SessionLost { .. } => "session-lost",
-            Self::AnswersLost { .. } => "answers-lost",
-            Self::EventsMerged { .. } => "events-merged",
-            Self::EngineDeath { .. } => "engine-death",
-            Self::Launches { .. } => "launches",
-            Self::IgnoresTerm { .. } => "ignores-term",
-            Self::PidReused { .. } => "pid-reused",
-            Self::DataLost { .. } => "data-lost",
-            Self::Manager { .. } => "manager",
-            Self::StoreRollback { .. } => "store-rollback",
-            Self::RecordLost { .. } => "record-lost",
+            Self::Replay { .. }
+            | Self::Pause { .. }
+            | Self::Crash { .. }
+            | Self::CrashLoop { .. }
+            | Self::CrashAll { .. }
+            | Self::Leave { .. }
+            | Self::Start { .. }
+            | Self::AtAct { .. }
+            | Self::ClockDrift { .. }
+            | Self::ClockStep { .. }
+            | Self::ClockFreeze { .. }
+            | Self::StampStep { .. }
+            | Self::EngineDeath { .. }
+            | Self::Launches { .. }
+            | Self::IgnoresTerm { .. }
+            | Self::PidReused { .. }
+            | Self::DataLost { .. }
+            | Self::Manager { .. }
+            | Self::StoreRollback { .. }
+            | Self::RecordLost { .. } => Vec::new(),
         }
     }
 }

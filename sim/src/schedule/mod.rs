@@ -23,6 +23,7 @@ pub mod model;
 pub(crate) mod names;
 pub(crate) mod options;
 mod path;
+pub(crate) mod properties;
 pub(crate) mod quotas;
 pub(crate) mod second_fault;
 pub mod settings;

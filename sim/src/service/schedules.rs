@@ -8,6 +8,7 @@ use crate::schedule::fairness;
 use crate::schedule::generate::generate;
 use crate::schedule::generate::profile::ValidProfile;
 use crate::schedule::model::{Accident, Act, At, Family, Fault, FaultKind, Schedule, Target};
+use crate::schedule::properties::Needs;
 use crate::schedule::settings::STRATEGY;
 use doyen_core::splitmix::mix;
 
@@ -130,39 +131,9 @@ fn unusable(schedule: &Schedule) -> Option<String> {
 }
 
 fn needs_job_server(fault: &FaultKind) -> bool {
-    match fault {
-        FaultKind::AtAct { act, writes, .. } => {
-            *act == Act::Effect
-                || writes.is_some_and(|family| !Family::OF_CLUSTER.contains(&family))
-        }
-        FaultKind::Cut { .. }
-        | FaultKind::Flap { .. }
-        | FaultKind::Swizzle { .. }
-        | FaultKind::Link { .. }
-        | FaultKind::Replay { .. }
-        | FaultKind::Pause { .. }
-        | FaultKind::Crash { .. }
-        | FaultKind::CrashLoop { .. }
-        | FaultKind::CrashAll { .. }
-        | FaultKind::Leave { .. }
-        | FaultKind::Start { .. }
-        | FaultKind::ClockDrift { .. }
-        | FaultKind::ClockStep { .. }
-        | FaultKind::ClockFreeze { .. }
-        | FaultKind::StampStep { .. }
-        | FaultKind::StoreSlow { .. }
-        | FaultKind::StoreAway { .. }
-        | FaultKind::SessionLost { .. }
-        | FaultKind::AnswersLost { .. }
-        | FaultKind::EventsMerged { .. } => false,
-        // The last two end with the job server's repair of the store.
-        FaultKind::EngineDeath { .. }
-        | FaultKind::Launches { .. }
-        | FaultKind::IgnoresTerm { .. }
-        | FaultKind::PidReused { .. }
-        | FaultKind::DataLost { .. }
-        | FaultKind::Manager { .. }
-        | FaultKind::StoreRollback { .. }
-        | FaultKind::RecordLost { .. } => true,
+    if let FaultKind::AtAct { act, writes, .. } = fault {
+        let is_of_jobs = |family| !Family::OF_CLUSTER.contains(&family);
+        return *act == Act::Effect || writes.is_some_and(is_of_jobs);
     }
+    fault.properties().needs == Needs::JobServer
 }

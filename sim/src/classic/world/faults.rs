@@ -4,12 +4,12 @@ use super::{Event, World};
 use crate::availability::timeline::Change;
 use crate::classic::gossip::MemberId;
 use crate::classic::log::{Entry, StopReason};
-use crate::classic::settings::has_effect;
 use crate::env::clock::Clock;
 use crate::env::paths::{Path, Quality, Side};
 use crate::env::topology::Network;
 use crate::schedule::model::{FaultKind, Target, Topology};
 use crate::schedule::names::FAULTS;
+use crate::schedule::properties::Classic;
 use crate::trace::seen::NodeId;
 use doyen_core::time::Time;
 use std::time::Duration;
@@ -40,7 +40,7 @@ pub(super) struct ActiveFault {
 impl World<'_> {
     pub(super) fn begin_fault(&mut self, index: usize) {
         let kind = &self.schedule.faults[index].kind;
-        if self.is_healed || !has_effect(kind) {
+        if self.is_healed || kind.properties().classic != Classic::Applied {
             return;
         }
         self.log(Entry::Fault(index, FAULTS.clear(kind.name()), true));
@@ -140,7 +140,21 @@ impl World<'_> {
                     self.undo_later(index, Undo::Store(Some(id)));
                 }
             }
-            other => unreachable!("`{}` is neither simulated nor reported", other.name()),
+            FaultKind::Replay { .. }
+            | FaultKind::AtAct { .. }
+            | FaultKind::StampStep { .. }
+            | FaultKind::StoreSlow { .. }
+            | FaultKind::SessionLost { .. }
+            | FaultKind::AnswersLost { .. }
+            | FaultKind::EventsMerged { .. }
+            | FaultKind::Launches { .. }
+            | FaultKind::IgnoresTerm { .. }
+            | FaultKind::DataLost { .. }
+            | FaultKind::Manager { .. }
+            | FaultKind::StoreRollback { .. }
+            | FaultKind::RecordLost { .. } => {
+                unreachable!("classic does not apply `{}`", kind.name())
+            }
         }
     }
 

@@ -1,5 +1,5 @@
-//! What each fault kind does. A new kind is added to [`Env::inject`], and to `hits` for its targets;
-//! both match every kind by name. A fault records what it changed, and that is undone when it ends.
+//! What each fault kind does, on both backends: [`Env::inject`] matches every kind by name. A fault
+//! records what it changed, and that is undone when it ends.
 
 mod hits;
 mod links;

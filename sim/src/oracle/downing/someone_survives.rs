@@ -11,6 +11,7 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure_unless, excused, list};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::{FaultKind, Target, Topology};
+use crate::schedule::properties::{Tag, Targets, Timing};
 use crate::trace::seen::{Ended, Seen};
 use doyen_core::identity::Role;
 use doyen_core::output::StopReason;
@@ -119,10 +120,7 @@ impl SomeoneSurvives {
             .filter(|life| life.role == Role::Server && !life.lives())
             .map(|life| life.node)
             .collect();
-        let all = matches!(
-            kind,
-            FaultKind::CrashAll { .. } | FaultKind::CrashLoop { .. }
-        );
+        let all = kind.is(Tag::Fatal);
         ensure_unless!(
             all,
             NAME,
@@ -137,25 +135,21 @@ impl SomeoneSurvives {
 
 /// Whether a fault hits a single server or a single link.
 fn is_small(kind: &FaultKind, hits: usize) -> bool {
-    match kind {
+    let properties = kind.properties();
+    let repeats = properties.timing == Timing::Repeating;
+    match properties.targets {
+        _ if !kind.is(Tag::Local) => false,
         // Another server may have the role each time the fault repeats.
-        FaultKind::Flap { topology, .. } if !is_by_name(topology) => false,
-        FaultKind::Cut { topology, .. } | FaultKind::Flap { topology, .. } => match topology {
+        Targets::Paths(topology) if repeats && !is_by_name(topology) => false,
+        Targets::Paths(topology) => match topology {
             Topology::OneWay(from, to) => from.len() == 1 && to.len() == 1,
             Topology::Isolate(targets) => targets.len() == 1,
             Topology::Sides(sides) => sides.len() == 2 && sides.iter().all(|side| side.len() == 1),
             Topology::Bridge(..) | Topology::MajoritiesRing => false,
         },
-        FaultKind::Link { from, to, .. } => from.len() == 1 && to.len() == 1,
-        FaultKind::StoreSlow { targets, .. }
-        | FaultKind::StoreAway { targets, .. }
-        | FaultKind::SessionLost { targets } => targets.len() == 1,
-        FaultKind::Pause { .. }
-        | FaultKind::Crash { .. }
-        | FaultKind::ClockDrift { .. }
-        | FaultKind::ClockStep { .. }
-        | FaultKind::ClockFreeze { .. } => hits <= 1,
-        _ => false,
+        Targets::Links(from, to) => from.len() == 1 && to.len() == 1,
+        Targets::Clients(targets) => targets.len() == 1,
+        _ => hits <= 1,
     }
 }
 

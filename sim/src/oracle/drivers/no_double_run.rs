@@ -58,17 +58,8 @@ pub(crate) struct NoDoubleRun {
 
 /// Whether all clocks run true, and no machine is suspended or has just resumed.
 fn are_leases_sound(at: Time, facts: &Facts) -> bool {
-    let distorts = |fault: &FaultKind| {
-        matches!(
-            fault,
-            FaultKind::ClockDrift { .. }
-                | FaultKind::ClockFreeze { .. }
-                | FaultKind::ClockStep {
-                    suspended: false,
-                    ..
-                }
-        )
-    };
+    // A suspended machine keeps its time, and has another class too.
+    let distorts = |fault: &FaultKind| fault.classes() == envelope::CLOCK;
     facts.envelope.free_of(at, RESUMED, envelope::CLOCK) && !facts.faults.iter().any(distorts)
 }
 

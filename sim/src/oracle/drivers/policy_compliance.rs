@@ -19,7 +19,8 @@ use crate::oracle::support::records::{Change, StoredRecord};
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::schedule::model::{Accident, FaultKind};
+use crate::schedule::model::FaultKind;
+use crate::schedule::properties::Tag;
 use crate::trace::seen::{NodeId, Seen};
 use doyen_core::identity::{ContextId, JobId, Role};
 use doyen_core::input::{EffectReport, Input};
@@ -225,15 +226,7 @@ impl PolicyCompliance {
 /// Whether an attempt may have seemed stable for long enough to start the count anew.
 fn may_reset(policy: &RestartPolicy, facts: &Facts) -> bool {
     let jumps = |fault: &FaultKind| {
-        matches!(
-            fault,
-            FaultKind::StampStep { .. }
-                | FaultKind::ClockStep { .. }
-                | FaultKind::AtAct {
-                    what: Accident::StampLeaps,
-                    ..
-                }
-        )
+        fault.is(Tag::StoreClock) || matches!(fault, FaultKind::ClockStep { .. })
     };
     facts.at.since(Time::ZERO) >= Duration::from_millis(policy.reset_after_ms)
         || facts.faults.iter().any(jumps)

@@ -15,8 +15,8 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind, kind};
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::schedule::model::{Accident, FaultKind};
 use crate::schedule::options::CALLBACK_ATTEMPTS;
+use crate::schedule::properties::Tag;
 use crate::trace::moved::move_result;
 use crate::trace::seen::{Seen, TaskSeen, Written};
 use doyen_core::identity::JobId;
@@ -255,8 +255,5 @@ fn is_calm_since_its_end(job: &JobId, facts: &Facts) -> bool {
 
 /// Claims and retries are timed by the store's clock.
 pub(super) fn store_clock_jumps(facts: &Facts) -> bool {
-    facts.faults.iter().any(|fault| match fault {
-        FaultKind::AtAct { what, .. } => *what == Accident::StampLeaps,
-        other => matches!(other, FaultKind::StampStep { .. }),
-    })
+    facts.faults.iter().any(|fault| fault.is(Tag::StoreClock))
 }

@@ -4,31 +4,15 @@
 //! count by themselves, because a crash point is armed long before it fires. The store's distance is
 //! one too, so that the oracles of speed treat it like the fault `store-slow`.
 
-use crate::schedule::model::{Accident, Fault, FaultKind, Schedule, Target, Topology};
+use crate::schedule::model::{Fault, FaultKind, Schedule};
+use crate::schedule::properties::{Tag, Targets, Timing};
 use crate::trace::seen::NodeId;
 use doyen_core::time::Time;
 use std::time::Duration;
 
-/// What a disruption affects, as a bit set.
-pub type Classes = u8;
-/// The network between processes.
-pub const NET: Classes = 1;
-/// A process is paused.
-pub const STOPPED: Classes = 1 << 1;
-/// A process or an engine dies.
-pub const DEATH: Classes = 1 << 2;
-/// A clock.
-pub const CLOCK: Classes = 1 << 3;
-/// The store, or the network to it.
-pub const STORE: Classes = 1 << 4;
-/// The launcher.
-pub const LAUNCH: Classes = 1 << 5;
-/// A start or a graceful leave.
-pub const ORDERLY: Classes = 1 << 6;
-/// A process stopped itself, or was restarted after that.
-pub const SELF: Classes = 1 << 7;
-/// Every injected fault.
-pub const ANY: Classes = 0x7f;
+pub use crate::schedule::properties::{
+    ANY, CLOCK, Classes, DEATH, LAUNCH, NET, ORDERLY, SELF, STOPPED, STORE,
+};
 
 /// The time to reconnect after a partition: TCP retransmits with back-off, and an abandoned
 /// connection is dialled again.
@@ -56,11 +40,9 @@ struct Kind {
     classes: Classes,
     /// It has a duration.
     lasts: bool,
-    /// It may hit other nodes later.
-    roams: bool,
     /// It changes nothing between its start and its end.
     stays: bool,
-    /// It changes connectivity repeatedly.
+    /// It strikes repeatedly, and may hit other nodes later.
     repeats: bool,
     /// It degrades a link of every process, though its hits are only the named ends.
     reaches_all: bool,
@@ -81,19 +63,13 @@ impl Envelope {
             kinds: faults
                 .iter()
                 .map(|fault| Kind {
-                    classes: classes(&fault.kind),
+                    classes: fault.kind.classes(),
                     lasts: fault.lasts(),
-                    roams: roams(&fault.kind),
-                    stays: matches!(fault.kind, FaultKind::Cut { .. } | FaultKind::Crash { .. }),
-                    repeats: matches!(
-                        fault.kind,
-                        FaultKind::Flap { .. }
-                            | FaultKind::Swizzle { .. }
-                            | FaultKind::CrashLoop { .. }
-                    ),
+                    stays: fault.kind.is(Tag::Steady),
+                    repeats: fault.kind.properties().timing == Timing::Repeating,
                     reaches_all: matches!(
-                        &fault.kind,
-                        FaultKind::Link { from, to, .. } if from.is_empty() || to.is_empty()
+                        fault.kind.properties().targets,
+                        Targets::Links(from, to) if from.is_empty() || to.is_empty()
                     ),
                 })
                 .collect(),
@@ -121,7 +97,6 @@ impl Envelope {
         let unknown = Kind {
             classes: ANY,
             lasts: true,
-            roams: true,
             stays: false,
             repeats: true,
             reaches_all: true,
@@ -129,7 +104,7 @@ impl Envelope {
         let kind = self.kinds.get(index).copied().unwrap_or(unknown);
         if begins {
             let until = (!kind.lasts).then_some(at);
-            let hits = if kind.roams {
+            let hits = if kind.repeats {
                 Vec::new()
             } else {
                 hits.to_vec()
@@ -293,84 +268,16 @@ impl Envelope {
     }
 }
 
-/// Whether a fault repeats and may hit another node each time.
-const fn roams(kind: &FaultKind) -> bool {
-    matches!(
-        kind,
-        FaultKind::Flap { .. } | FaultKind::Swizzle { .. } | FaultKind::CrashLoop { .. }
-    )
-}
-
 /// What a kind of fault affects.
 #[must_use]
 pub fn classes(kind: &FaultKind) -> Classes {
-    match kind {
-        FaultKind::Cut { topology, .. } | FaultKind::Flap { topology, .. } => {
-            NET | if names_store(topology) { STORE } else { 0 }
-        }
-        FaultKind::Swizzle { targets, .. } => {
-            NET | if targets.contains(&Target::Store) {
-                STORE
-            } else {
-                0
-            }
-        }
-        FaultKind::Link { .. } | FaultKind::Replay { .. } => NET,
-        FaultKind::Pause { .. } => STOPPED,
-        FaultKind::Crash { .. }
-        | FaultKind::CrashLoop { .. }
-        | FaultKind::CrashAll { .. }
-        | FaultKind::EngineDeath { .. }
-        | FaultKind::PidReused { .. } => DEATH,
-        FaultKind::Leave { .. } | FaultKind::Start { .. } => ORDERLY,
-        FaultKind::AtAct { what, .. } => match what {
-            Accident::KillBefore | Accident::KillAfter => DEATH,
-            Accident::PauseBefore | Accident::PauseAfter => STOPPED,
-            // The operation may also be a message.
-            Accident::LoseAnswer | Accident::ActLate => STORE | NET | LAUNCH,
-            Accident::Never
-            | Accident::StoreLost
-            | Accident::CommitsFail
-            | Accident::StampLeaps => STORE,
-        },
-        FaultKind::ClockStep {
-            suspended: true, ..
-        } => CLOCK | STOPPED,
-        FaultKind::ClockDrift { .. }
-        | FaultKind::ClockStep { .. }
-        | FaultKind::ClockFreeze { .. } => CLOCK,
-        FaultKind::StampStep { .. }
-        | FaultKind::StoreSlow { .. }
-        | FaultKind::StoreAway { .. }
-        | FaultKind::SessionLost { .. }
-        | FaultKind::AnswersLost { .. }
-        | FaultKind::StoreRollback { .. }
-        | FaultKind::RecordLost { .. }
-        | FaultKind::EventsMerged { .. } => STORE,
-        FaultKind::Launches { .. } | FaultKind::IgnoresTerm { .. } | FaultKind::DataLost { .. } => {
-            LAUNCH
-        }
-        FaultKind::Manager { .. } => LAUNCH,
-    }
-}
-
-fn names_store(topology: &Topology) -> bool {
-    let named = |targets: &Vec<Target>| targets.contains(&Target::Store);
-    match topology {
-        Topology::Sides(sides) => sides.iter().any(named),
-        Topology::Isolate(targets) => named(targets),
-        Topology::OneWay(from, to) => named(from) || named(to),
-        Topology::Bridge(one, between, other) => {
-            named(one) || *between == Target::Store || named(other)
-        }
-        Topology::MajoritiesRing => false,
-    }
+    kind.classes()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::schedule::model::{At, Rest, Topology};
+    use crate::schedule::model::{At, Rest, Target, Topology};
 
     const fn at(seconds: u64) -> Time {
         Time::from_millis(seconds * 1_000)

@@ -5,7 +5,8 @@ use super::envelope::Classes;
 use super::facts::Facts;
 use crate::schedule::fairness;
 use crate::schedule::load::CAPACITY;
-use crate::schedule::model::{Accident, FaultKind, Schedule};
+use crate::schedule::model::{FaultKind, Schedule};
+use crate::schedule::properties::Tag;
 use crate::trace::seen::NodeId;
 use doyen_core::config::Times;
 use doyen_core::time::Time;
@@ -172,17 +173,7 @@ pub(crate) fn is_degraded(
             return false;
         };
         let in_flight = match kind {
-            FaultKind::Cut { .. }
-            | FaultKind::Flap { .. }
-            | FaultKind::Swizzle { .. }
-            | FaultKind::StoreAway { .. }
-            | FaultKind::StampStep { .. }
-            | FaultKind::StoreRollback { .. }
-            | FaultKind::RecordLost { .. }
-            | FaultKind::AtAct {
-                what: Accident::StoreLost | Accident::StampLeaps,
-                ..
-            } => return false,
+            _ if kind.is(Tag::Outage) => return false,
             FaultKind::Link {
                 latency, jitter, ..
             } => latency.duration() + jitter.duration(),

@@ -119,6 +119,7 @@ mod tests {
     use crate::schedule::check::check;
     use crate::schedule::generate::generate;
     use crate::schedule::generate::profile::{Profile, ValidProfile};
+    use crate::schedule::properties::Tag;
 
     #[test]
     fn only_a_suite_that_asks_for_damage_has_it_and_only_once() {
@@ -126,13 +127,18 @@ mod tests {
         let profile = profile.validate().unwrap();
         for seed in 0..200 {
             let default = generate(seed, &ValidProfile::default());
-            assert!(!default.faults.iter().any(|fault| fault.kind.is_damage()));
+            assert!(
+                !default
+                    .faults
+                    .iter()
+                    .any(|fault| fault.kind.is(Tag::Damage))
+            );
             let mut schedule = generate(seed, &profile);
             check(&schedule).unwrap();
             let faults = &mut schedule.faults;
             let index = faults
                 .iter()
-                .position(|fault| fault.kind.is_damage())
+                .position(|fault| fault.kind.is(Tag::Damage))
                 .unwrap();
             faults.insert(index, faults[index].clone());
             assert!(check(&schedule).unwrap_err().what.contains("at most one"));

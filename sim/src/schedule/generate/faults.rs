@@ -5,6 +5,7 @@ use super::swarm::Swarm;
 use super::timing::Edges;
 use super::topology::{self, Cast};
 use crate::schedule::model::{Accident, Act, At, Family, Fault, FaultKind, LaunchFault, Target};
+use crate::schedule::properties::Timing;
 
 const PPM: [i32; 6] = [-100_000, -1_000, -200, 200, 1_000, 100_000];
 const WRITTEN_BY_SERVERS: [Family; 10] = [
@@ -139,17 +140,7 @@ impl Draw<'_> {
         if matches!(kind, FaultKind::StampStep { .. }) && self.stream.percent(50) {
             return Some(self.leap(at, kind));
         }
-        let is_moment = matches!(
-            kind,
-            FaultKind::Replay { .. }
-                | FaultKind::Start { .. }
-                | FaultKind::ClockStep { .. }
-                | FaultKind::StampStep { .. }
-                | FaultKind::SessionLost { .. }
-                | FaultKind::EngineDeath { .. }
-                | FaultKind::PidReused { .. }
-                | FaultKind::DataLost { .. }
-        );
+        let is_moment = matches!(kind.properties().timing, Timing::Instant | Timing::Timed);
         Some(Fault {
             until: until.filter(|_| !is_moment),
             ..Fault::new(at, kind)

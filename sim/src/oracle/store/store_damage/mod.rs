@@ -28,7 +28,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::{ensure, excused, judged};
 use crate::oracle::{Oracle, Violation};
-use crate::schedule::model::FaultKind;
+use crate::schedule::properties::Tag;
 use crate::trace::seen::{NodeId, Seen, TaskSeen};
 use doyen_core::output::{ClusterEvent, Output, StopReason};
 use doyen_core::time::Time;
@@ -103,7 +103,7 @@ impl Oracle for StoreDamage {
         }
         match (seen, &mut self.site) {
             (Seen::Began { .. }, _) => {
-                self.is_expected = facts.faults.iter().any(FaultKind::is_damage);
+                self.is_expected = facts.faults.iter().any(|fault| fault.is(Tag::Damage));
             }
             (
                 Seen::Output {

@@ -3,6 +3,7 @@
 use super::*;
 use crate::oracle::support::history::{History, job_record, layout, member, pulse, server, view};
 use crate::schedule::model::At;
+use crate::schedule::model::FaultKind;
 use crate::trace::seen::Deed;
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::output::Effect;
