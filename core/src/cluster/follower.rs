@@ -58,7 +58,7 @@ impl Follower {
             && changed == pulse
         {
             // The event alone shows that the holder advanced `pulse`; no read is needed.
-            state.pulse_has_moved();
+            state.note_store_heartbeat();
             return;
         }
         planted!(SessionLossIgnored if *change == Change::Everything => return);
@@ -176,7 +176,7 @@ impl Follower {
                 ));
             }
         }
-        if let (Some((_, layout)), None) = (&self.scope, state.records.pulse) {
+        if let (Some((_, layout)), None) = (&self.scope, state.records.store_heartbeat) {
             state.watermark.forget_if_passed(layout, snapshot);
         }
         let damage = self.damage(state, snapshot);
@@ -266,7 +266,7 @@ impl Follower {
             if before.is_none() {
                 state.watermark.note_repairs(&cluster.value);
                 self.follow(cluster.value.id.clone());
-                state.pulse_has_moved();
+                state.note_store_heartbeat();
             }
         }
         changes.holder = holder_record(state, snapshot);
@@ -322,13 +322,14 @@ impl Follower {
             state.records.split = Some(split);
         }
         if let Some(pulse) = snapshot.records.get(pulse_key)
-            && state.records.pulse != Some(pulse.version)
+            && state.records.store_heartbeat != Some(pulse.version)
         {
-            state.records.pulse = Some(pulse.version);
-            state.pulse_has_moved();
+            state.records.store_heartbeat = Some(pulse.version);
+            state.note_store_heartbeat();
             // An unreadable record still counts: only its version matters.
             let read = state.decode::<PulseRecord>(snapshot, pulse_key, "a store heartbeat");
-            state.records.pulse_rest = read.map(|pulse| pulse.value.rest).unwrap_or_default();
+            state.records.store_heartbeat_rest =
+                read.map(|pulse| pulse.value.rest).unwrap_or_default();
         }
     }
 }

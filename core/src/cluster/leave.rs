@@ -1,132 +1,117 @@
-//! Graceful leaving: stop being ready, drain, hand the singleton over, exit. It ends within
-//! `leave-bound` whatever the others do (rules S3, R1).
+//! A graceful leave: stop being ready, drain, hand the singleton over, exit (rules S3, R1).
 //!
-//! | state | until |
-//! |---|---|
-//! | draining | `drain-delay` is over; or the service is idle and no other node stays or joins |
-//! | handing over | the singleton has moved, or there is no eligible successor |
-//! | exiting | we are removed from the roster |
+//! | [`Leave`] | on | next |
+//! |---|---|---|
+//! | `Staying` | the command to leave | `Draining`; our status becomes `Leaving` |
+//! | `Draining` | [drained](is_drained), and a hand-over is under way | `HandingOver` |
+//! | `Draining`, `HandingOver` | drained, and no hand-over is left to do | `Exiting`, as our status |
+//! | `HandingOver` | work or a joiner arrives before `drain-delay` is over | `Draining` |
+//! | `Exiting` | the singleton comes to this server | `Exiting`; it is handed over again |
+//! | any but `Staying` | a roster without this server is read | the node stops |
+//! | any but `Staying` | `shutdown-timeout` (10 s) is over, or we never joined | the node stops |
+//!
+//! The hand-over is in `singleton::hand_over`. An `Exiting` member is removed from the roster by the
+//! leader or by itself, in `downing::roster`.
 
 use crate::cluster::membership::Membership;
-use crate::cluster::singleton::Singleton;
+use crate::cluster::reachability::connectivity::Peers;
+use crate::cluster::singleton::{HandOver, Singleton};
 use crate::cluster::state::State;
 use crate::gossip::Status;
 use crate::identity::Identity;
 use crate::planted::planted;
-use crate::records::singleton::Epoch;
 use crate::time::Time;
-use std::collections::BTreeMap;
 
-/// The result of one step of leaving.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Departure {
-    /// There is nothing to report to other members.
-    Quiet,
-    /// Our status has just become `Exiting`.
-    Exiting,
-    /// The node must stop, whether or not it is still in the roster.
-    Over,
+/// Each state but the first has the time at which the leave began.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Leave {
+    #[default]
+    Staying,
+    Draining(Time),
+    HandingOver(Time),
+    Exiting(Time),
 }
 
-/// The state of a server's graceful leave.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Leave {
-    since: Option<Time>,
-    exiting: bool,
-    /// The epoch in which each member was first offered the singleton. The map is never pruned: the
-    /// process ends within `leave-bound`.
-    offered: BTreeMap<Identity, Epoch>,
+/// What the node must do after one step of leaving.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub(super) enum LeaveStep {
+    Continue,
+    /// Set our status to `Exiting`, and spread it.
+    Exit,
+    /// Stop, whether or not we are still in the roster.
+    Stop,
 }
 
 impl Leave {
     pub(super) fn begin(&mut self, state: &mut State, membership: &mut Membership) {
-        if self.since.is_none() {
-            self.since = Some(state.now);
+        if matches!(self, Self::Staying) {
+            *self = Self::Draining(state.now);
             state.leaving = true;
-            let me = state.me.clone();
-            membership.set_leaving(&me);
+            membership.set_leaving(&state.me);
         }
     }
 
-    /// Whether the singleton may be handed over to `successor` (S3). Two leaving members would pass
-    /// it back and forth until one is gone. So a member known to be leaving never gets it, and no
-    /// member gets it twice, because we may not know that it is leaving. A failed hand-over is
-    /// retried.
-    pub(super) fn may_hand_over(
-        &self,
-        epoch: Epoch,
-        membership: &Membership,
-        successor: &Identity,
-    ) -> bool {
-        let came_back = self
-            .offered
-            .get(successor)
-            .is_some_and(|first| *first != epoch);
-        planted!(HandsOverToLeaving => return !came_back);
-        membership.status(successor) != Some(Status::Leaving) && !came_back
-    }
-
-    /// Advances the leave.
+    /// `is_idle` says that the service has nothing to drain.
     pub(super) fn step(
         &mut self,
         state: &mut State,
-        membership: &mut Membership,
+        peers: Peers<'_>,
         singleton: &mut Singleton,
-        successor: Option<Identity>,
-        idle: bool,
-    ) -> Departure {
-        let Some(since) = self.since else {
-            return Departure::Quiet;
+        is_idle: bool,
+    ) -> LeaveStep {
+        let Some(began) = self.began() else {
+            return LeaveStep::Continue;
         };
-        if state.joined_in.is_none() || state.now >= since.after(state.times().shutdown_timeout()) {
-            return Departure::Over;
+        if state.joined_in.is_none() || state.now >= began.after(state.times().shutdown_timeout()) {
+            return LeaveStep::Stop;
         }
-        // The commit that admits a joiner may have succeeded before our roster shows it.
-        let stays = |member: &Identity| {
-            *member != state.me && membership.status(member) < Some(Status::Leaving)
+        let next = if is_drained(state, peers.membership, began, is_idle) {
+            match singleton.hand_over(state, peers) {
+                HandOver::UnderWay => Self::HandingOver(began),
+                HandOver::Done => Self::Exiting(began),
+            }
+        } else {
+            Self::Draining(began)
         };
-        let alone = state.roster().is_none_or(|roster| roster.listed.len() <= 1)
-            && !membership.members().keys().any(stays);
-        let waited = state.now >= since.after(state.times().drain_delay);
-        let drained = waited || (alone && idle);
-        planted!(LeavesUndrained => let drained = true);
-        if !drained || (state.holds_singleton() && self.hands_over(state, singleton, successor)) {
-            return Departure::Quiet;
+        planted!(ExitsUntold => return LeaveStep::Continue);
+        if matches!(self, Self::Exiting(_)) {
+            // A member's status never goes back.
+            return LeaveStep::Continue;
         }
-        planted!(ExitsUntold => return Departure::Quiet);
-        if self.exiting {
-            return Departure::Quiet;
+        *self = next;
+        match next {
+            Self::Exiting(_) => LeaveStep::Exit,
+            Self::Staying | Self::Draining(_) | Self::HandingOver(_) => LeaveStep::Continue,
         }
-        self.exiting = true;
-        let me = state.me.clone();
-        membership.set_exiting(&me);
-        Departure::Exiting
     }
 
-    /// Hands the singleton over; `false` if there is no successor.
-    fn hands_over(
-        &mut self,
-        state: &mut State,
-        singleton: &mut Singleton,
-        successor: Option<Identity>,
-    ) -> bool {
-        if !singleton.can_hand_over(state.now) {
-            return true;
-        }
-        planted!(LeavesWithoutGrant => return false);
-        let Some(successor) = successor else {
-            return false;
-        };
-        let epoch = state.epoch();
-        self.offered.entry(successor.clone()).or_insert(epoch);
-        singleton.hand_over(state, successor);
-        true
+    pub(super) fn deadline(self, state: &State) -> Option<Time> {
+        let began = self.began()?;
+        let drained = began.after(state.times().drain_delay);
+        let timeout = began.after(state.times().shutdown_timeout());
+        Some(if state.now < drained {
+            drained
+        } else {
+            timeout
+        })
     }
 
-    pub(super) fn deadline(&self, state: &State) -> Option<Time> {
-        let since = self.since?;
-        let drained = since.after(state.times().drain_delay);
-        let bound = since.after(state.times().shutdown_timeout());
-        Some(if state.now < drained { drained } else { bound })
+    const fn began(self) -> Option<Time> {
+        match self {
+            Self::Staying => None,
+            Self::Draining(began) | Self::HandingOver(began) | Self::Exiting(began) => Some(began),
+        }
     }
+}
+
+/// Whether `drain-delay` (2 s) is over. The last server need not wait for it if its service is idle.
+fn is_drained(state: &State, membership: &Membership, began: Time, is_idle: bool) -> bool {
+    planted!(LeavesUndrained => return true);
+    // The commit that admits a joiner may have succeeded before our roster shows it.
+    let stays = |member: &Identity| {
+        *member != state.me && membership.status(member) < Some(Status::Leaving)
+    };
+    let is_alone = state.members().len() <= 1 && !membership.members().keys().any(stays);
+    state.now >= began.after(state.times().drain_delay) || (is_alone && is_idle)
 }

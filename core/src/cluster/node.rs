@@ -2,8 +2,8 @@
 //! part does what is due.
 
 use super::follower::Changes;
-use super::join::Founding;
-use super::leave::Departure;
+use super::join::{Founding, JoinStep};
+use super::leave::LeaveStep;
 use super::pending::Pending;
 use super::protocol::Protocol;
 use super::service::{Handle, Service};
@@ -154,7 +154,7 @@ impl<S: Service> Node<S> {
                 follower.changed(state, &change);
                 if change == Change::Everything {
                     let now = state.now;
-                    self.protocol.roster.resolver.store_reconnected(now);
+                    self.protocol.roster.resolver.on_store_reconnected(now);
                 }
                 self.with_service(|service, node| service.changed(node, &change));
                 return true;
@@ -184,15 +184,20 @@ impl<S: Service> Node<S> {
             ..
         } = &mut self.protocol;
         match message {
-            Message::Contact { seeds } => join.asked(state, &from, &seeds, &topology.hears),
-            Message::ContactAck { seeds, .. } => join.acked(state, &from, &seeds),
-            Message::ContactNack { seeds, reason } => join.nacked(state, &from, &seeds, reason),
+            Message::Contact { seeds } => {
+                join.contacts
+                    .on_contact(state, &from, &seeds, &topology.hears);
+            }
+            Message::ContactAck { seeds, .. } => join.on_contact_ack(state, &from, &seeds),
+            Message::ContactNack { seeds, reason } => {
+                join.contacts.on_nack(state, &from, &seeds, reason);
+            }
             Message::Join {
                 generation,
                 version,
             } => self.protocol.join_requested(&from, generation, &version),
             Message::JoinRefused { generation } => {
-                if join.refused(state, generation) {
+                if join.on_join_refused(state, generation) == JoinStep::Reincarnate {
                     self.stop(StopReason::Reincarnate);
                 }
             }
@@ -232,7 +237,7 @@ impl<S: Service> Node<S> {
         };
         let decoded = state.records.decoded;
         let changes = follower.answered(state, snapshot);
-        roster.resolver.split_was_read(state);
+        roster.resolver.on_read(state);
         let by = state.taken_by();
         let is_unchanged = state.records.decoded == decoded;
         self.apply(changes, by);
@@ -283,7 +288,7 @@ impl<S: Service> Node<S> {
         }
         planted!(ClaimUnknownWon if matches!(
             (&pending.tag, outcome),
-            (Purpose::Singleton(super::state::SingletonOp::Claim(_)), CommitOutcome::Unknown)
+            (Purpose::Singleton(super::state::SingletonOp::TakeOver(_)), CommitOutcome::Unknown)
         ) => let outcome = &CommitOutcome::Committed { stamp: crate::time::Stamp(0) });
         if let CommitOutcome::Committed { stamp } = outcome {
             let changes = follower.absorb(state, transaction, *stamp);
@@ -300,11 +305,11 @@ impl<S: Service> Node<S> {
             ..
         } = &mut self.protocol;
         match pending.tag {
-            Purpose::Join(op) => join.committed(state, op, outcome),
-            Purpose::Roster(op) => roster.committed(state, op, outcome),
+            Purpose::Join(op) => join.on_outcome(state, op, outcome),
+            Purpose::Roster(op) => roster.on_outcome(state, op, outcome),
             // A new epoch reset the singleton's state: an older operation says nothing about it (S5).
             Purpose::Singleton(op) if pending.epoch == state.epoch() => {
-                singleton.committed(state, op, pending.sent, outcome);
+                singleton.on_outcome(state, op, pending.sent, outcome);
             }
             Purpose::Singleton(_) | Purpose::Follow | Purpose::Seal => {}
         }
@@ -366,7 +371,7 @@ impl<S: Service> Node<S> {
             ..
         } = &mut self.protocol;
         follower.step(state);
-        if join.step(state, links.connected()) {
+        if join.step(state, links.connected()) == JoinStep::Reincarnate {
             return self.stop(StopReason::Reincarnate);
         }
         let topology_changed = self.protocol.decide();
@@ -374,10 +379,10 @@ impl<S: Service> Node<S> {
         #[cfg(debug_assertions)]
         self.operations.check_invariants();
         match self.protocol.continue_leaving(self.service.is_idle()) {
-            Departure::Quiet => {}
+            LeaveStep::Continue => {}
             // We may be the leader, which removes exiting members.
-            Departure::Exiting => return self.step(),
-            Departure::Over => return self.stop(StopReason::Left),
+            LeaveStep::Exit => return self.step(),
+            LeaveStep::Stop => return self.stop(StopReason::Left),
         }
         if topology_changed {
             self.protocol.dial();

@@ -5,14 +5,14 @@ use super::downing::roster::{RosterKeeper, free_slots, replaces};
 use super::follower::Follower;
 use super::gossiper::{self, Gossiper};
 use super::heartbeat::{Heartbeats, is_ahead};
-use super::join::{Founding, Join};
-use super::leave::{Departure, Leave};
+use super::join::{self, Founding, Join};
+use super::leave::{Leave, LeaveStep};
 use super::links::Links;
 use super::membership::Membership;
 use super::reachability::connectivity::Peers;
 use super::reachability::detector::Detector;
 use super::reachability::topology::Topology;
-use super::singleton::{Singleton, candidates};
+use super::singleton::Singleton;
 use super::state::State;
 use crate::config::ValidConfig;
 use crate::gossip::{Gossip, Status};
@@ -63,7 +63,7 @@ impl Protocol {
             detector: Detector::default(),
             topology: Topology::default(),
             roster: RosterKeeper::default(),
-            singleton: Singleton::default(),
+            singleton: Singleton::new(),
             links: Links::default(),
             leave: Leave::default(),
             heartbeats: Heartbeats::default(),
@@ -109,7 +109,7 @@ impl Protocol {
             self.forget_removed();
         }
         if self.detector.record(self.state.now, beat) {
-            self.singleton.heard(&self.state, &from, vacant);
+            self.singleton.on_heartbeat(&self.state, &from, vacant);
         }
     }
 
@@ -173,13 +173,13 @@ impl Protocol {
         match event {
             LinkEvent::Up { peer } => {
                 self.links.up(&peer);
-                self.join.linked(&mut self.state, &peer);
+                self.join.contacts.on_connected(&mut self.state, &peer);
                 gossiper::send(&mut self.state, &self.membership, &peer);
                 self.replaced_by(&peer);
             }
             LinkEvent::Down { peer } => {
                 self.links.down(&self.state, &peer);
-                self.join.unlinked(&peer);
+                self.join.contacts.forget(&peer);
             }
             LinkEvent::Refused { address } => {
                 for dead in self.links.broken_at(&address) {
@@ -221,7 +221,7 @@ impl Protocol {
     }
 
     pub(super) fn holder_changed(&mut self) {
-        self.singleton.holder_changed(self.state.now);
+        self.singleton.on_new_epoch(&self.state);
         self.heartbeats.invalidate();
     }
 
@@ -239,7 +239,7 @@ impl Protocol {
         if update.awaits_neighbour {
             self.roster
                 .resolver
-                .settle(state.now, state.times().unreachable_after());
+                .await_heartbeats(state.now, state.times().unreachable_after());
         }
         let peers = self.topology.peers(&self.membership, &self.detector);
         self.roster.step(state, peers, update.changed);
@@ -247,23 +247,17 @@ impl Protocol {
         update.changed
     }
 
-    /// Advances the leave, if one has begun; `idle` says that the service has nothing to drain.
-    pub(super) fn continue_leaving(&mut self, idle: bool) -> Departure {
-        if !self.state.leaving {
-            return Departure::Quiet;
-        }
-        let epoch = self.state.epoch();
-        let may = |member: &&Identity| self.leave.may_hand_over(epoch, &self.membership, member);
-        let successor = candidates(&self.state, self.peers()).find(may).cloned();
-        planted!(HandsOverToYoungest =>
-            let successor = candidates(&self.state, self.peers()).filter(may).last().cloned());
-        let state = &mut self.state;
-        let membership = &mut self.membership;
-        let departure = self
+    /// Advances the leave, if one has begun; `is_idle` says that the service has nothing to drain.
+    pub(super) fn continue_leaving(&mut self, is_idle: bool) -> LeaveStep {
+        let peers = self.topology.peers(&self.membership, &self.detector);
+        let step = self
             .leave
-            .step(state, membership, &mut self.singleton, successor, idle);
-        self.gossiper.dirty |= departure == Departure::Exiting;
-        departure
+            .step(&mut self.state, peers, &mut self.singleton, is_idle);
+        if step == LeaveStep::Exit {
+            self.membership.set_exiting(&self.state.me);
+            self.gossiper.dirty = true;
+        }
+        step
     }
 
     /// Dials members, joiners and, until we are a member, the seed nodes.
@@ -280,7 +274,7 @@ impl Protocol {
         let known = self.membership.members().keys().chain(self.state.members());
         let mut addresses: BTreeSet<_> = known.map(|peer| peer.address.clone()).collect();
         if self.state.joined_in.is_none() {
-            addresses.extend(Join::contacts(&self.state));
+            addresses.extend(join::addresses(&self.state).cloned());
         }
         self.links.dial(&mut self.state, addresses);
     }
@@ -350,7 +344,7 @@ impl Protocol {
         if *dead == self.state.me {
             return;
         }
-        self.singleton.proved(&mut self.state, dead, how);
+        self.singleton.on_proof(&mut self.state, dead, how);
         self.detector.bury(self.state.now, dead);
         let is_neighbour = self.topology.neighbours.contains(&self.state.me, dead);
         if is_neighbour && self.membership.observe(dead, false) {
@@ -405,8 +399,8 @@ impl Protocol {
             mut reads,
             mut bootstraps,
             mut rosters,
-            mut pulses,
-            mut claims,
+            mut store_heartbeats,
+            mut moves,
         ] = [0; 5];
         for pending in state.operations.iter() {
             match pending.tag {
@@ -415,14 +409,15 @@ impl Protocol {
                 Purpose::Join(_) => bootstraps += 1,
                 Purpose::Roster(_) => rosters += 1,
                 Purpose::Singleton(_) if pending.epoch != state.epoch() => {}
-                Purpose::Singleton(SingletonOp::Pulse) => pulses += 1,
-                Purpose::Singleton(_) => claims += 1,
+                Purpose::Singleton(SingletonOp::StoreHeartbeat) => store_heartbeats += 1,
+                Purpose::Singleton(_) => moves += 1,
             }
         }
         self.follower.check_invariants(state, reads);
         self.join.check_invariants(bootstraps);
         self.roster.check_invariants(state, rosters);
-        self.singleton.check_invariants(pulses, claims);
+        self.singleton
+            .check_invariants(state, store_heartbeats, moves);
         self.links.check_invariants(state);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::pending::Pending;
 use super::protocol::Protocol;
-use super::singleton::candidates::is_alive;
+use super::singleton::succession::is_alive;
 use super::store_queue::StoreQueue;
 use crate::config::{Limits, Times};
 use crate::gossip::Status;

@@ -67,13 +67,13 @@ pub(super) struct Records {
     pub(super) challenge: Option<Versioned<ChallengeRecord>>,
     pub(super) split: Option<Versioned<SplitRecord>>,
     /// The version of the holder's store heartbeat.
-    pub(super) pulse: Option<Version>,
+    pub(super) store_heartbeat: Option<Version>,
     /// What a newer release added to `pulse` (W7).
-    pub(super) pulse_rest: Rest,
+    pub(super) store_heartbeat_rest: Rest,
     /// When `pulse` was last seen to advance, or first seen.
-    pub(super) pulse_moved: Time,
+    pub(super) store_heartbeat_at: Time,
     /// The store's uptime then.
-    pub(super) pulse_uptime: Duration,
+    pub(super) store_heartbeat_uptime: Duration,
 }
 
 /// Which part sent a store operation, and why.
@@ -88,8 +88,8 @@ pub(super) enum Purpose {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JoinOp {
-    Found,
-    Refound,
+    Bootstrap,
+    Rebootstrap,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,10 +100,10 @@ pub(crate) enum RosterOp {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SingletonOp {
-    Claim(TakenBy),
+    StoreHeartbeat,
+    HandOver,
     Challenge,
-    Pulse,
-    Grant,
+    TakeOver(TakenBy),
 }
 
 impl Purpose {
@@ -112,7 +112,7 @@ impl Purpose {
         match self {
             Self::Join(_) => Some(TakenBy::Founding),
             Self::Roster(_) => Some(TakenBy::Split),
-            Self::Singleton(SingletonOp::Claim(by)) => Some(by),
+            Self::Singleton(SingletonOp::TakeOver(by)) => Some(by),
             Self::Singleton(_) | Self::Follow | Self::Seal => None,
         }
     }
@@ -201,17 +201,17 @@ impl State {
         own.map_or(TakenBy::Grant, |(_, by)| *by)
     }
 
-    pub(super) fn pulse_has_moved(&mut self) {
-        self.records.pulse_moved = self.now;
-        self.records.pulse_uptime = self.store.uptime(self.now);
+    pub(super) fn note_store_heartbeat(&mut self) {
+        self.records.store_heartbeat_at = self.now;
+        self.records.store_heartbeat_uptime = self.store.uptime(self.now);
     }
 
     /// The next content of `pulse`, with what a newer release added (W7).
-    pub(super) fn raised_pulse(&self, epoch: Epoch, count: u64) -> Content {
+    pub(super) fn store_heartbeat_record(&self, epoch: Epoch, count: u64) -> Content {
         encode(&PulseRecord {
             epoch,
             count,
-            rest: self.records.pulse_rest.clone(),
+            rest: self.records.store_heartbeat_rest.clone(),
         })
     }
 

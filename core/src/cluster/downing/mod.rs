@@ -1,5 +1,6 @@
 //! Changes of the roster, and the split-brain resolver (rules R). Each strategy has its own file.
 
+mod contest;
 pub(super) mod joiners;
 mod keep_majority;
 pub mod keep_oldest;

@@ -1,19 +1,34 @@
 //! The split-brain resolver: when this server's side of a partition downs the others (rules R4, R9).
 //!
-//! | state | on | then |
-//! |---|---|---|
-//! | all members connected | a member disconnects | unstable, since now |
-//! | unstable | the set of disconnected members changes | unstable, since now |
-//! | unstable | all members connected | stable; an announcement is void |
-//! | unstable | another server's announcement | due as soon as the side is steady |
-//! | due, preferred | | replace the roster |
-//! | due, not preferred | | announce, wait `downing-delay`, replace |
-//! | not preferred | a higher side's announcement | wait for an extension, announce again |
-//! | waiting for any reason | a lower side's announcement | answer with an announcement |
+//! A side survives by *replacing* the roster with its own members. The store accepts only one
+//! successor of a roster (R1), and a server that reads a roster without itself stops (R6). So nothing
+//! here matters to safety: it only decides which side tries first. The side that the strategy prefers
+//! goes ahead. Any other first *announces* itself in the record `split`, so that a higher side can act
+//! before it.
 //!
-//! None of this matters to safety: the store accepts only one successor of a roster (R1).
+//! | [`Phase`] | on | next |
+//! |---|---|---|
+//! | `Connected` | a member is disconnected | `Unstable` |
+//! | `Unstable` | the side is unchanged for `stable-after` (20 s), and preferred | replace the roster |
+//! | `Unstable` | the same, but not preferred | `Announcing` |
+//! | `Unstable` | another server's announcement is read | `Contested` |
+//! | `Contested` | the side is steady, and preferred | replace the roster |
+//! | `Contested` | the side is steady, not preferred, and does not yield | `Announcing` |
+//! | `Contested` | `split` names a lower side | `Announcing` at once, as an answer |
+//! | `Announcing` | committed | `Announced` |
+//! | `Announcing` | any other outcome | `Unstable`, or `Contested` if an announcement is known |
+//! | `Announced` | the side is steady, and `downing-delay` (2 s) is over or it announced as preferred | replace the roster |
+//! | `Announced` | `split` names a lower side | `Announced`: it answers, and its wait runs on |
+//! | `Announced` | it yields to a higher side, or has lost rank | `Contested` |
+//! | `Announced` | the replacement fails, unless it is refused | `Contested` |
+//! | any | the roster changes, and members are still disconnected | `Unstable` |
+//! | any | all members are connected | `Connected` |
+//!
+//! A side is *steady* when it is unchanged for 1.5 s. `contest` ranks the sides, and says how long one
+//! yields, and waits after an outage of the store. `roster` sends the writes that [`Resolver::next`]
+//! plans, and tries a failed one again.
 
-use super::{is_preferred, members_among};
+use super::contest::{Contest, Rank, Side};
 use crate::cluster::reachability::detector::UNNOTICED;
 use crate::cluster::state::State;
 use crate::identity::Identity;
@@ -24,10 +39,42 @@ use crate::time::Time;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// An outage that ends within so many extensions of a contest's start is followed by one more.
-const OUTAGE_WAITS_MAX: u32 = 2;
-/// For how many extensions a side yields: longer than a higher one can wait because of outages.
-const YIELDS_MAX: u32 = OUTAGE_WAITS_MAX + 2;
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Resolver {
+    phase: Phase,
+    /// The generation that the phase belongs to.
+    generation: Generation,
+    side: Side,
+    /// When the disconnected members last changed.
+    side_changed: Time,
+    /// The version of `split` that was last read.
+    split_version: Option<Version>,
+    /// No member is downed before this time, since reachability is not known yet.
+    reachability_known: Time,
+    /// When our connection to the store was last replaced, which others may need longer for.
+    reconnected: Time,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Phase {
+    #[default]
+    Connected,
+    /// Members are disconnected, and no side has announced itself.
+    Unstable,
+    /// A side has announced itself, so nobody waits for `stable-after`. No announcement of ours holds.
+    Contested(Contest),
+    /// Our announcement of a side of this `rank` is in flight.
+    Announcing {
+        rank: Rank,
+        contest: Option<Contest>,
+    },
+    /// Our announcement was committed `at` that time. `rank` is the one that we last sent.
+    Announced {
+        rank: Rank,
+        contest: Contest,
+        at: Time,
+    },
+}
 
 /// What a side writes next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,292 +83,219 @@ pub(super) enum Action {
     Replace,
 }
 
-/// The order in which sides should survive, lowest first.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
-    is_preferred: bool,
-    members: usize,
-}
-
-impl Rank {
-    fn of(state: &State, roster: &Roster, side: &BTreeSet<Identity>) -> Self {
-        let is_preferred = is_preferred(&state.config, roster, side);
-        planted!(SplitUnannounced => let is_preferred = true);
-        let members = members_among(roster, side);
-        planted!(AnnouncementOutranksNobody => let members = 0);
-        Self {
-            is_preferred,
-            members,
-        }
-    }
-}
-
-/// This server's announcement that its side will down the others.
-#[derive(Clone, Copy, Debug)]
-struct Announcement {
-    generation: Generation,
-    rank: Rank,
-    committed: Option<Time>,
-}
-
-/// Lasts from the first announcement of a generation until all members are connected again, or the
-/// roster changes. Meanwhile nobody waits for `stable-after`.
-#[derive(Clone, Copy, Debug)]
-struct Contest {
-    generation: Generation,
-    /// The store's uptime at its start.
-    began: Duration,
-    /// The side in the current `split` record and when that was read, unless we wrote it.
-    rival: Option<(Rank, Time)>,
-    /// The highest rank that another side can have, by the last announcement of one.
-    others_max: Option<Rank>,
-}
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Resolver {
-    /// The members that this server is connected with, and those that it is not.
-    side: BTreeSet<Identity>,
-    unconnected: BTreeSet<Identity>,
-    rank: Rank,
-    /// When `unconnected` last changed; `None` while it is empty.
-    since: Option<Time>,
-    announcement: Option<Announcement>,
-    contest: Option<Contest>,
-    split_read: Option<Version>,
-    /// Until when reachability is not yet known: after this process was paused (S5), or began to
-    /// exchange heartbeats with other members.
-    settled_at: Time,
-    /// When our connection to the store was last replaced, which others may need longer for.
-    reconnected: Time,
-}
-
 impl Resolver {
-    /// This process was paused, so it neither sent nor received heartbeats. That silence says nothing
-    /// about the others: no member is downed for one detection time (S5).
-    pub(crate) fn restart_timers(&mut self, now: Time, late: Duration, detection: Duration) {
-        self.since = self.since.map(|since| since.after(late).min(now));
+    /// This process was paused, so it neither sent nor received heartbeats. That time says nothing
+    /// about the others (S5).
+    pub(crate) fn restart_timers(
+        &mut self,
+        now: Time,
+        late: Duration,
+        unreachable_after: Duration,
+    ) {
+        self.side_changed = self.side_changed.after(late).min(now);
         planted!(WakesDeciding => return);
         if late >= UNNOTICED {
-            self.settle(now, detection);
+            self.await_heartbeats(now, unreachable_after);
         }
     }
 
-    /// Reachability is known after one detection time; no member is downed before that.
-    pub(crate) fn settle(&mut self, now: Time, detection: Duration) {
-        self.settled_at = now.after(detection);
+    /// Downs no member until first heartbeats have had time to arrive: after a pause of this process,
+    /// or when it gets a new neighbour.
+    pub(crate) fn await_heartbeats(&mut self, now: Time, unreachable_after: Duration) {
+        self.reachability_known = now.after(unreachable_after);
     }
 
-    pub(crate) const fn store_reconnected(&mut self, now: Time) {
+    pub(crate) const fn on_store_reconnected(&mut self, now: Time) {
         self.reconnected = now;
     }
 
-    pub(crate) fn split_was_read(&mut self, state: &State) {
+    /// Looks for a new announcement after a read of the cluster's records. [`Self::step`] follows, and
+    /// ends the contest at once if all members are connected.
+    pub(crate) fn on_read(&mut self, state: &State) {
         let (Some(split), Some(roster)) = (&state.records.split, state.roster()) else {
             return;
         };
-        let before = self.split_read.replace(split.version);
+        let before = self.split_version.replace(split.version);
         planted!(SplitNeverHurries => return);
         let is_new = before.is_some_and(|before| before != split.version);
-        if !is_new || split.value.generation != roster.generation {
+        if !is_new || split.value.generation != roster.generation || !state.is_member() {
             return;
         }
+        self.follow_generation(state);
         let writer = split.value.writer.as_ref();
         if writer.is_some_and(|writer| *writer != state.me) {
-            let theirs = &split.value.connected;
-            let rank = Rank::of(state, roster, theirs);
-            let rest = Rank::of(state, roster, &(&self.unconnected - theirs));
-            let contest = self.enter_contest(state);
-            contest.rival = Some((rank, state.now));
-            if !theirs.contains(&state.me) {
-                contest.others_max = Some(rank.max(rest));
-            }
-        } else if let Some(contest) = &mut self.contest {
+            let mut contest = self.contest().unwrap_or_else(|| Contest::new(state));
+            contest.on_announcement(state, roster, &self.side, &split.value.connected);
+            self.set_contest(contest);
+        } else if let Some(mut contest) = self.contest() {
             contest.rival = None;
+            self.set_contest(contest);
         }
     }
 
-    /// Heartbeats, roster or membership have changed.
+    /// Heartbeats, roster or membership have changed. [`Self::step`] follows.
     pub(super) fn set_side(&mut self, state: &State, roster: &Roster, side: &BTreeSet<Identity>) {
-        self.side.clone_from(side);
-        self.rank = Rank::of(state, roster, side);
         let others = roster.listed.iter().filter(|other| !side.contains(*other));
-        let unconnected: BTreeSet<_> = others.cloned().collect();
-        let moved = unconnected != self.unconnected;
-        planted!(QuietNotRestarted => let moved = self.since.is_none());
-        self.unconnected = unconnected;
-        if self.unconnected.is_empty() {
-            self.since = None;
-        } else if moved {
-            self.since = Some(state.now);
-            if let Some(contest) = &mut self.contest {
+        let disconnected: BTreeSet<_> = others.cloned().collect();
+        let has_changed = disconnected != self.side.disconnected;
+        planted!(QuietNotRestarted => let has_changed = self.side.disconnected.is_empty());
+        self.side.connected.clone_from(side);
+        self.side.disconnected = disconnected;
+        self.side.rank = Rank::of(state, roster, side);
+        if has_changed {
+            self.side_changed = state.now;
+            if let Some(mut contest) = self.contest() {
                 contest.others_max = None;
+                self.set_contest(contest);
             }
         }
     }
 
-    /// Ends the contest and voids the announcement, if they no longer hold.
-    pub(super) fn drop_outdated(&mut self, state: &State) {
-        let generation = state.generation();
-        let is_whole = self.since.is_none();
-        self.contest
-            .take_if(|contest| is_whole || contest.generation != generation);
-        planted!(AnnouncementNotVoided => let is_whole = false);
-        let yields = state.now < self.yields_until(state);
-        let rank = self.rank;
-        self.announcement.take_if(|own| {
-            // Others may have yielded to the side that it names.
-            let has_shrunk = rank < own.rank;
-            let is_withdrawn = own.committed.is_some() && (yields || has_shrunk);
-            is_whole || own.generation != generation || is_withdrawn
-        });
-    }
-
-    /// An announcement is sent. An answer does not restart the wait of an earlier one, since older
-    /// releases do not yield.
-    pub(super) fn announcing(&mut self, generation: Generation) {
-        self.announcement = Some(Announcement {
-            generation,
-            rank: self.rank,
-            committed: self.announcement.and_then(|own| own.committed),
-        });
-    }
-
-    pub(super) fn announced(&mut self, state: &State) {
-        if let Some(own) = &mut self.announcement {
-            own.committed.get_or_insert(state.now);
-            self.enter_contest(state).rival = None;
-            // A later record that was read before this outcome arrived counts again at the next read.
-            self.split_read = state.records.split.as_ref().map(|split| split.version);
-        }
-    }
-
-    /// An announcement was refused, or the outcome of either write is unknown.
-    pub(super) fn failed(&mut self, action: Action) {
-        self.announcement
-            .take_if(|own| action == Action::Replace || own.committed.is_none());
-    }
-
-    pub(super) const fn side(&self) -> &BTreeSet<Identity> {
-        &self.side
-    }
-
-    pub(super) const fn has_announced(&self) -> bool {
-        self.announcement.is_some()
-    }
-
-    /// Whether the side would still yield to a higher one (R9).
-    pub(super) fn may_yield(&self, state: &State) -> bool {
-        let uptime = state.store.uptime(state.now);
-        self.yield_budget(state).is_some_and(|spent| uptime < spent)
-    }
-
-    /// Whether a lower side has the last word in `split`, and will act unless it is answered (R9).
-    pub(super) fn must_answer(&self) -> bool {
-        planted!(StalledSideSilent => return false);
-        self.since.is_some() && self.rival().is_some_and(|(rank, _)| rank < self.rank)
+    /// Makes the transitions that need no write.
+    pub(super) fn step(&mut self, state: &State) {
+        self.follow_generation(state);
+        planted!(AnnouncementNotVoided if self.side.disconnected.is_empty() && self.has_announced()
+            => return);
+        self.phase = match self.phase {
+            _ if self.side.disconnected.is_empty() => Phase::Connected,
+            Phase::Connected => Phase::Unstable,
+            // A side that has lost rank must announce again: others may have yielded to its old one.
+            Phase::Announced { rank, contest, .. }
+                if state.now < contest.yields_until(state, &self.side) || self.side.rank < rank =>
+            {
+                Phase::Contested(contest)
+            }
+            Phase::Unstable
+            | Phase::Contested(_)
+            | Phase::Announcing { .. }
+            | Phase::Announced { .. } => self.phase,
+        };
     }
 
     /// The side's next write and its time; `None` without a partition, or while it awaits the store.
     pub(super) fn next(&self, state: &State) -> Option<(Time, Action)> {
+        planted!(AnnouncementNotVoided if self.side.disconnected.is_empty() => return None);
         let times = state.times();
-        let steady_for = if self.contest.is_some() || self.has_announced() {
-            // The members of one change come or go one by one, up to a heartbeat interval apart.
-            (times.downing_delay() * 3 / 4).max(times.member_heartbeat_interval() * 3 / 2)
-        } else {
-            times.stable_after
-        };
-        let steady = self.since?.after(steady_for.min(times.stable_after));
-        let (due, action) = match self.announcement {
-            Some(own) if !own.rank.is_preferred => {
-                let waited = own.committed?.after(times.downing_delay());
-                (waited.max(self.outage_wait_ends(state)?), Action::Replace)
+        let stable = self.side_changed.after(times.stable_after);
+        // The members of one change come or go one by one, up to a heartbeat interval apart.
+        let steady = (times.downing_delay() * 3 / 4).max(times.member_heartbeat_interval() * 3 / 2);
+        let steady = self.side_changed.after(steady).min(stable);
+        let is_preferred = self.side.rank.is_preferred;
+        let (due, action) = match self.phase {
+            Phase::Connected | Phase::Announcing { .. } => return None,
+            Phase::Unstable if is_preferred => (stable, Action::Replace),
+            Phase::Unstable => (stable, Action::Announce),
+            Phase::Contested(_) if is_preferred => (steady, Action::Replace),
+            Phase::Contested(contest) => {
+                let yielded = contest.yields_until(state, &self.side);
+                (steady.max(yielded), Action::Announce)
             }
-            _ if self.rank.is_preferred => (steady, Action::Replace),
-            _ => (self.yields_until(state), Action::Announce),
-        };
-        Some((due.max(steady).max(self.settled_at), action))
-    }
-
-    fn enter_contest(&mut self, state: &State) -> &mut Contest {
-        let generation = state.generation();
-        self.contest.take_if(|old| old.generation != generation);
-        self.contest.get_or_insert(Contest {
-            generation,
-            began: state.store.uptime(state.now),
-            rival: None,
-            others_max: None,
-        })
-    }
-
-    fn rival(&self) -> Option<(Rank, Time)> {
-        self.contest?.rival
-    }
-
-    /// The store's uptime at which the side stops yielding. Smaller sides stop later, so that the
-    /// largest goes first when a higher one answers for ever.
-    fn yield_budget(&self, state: &State) -> Option<Duration> {
-        let contest = self.contest.filter(|_| !self.rank.is_preferred)?;
-        let others = u32::try_from(self.unconnected.len()).unwrap_or(u32::MAX);
-        let turn = state.times().downing_delay().saturating_mul(others);
-        let budget = extensions(state, YIELDS_MAX).saturating_add(turn);
-        Some(contest.began.saturating_add(budget))
-    }
-
-    /// Until when the side leaves the roster and `split` to a higher one (R9).
-    fn yields_until(&self, state: &State) -> Time {
-        match (self.rival(), self.yield_budget(state)) {
-            (Some((rank, read)), Some(spent)) if rank > self.rank => {
-                let ends = read.after(extensions(state, 1));
-                ends.min(state.store.reaches_uptime(spent))
+            Phase::Announced { rank, .. } if rank.is_preferred => (steady, Action::Replace),
+            Phase::Announced { contest, at, .. } => {
+                let outage = contest.outage_wait_ends(state, &self.side, self.reconnected)?;
+                let waited = at.after(times.downing_delay()).max(outage);
+                (steady.max(waited), Action::Replace)
             }
-            _ => Time::ZERO,
+        };
+        Some((due.max(self.reachability_known), action))
+    }
+
+    /// Whether `split` names a lower side, which will act unless it is answered (R9).
+    pub(super) fn must_answer(&self) -> bool {
+        planted!(StalledSideSilent => return false);
+        let rival = self.contest().and_then(|contest| contest.rival);
+        rival.is_some_and(|rival| rival.rank < self.side.rank)
+    }
+
+    /// An announcement is sent. An answer does not restart the wait of an earlier one, since older
+    /// releases do not yield.
+    pub(super) const fn on_announcement_sent(&mut self) {
+        let rank = self.side.rank;
+        self.phase = match self.phase {
+            Phase::Announced { contest, at, .. } => Phase::Announced { rank, contest, at },
+            Phase::Connected | Phase::Unstable | Phase::Contested(_) | Phase::Announcing { .. } => {
+                let contest = self.contest();
+                Phase::Announcing { rank, contest }
+            }
+        };
+    }
+
+    pub(super) fn on_announcement_committed(&mut self, state: &State) {
+        let (rank, at) = match self.phase {
+            Phase::Announcing { rank, .. } => (rank, state.now),
+            Phase::Announced { rank, at, .. } => (rank, at),
+            // It became void while it was in flight.
+            Phase::Connected | Phase::Unstable | Phase::Contested(_) => return,
+        };
+        let mut contest = self.contest().unwrap_or_else(|| Contest::new(state));
+        contest.rival = None;
+        self.phase = Phase::Announced { rank, contest, at };
+        // A later record that was read before this outcome arrived counts again at the next read.
+        self.split_version = state.records.split.as_ref().map(|split| split.version);
+    }
+
+    pub(super) fn on_announcement_failed(&mut self) {
+        if let Phase::Announcing { contest, .. } = self.phase {
+            self.phase = contest.map_or(Phase::Unstable, Phase::Contested);
         }
     }
 
-    /// Until when a higher side may still be reconnecting to the store (R9); `None` in an outage.
-    fn outage_wait_ends(&self, state: &State) -> Option<Time> {
-        planted!(OutageWithoutGrace => return Some(Time::ZERO));
-        let is_highest = |contest: &Contest| {
-            self.rank.is_preferred || contest.others_max.is_some_and(|max| max < self.rank)
-        };
-        let Some(contest) = self.contest.filter(|contest| !is_highest(contest)) else {
-            return Some(Time::ZERO);
-        };
-        let spent = contest
-            .began
-            .saturating_add(extensions(state, OUTAGE_WAITS_MAX));
-        let back = state.store.reachable_since().max(self.reconnected);
-        let from = back.min(state.store.reaches_uptime(spent));
-        state
-            .store
-            .is_reachable()
-            .then(|| from.after(extensions(state, 1)))
-    }
-}
-
-/// One extension is long enough for a side that has just resumed to learn who is reachable, and to act.
-fn extensions(state: &State, count: u32) -> Duration {
-    let times = state.times();
-    times
-        .unreachable_after()
-        .saturating_add(times.downing_delay())
-        .saturating_mul(count)
-}
-
-#[cfg(debug_assertions)]
-impl Resolver {
-    pub(super) fn check_invariants(&self, state: &State, committing: bool) {
-        assert_eq!(self.since.is_some(), !self.unconnected.is_empty(), "R4");
-        if self.announcement.is_some_and(|own| own.committed.is_none()) {
-            assert!(committing, "R4: a failed announcement is void");
+    /// A change of the roster was not sent, or its outcome is unknown.
+    pub(super) const fn on_replacement_failed(&mut self) {
+        if let Phase::Announced { contest, .. } = self.phase {
+            self.phase = Phase::Contested(contest);
         }
-        if self.since.is_some() && !committing && state.store.is_reachable() {
+    }
+
+    /// The members that this server is connected with.
+    pub(super) const fn side(&self) -> &BTreeSet<Identity> {
+        &self.side.connected
+    }
+
+    /// Whether the side would still yield to a higher one (R9).
+    pub(super) fn may_yield(&self, state: &State) -> bool {
+        let contest = self.contest();
+        contest.is_some_and(|contest| contest.may_yield(state, &self.side))
+    }
+
+    pub(super) const fn has_announced(&self) -> bool {
+        matches!(
+            self.phase,
+            Phase::Announcing { .. } | Phase::Announced { .. }
+        )
+    }
+
+    /// A new roster ends the contest, and voids our announcement.
+    fn follow_generation(&mut self, state: &State) {
+        if self.generation != state.generation() {
+            self.generation = state.generation();
+            self.phase = Phase::Unstable;
+        }
+    }
+
+    const fn contest(&self) -> Option<Contest> {
+        match self.phase {
+            Phase::Connected | Phase::Unstable => None,
+            Phase::Contested(contest) | Phase::Announced { contest, .. } => Some(contest),
+            Phase::Announcing { contest, .. } => contest,
+        }
+    }
+
+    const fn set_contest(&mut self, new: Contest) {
+        match &mut self.phase {
+            Phase::Connected | Phase::Unstable => self.phase = Phase::Contested(new),
+            Phase::Contested(contest) | Phase::Announced { contest, .. } => *contest = new,
+            Phase::Announcing { contest, .. } => *contest = Some(new),
+        }
+    }
+
+    #[cfg(debug_assertions)]
+    pub(super) fn check_invariants(&self, state: &State, is_committing: bool) {
+        planted!(AnnouncementNotVoided => return);
+        let is_partitioned = !matches!(self.phase, Phase::Connected);
+        assert_eq!(is_partitioned, !self.side.disconnected.is_empty(), "R4");
+        if is_partitioned && !is_committing && state.store.is_reachable() {
             assert!(self.next(state).is_some(), "R4: a partition has a timer");
         }
-        planted!(AnnouncementNotVoided => return);
-        assert!(
-            self.since.is_some() || self.announcement.is_none(),
-            "R4: a healed partition voids its announcement"
-        );
     }
 }

@@ -5,7 +5,7 @@ use super::joiners::Joiners;
 use super::resolver::{Action, Resolver};
 use crate::cluster::membership::Membership;
 use crate::cluster::reachability::connectivity::Peers;
-use crate::cluster::singleton::candidates::is_alive;
+use crate::cluster::singleton::succession::is_alive;
 use crate::cluster::state::{Purpose, RosterOp, State};
 use crate::gossip::Status;
 use crate::identity::Identity;
@@ -46,27 +46,27 @@ impl RosterKeeper {
         self.exiting || self.joiners.are_known()
     }
 
-    pub(crate) fn committed(&mut self, state: &State, op: RosterOp, outcome: &CommitOutcome) {
+    pub(crate) fn on_outcome(&mut self, state: &State, op: RosterOp, outcome: &CommitOutcome) {
         self.committing = false;
         let retry = state.now.after(RETRY);
         match (op, outcome) {
             (RosterOp::Change, CommitOutcome::Committed { .. }) => {}
             (RosterOp::Change, CommitOutcome::Refused { .. }) => self.change_at = retry,
             (RosterOp::Change, _) => {
-                self.resolver.failed(Action::Replace);
+                self.resolver.on_replacement_failed();
                 (self.change_at, self.announce_at) = (retry, retry);
             }
             (RosterOp::Announce, CommitOutcome::Committed { .. }) => {
-                self.resolver.announced(state);
+                self.resolver.on_announcement_committed(state);
                 // Servers with different strategies may each take the other's side for lower.
                 self.answer_at = retry;
             }
             (RosterOp::Announce, CommitOutcome::Refused { .. }) => {
-                self.resolver.failed(Action::Announce);
+                self.resolver.on_announcement_failed();
                 (self.announce_at, self.answer_at) = (retry, state.now.after(ANSWER_RETRY));
             }
             (RosterOp::Announce, _) => {
-                self.resolver.failed(Action::Announce);
+                self.resolver.on_announcement_failed();
                 (self.announce_at, self.answer_at) = (retry, retry);
             }
         }
@@ -86,7 +86,7 @@ impl RosterKeeper {
             self.resolver.set_side(state, roster, side);
             self.exiting = exiting(roster, peers.membership).next().is_some();
         }
-        self.resolver.drop_outdated(state);
+        self.resolver.step(state);
         if self.committing {
             return;
         }
@@ -217,7 +217,7 @@ impl RosterKeeper {
             .transaction()
             .check(cluster_key(), cluster)
             .put(layout.split(), encode(&record), split.version);
-        self.resolver.announcing(record.generation);
+        self.resolver.on_announcement_sent();
         self.committing = true;
         state.commit(transaction, Purpose::Roster(RosterOp::Announce));
     }
@@ -355,7 +355,7 @@ fn roster_change(state: &mut State, next: Roster) -> Option<Transaction> {
                 encode(&holder_record),
                 singleton.version,
             )
-            .put_any(layout.pulse(), state.raised_pulse(epoch, 0));
+            .put_any(layout.pulse(), state.store_heartbeat_record(epoch, 0));
     } else {
         planted!(LeavesOutUnguarded => return Some(transaction));
         transaction = transaction.check(layout.singleton(), singleton.version);

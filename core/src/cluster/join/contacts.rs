@@ -1,0 +1,176 @@
+//! `Contact` asks a server whether the sender can join through it (rules F1, F6). This is both ends
+//! of that exchange.
+//!
+//! | the receiver | answers |
+//! |---|---|
+//! | is a member with the store | `ContactAck` |
+//! | is leaving | `ContactNack`: `Leaving` |
+//! | is a member that cannot write to the store | `ContactNack`: `Storeless` |
+//! | is no member, and knows of a cluster | `ContactNack`: `Joining` |
+//! | is no member, and knows of none | `ContactNack`: `Uninitialised` |
+
+use super::has_ended;
+use crate::cluster::state::State;
+use crate::identity::{Address, Identity};
+use crate::once::Once;
+use crate::time::Time;
+use crate::wire::{Message, NackReason};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The interval of the rounds of `Contact`.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The answers of the connected peers.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Contacts {
+    last_round: Option<Time>,
+    /// The last answer of each member.
+    members: BTreeMap<Identity, Answer>,
+    /// The servers that know of no cluster.
+    uninitialised: BTreeSet<Address>,
+    warned: Once<Address, 64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Answer {
+    CanAdmit,
+    /// It is leaving, or has lost the store.
+    CannotAdmit,
+}
+
+impl Contacts {
+    /// Answers a `Contact`. `reachable` has the peers whose heartbeats arrive.
+    pub(crate) fn on_contact(
+        &mut self,
+        state: &mut State,
+        from: &Identity,
+        seeds: &str,
+        reachable: &BTreeSet<Identity>,
+    ) {
+        self.compare_seeds(state, from, seeds);
+        let seeds = state.seeds.clone();
+        let generation = state.generation();
+        let answer = match reason_to_refuse(state, reachable) {
+            Some(reason) => Message::ContactNack { seeds, reason },
+            None => Message::ContactAck { seeds, generation },
+        };
+        state.outbox.send(from, answer);
+    }
+
+    pub(super) fn on_ack(&mut self, state: &mut State, from: &Identity, seeds: &str) {
+        self.compare_seeds(state, from, seeds);
+        self.members.insert(from.clone(), Answer::CanAdmit);
+    }
+
+    pub(crate) fn on_nack(
+        &mut self,
+        state: &mut State,
+        from: &Identity,
+        seeds: &str,
+        reason: NackReason,
+    ) {
+        self.compare_seeds(state, from, seeds);
+        self.forget(from);
+        match reason {
+            // Only this answer counts as evidence that no cluster exists.
+            NackReason::Uninitialised => {
+                self.uninitialised.insert(from.address.clone());
+            }
+            NackReason::Joining => {}
+            NackReason::Leaving | NackReason::Storeless => {
+                self.members.insert(from.clone(), Answer::CannotAdmit);
+            }
+        }
+    }
+
+    /// Contacts a peer as soon as its connection is up.
+    pub(crate) fn on_connected(&self, state: &mut State, peer: &Identity) {
+        if !has_ended(state) && addresses(state).any(|address| *address == peer.address) {
+            send_contact(state, peer);
+        }
+    }
+
+    /// Forgets a peer's answer.
+    pub(crate) fn forget(&mut self, peer: &Identity) {
+        self.members.remove(peer);
+        self.uninitialised.remove(&peer.address);
+    }
+
+    /// Begins a round.
+    pub(super) fn send_contacts(&mut self, state: &mut State, connected: &BTreeSet<Identity>) {
+        self.last_round = Some(state.now);
+        for peer in connected {
+            self.on_connected(state, peer);
+        }
+    }
+
+    pub(super) fn is_round_due(&self, now: Time) -> bool {
+        self.last_round.is_none_or(|at| now >= at.after(INTERVAL))
+    }
+
+    pub(super) fn next_round(&self, started: Time) -> Time {
+        self.last_round.unwrap_or(started).after(INTERVAL)
+    }
+
+    /// The members that have answered, whether or not they can admit us.
+    pub(super) fn members(&self) -> impl Iterator<Item = &Identity> {
+        self.members.keys()
+    }
+
+    pub(super) fn can_admit(&self, member: &Identity) -> bool {
+        self.members.get(member) == Some(&Answer::CanAdmit)
+    }
+
+    pub(super) fn any_can_admit(&self) -> bool {
+        self.members.values().any(|it| *it == Answer::CanAdmit)
+    }
+
+    pub(super) const fn uninitialised(&self) -> &BTreeSet<Address> {
+        &self.uninitialised
+    }
+
+    fn compare_seeds(&mut self, state: &mut State, from: &Identity, theirs: &str) {
+        if theirs != state.seeds && self.warned.is_new(from.address.clone()) {
+            state.warn(&format!(
+                "{} has another seed list than this server: make spark.jobserver.ha.masters \
+                 equal, in the same order, on all servers",
+                from.address
+            ));
+        }
+    }
+}
+
+/// The addresses to contact until we are a member: the roster's and the seed nodes'. They may repeat.
+pub(crate) fn addresses(state: &State) -> impl Iterator<Item = &Address> {
+    let members = state.members().iter().map(|member| &member.address);
+    let all = members.chain(&state.config.get().seeds);
+    all.filter(|address| **address != state.me.address)
+}
+
+fn send_contact(state: &mut State, peer: &Identity) {
+    let seeds = state.seeds.clone();
+    state.outbox.send(peer, Message::Contact { seeds });
+}
+
+fn reason_to_refuse(state: &State, reachable: &BTreeSet<Identity>) -> Option<NackReason> {
+    if state.leaving {
+        return Some(NackReason::Leaving);
+    }
+    if !state.is_member() {
+        return Some(match state.records.cluster {
+            Some(_) => NackReason::Joining,
+            None => NackReason::Uninitialised,
+        });
+    }
+    // Without the store we cannot admit a joiner, and must not keep it from bootstrapping the
+    // cluster again.
+    let timeout = state.times().unreachable_after();
+    let has_lost_store = state.store_age() >= timeout;
+    // The same holds if we can read but not replace a holder that is gone. While the holder is
+    // alive, an outage of writes may be the store's, and is no reason to replace the cluster.
+    let is_gone = |holder: &Identity| *holder != state.me && !reachable.contains(holder);
+    let is_stuck =
+        state.holder().is_some_and(is_gone) && state.store.is_read_only(state.now, timeout);
+    (has_lost_store || is_stuck).then_some(NackReason::Storeless)
+}
