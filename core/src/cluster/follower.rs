@@ -36,7 +36,7 @@ pub(crate) struct Follower {
     dirty: bool,
     last: Option<Time>,
     /// When the next periodic read is due. The times are aligned for all processes of a machine,
-    /// and at most one idle barrier apart.
+    /// and at most one `store-probe-interval` apart.
     next: Time,
     /// We wrote one of the records while the read was in flight, so its result may be outdated.
     overtaken: bool,
@@ -54,10 +54,10 @@ impl Follower {
     /// Handles a change event from the store.
     pub(crate) fn changed(&mut self, state: &mut State, change: &Change) {
         let own = state.records.layout.as_ref().map(Layout::own);
-        if let (Change::Record(changed), Some([_, pulse, ..])) = (change, own)
-            && changed == pulse
+        if let (Change::Record(changed), Some([_, store_heartbeat, ..])) = (change, own)
+            && changed == store_heartbeat
         {
-            // The event alone shows that the holder advanced `pulse`; no read is needed.
+            // The event alone shows that the holder wrote a store heartbeat; no read is needed.
             state.note_store_heartbeat();
             return;
         }
@@ -69,26 +69,26 @@ impl Follower {
             }
         };
         if ours {
-            self.want(state);
+            self.request_read(state);
         }
     }
 
     /// Reads at once, or as soon as the read in flight is answered.
-    pub(crate) fn want(&mut self, state: &mut State) {
+    pub(crate) fn request_read(&mut self, state: &mut State) {
         self.dirty = true;
         self.step(state);
     }
 
     pub(crate) fn step(&mut self, state: &mut State) {
-        if self.reading || !(self.dirty || self.is_time(state)) {
+        if self.reading || !(self.dirty || state.now >= self.next) {
             return;
         }
         self.reading = true;
         self.overtaken = false;
         self.dirty = false;
         self.last = Some(state.now);
-        let barrier = state.times().store_probe_interval();
-        self.next = state.now.next(barrier.saturating_sub(barrier / 5));
+        let interval = state.times().store_probe_interval();
+        self.next = state.now.next(interval.saturating_sub(interval / 5));
         if self.scope.is_none() {
             self.query = Query::keys([cluster_key()]);
         }
@@ -105,11 +105,6 @@ impl Follower {
         self.query = Query::keys(layout.own().into_iter().cloned().chain([cluster_key()]));
         self.scope = Some((id, layout));
         self.dirty = true;
-    }
-
-    /// Whether the periodic read is due.
-    fn is_time(&self, state: &State) -> bool {
-        !self.reading && state.now >= self.next
     }
 
     /// When the periodic read is due; `None` means at once. Only the holder sets a timer for the
@@ -141,7 +136,7 @@ impl Follower {
         planted!(OvertakenTaken => let overtaken = false);
         planted!(OldReadWins => let overtaken = false);
         if overtaken {
-            self.want(state);
+            self.request_read(state);
             return Changes::default();
         }
         let changes = match Arc::ptr_eq(&self.known, &snapshot.records) {
@@ -191,7 +186,7 @@ impl Follower {
         }
         (state.damage, self.seal) = (None, Seal::default());
         self.known = snapshot.records.clone();
-        self.take(state, snapshot)
+        self.adopt(state, snapshot)
     }
 
     /// F9: the damage that this read shows.
@@ -234,12 +229,12 @@ impl Follower {
         }
     }
 
-    fn take(&mut self, state: &mut State, snapshot: &Snapshot) -> Changes {
+    fn adopt(&mut self, state: &mut State, snapshot: &Snapshot) -> Changes {
         let mut changes = Changes::default();
         let old = state.records.cluster.as_ref();
         let before = old.map(|old| (old.value.id.clone(), old.value.roster.generation));
         let new: Option<Versioned<ClusterRecord>> =
-            fresh(state, snapshot, &cluster_key(), "the cluster", |records| {
+            decode_new(state, snapshot, &cluster_key(), "the cluster", |records| {
                 records.cluster.as_ref()
             });
         if let Some(new) = new {
@@ -269,8 +264,8 @@ impl Follower {
                 state.note_store_heartbeat();
             }
         }
-        changes.holder = holder_record(state, snapshot);
-        self.rest(state, snapshot);
+        changes.holder = adopt_singleton(state, snapshot);
+        self.adopt_others(state, snapshot);
         if changes.roster {
             let (generation, listed) = state.roster().map_or_else(Default::default, |roster| {
                 (roster.generation, roster.listed.clone())
@@ -301,44 +296,44 @@ impl Follower {
             stamp,
             ..Snapshot::default()
         };
-        self.take(state, &snapshot)
+        self.adopt(state, &snapshot)
     }
 
-    fn rest(&mut self, state: &mut State, snapshot: &Snapshot) {
+    fn adopt_others(&mut self, state: &mut State, snapshot: &Snapshot) {
         let Some(layout) = state.layout() else {
             return;
         };
-        let [_, pulse_key, challenge, split] = layout.own();
-        let challenge = fresh(state, snapshot, challenge, "a challenge", |f| {
-            f.challenge.as_ref()
+        let [_, heartbeat_key, challenge, split] = layout.own();
+        let challenge = decode_new(state, snapshot, challenge, "a challenge", |records| {
+            records.challenge.as_ref()
         });
         if let Some(challenge) = challenge {
             state.records.challenge = Some(challenge);
         }
-        let split = fresh(state, snapshot, split, "a split", |records| {
+        let split = decode_new(state, snapshot, split, "a split", |records| {
             records.split.as_ref()
         });
         if let Some(split) = split {
             state.records.split = Some(split);
         }
-        if let Some(pulse) = snapshot.records.get(pulse_key)
-            && state.records.store_heartbeat != Some(pulse.version)
+        if let Some(stored) = snapshot.records.get(heartbeat_key)
+            && state.records.store_heartbeat != Some(stored.version)
         {
-            state.records.store_heartbeat = Some(pulse.version);
+            state.records.store_heartbeat = Some(stored.version);
             state.note_store_heartbeat();
             // An unreadable record still counts: only its version matters.
-            let read = state.decode::<PulseRecord>(snapshot, pulse_key, "a store heartbeat");
+            let read = state.decode::<PulseRecord>(snapshot, heartbeat_key, "a store heartbeat");
             state.records.store_heartbeat_rest =
-                read.map(|pulse| pulse.value.rest).unwrap_or_default();
+                read.map(|record| record.value.rest).unwrap_or_default();
         }
     }
 }
 
-fn holder_record(state: &mut State, snapshot: &Snapshot) -> Option<Option<Identity>> {
+fn adopt_singleton(state: &mut State, snapshot: &Snapshot) -> Option<Option<Identity>> {
     let layout = state.layout()?;
     let [singleton, ..] = layout.own();
     let new: Versioned<SingletonRecord> =
-        fresh(state, snapshot, singleton, "the singleton", |records| {
+        decode_new(state, snapshot, singleton, "the singleton", |records| {
             records.singleton.as_ref()
         })?;
     let before = state.records.singleton.clone();
@@ -365,7 +360,7 @@ fn holder_record(state: &mut State, snapshot: &Snapshot) -> Option<Option<Identi
 
 /// Decodes one record of a snapshot unless that write is already cached, so that reads of an idle
 /// cluster decode nothing.
-fn fresh<T: Record>(
+fn decode_new<T: Record>(
     state: &mut State,
     snapshot: &Snapshot,
     key: &Key,

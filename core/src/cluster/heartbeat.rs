@@ -44,13 +44,13 @@ impl Heartbeats {
         let vacant = state.holds_singleton()
             && age >= state.times().store_unreachable_after()
             && others_have_store(state, detector, Duration::MAX);
-        let beat = Beat {
+        let heartbeat = Beat {
             from: state.me.clone(),
             sequence: 0,
             generation: state.generation(),
             epoch: state.epoch(),
             holder: state.holder().map(|holder| holder.incarnation),
-            hears: topology.hears.clone(),
+            hears: topology.reachable.clone(),
             store_age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
             vacant,
         };
@@ -59,7 +59,7 @@ impl Heartbeats {
         }
         let to_all = state.now < self.to_all_until;
         let plan = BeatPlan {
-            beat: Some(beat),
+            beat: Some(heartbeat),
             targets: targets(state, detector, topology, joiners, to_all),
         };
         self.renewed = Some(state.now);
@@ -82,11 +82,11 @@ impl Heartbeats {
 }
 
 /// Whether the sender knows a later roster or epoch than we do.
-pub(super) fn is_ahead(state: &State, beat: &Beat) -> bool {
-    beat.generation > state.generation() || beat.epoch > state.epoch()
+pub(super) fn is_ahead(state: &State, heartbeat: &Beat) -> bool {
+    heartbeat.generation > state.generation() || heartbeat.epoch > state.epoch()
 }
 
-/// S7: whether another member's last store operation is at least `vacant-after` later than ours.
+/// S7: whether another member's last store operation is at least `store-unreachable-after` later than ours.
 /// That member may have been without the store since, for less than `age_max`.
 pub(super) fn others_have_store(state: &State, detector: &Detector, age_max: Duration) -> bool {
     let times = state.times();
@@ -99,12 +99,14 @@ pub(super) fn others_have_store(state: &State, detector: &Detector, age_max: Dur
     let later = later.after(times.beat_age_max());
     let mut others = state.members().iter().filter(|member| **member != state.me);
     let has_store = |member: &Identity| {
-        detector.heard(member).is_some_and(|(at, beat)| {
-            let age = Duration::from_millis(beat.store_age_ms);
-            state.now.since(at) < times.unreachable_after()
-                && at >= later.after(age)
-                && age < age_max
-        })
+        detector
+            .last_heartbeat(member)
+            .is_some_and(|(at, heartbeat)| {
+                let age = Duration::from_millis(heartbeat.store_age_ms);
+                state.now.since(at) < times.unreachable_after()
+                    && at >= later.after(age)
+                    && age < age_max
+            })
     };
     planted!(OthersAllHaveStore => return others.all(has_store));
     others.any(has_store)
@@ -130,11 +132,14 @@ fn targets(
         return Arc::new(all.map(|member| (member.address.clone(), fast)).collect());
     }
     let mut targets = topology.targets.clone();
-    let maybe_members = topology.hears.iter().filter(|_| !state.has_store());
+    let maybe_members = topology.reachable.iter().filter(|_| !state.has_store());
     let ahead = members.iter().chain(maybe_members).filter(|member| {
-        detector.heard(member).is_some_and(|(at, beat)| {
-            is_ahead(state, beat) && state.now.since(at) < state.times().unreachable_after()
-        })
+        detector
+            .last_heartbeat(member)
+            .is_some_and(|(at, heartbeat)| {
+                is_ahead(state, heartbeat)
+                    && state.now.since(at) < state.times().unreachable_after()
+            })
     });
     let all = members.iter().filter(|_| to_all);
     for member in ahead.chain(all).filter(is_other) {

@@ -9,7 +9,7 @@
 //! | `state` | time, outputs, the store's health and the cached cluster records, for all parts below |
 //! | `follower` | reading those records |
 //! | `watermark`, `seal` | noticing a store that went back or lost one of them, and ending its fences |
-//! | `join`, `leave` | entering and leaving the cluster |
+//! | `join`, `leave` | the seed-node join, and the graceful leave |
 //! | [`membership`], `gossiper` | member statuses, and their dissemination |
 //! | [`reachability`], `heartbeat`, `links` | failure detection and connections |
 //! | [`downing`] | changes of the roster (the member list in the store), split-brain resolution |

@@ -143,8 +143,8 @@ impl<S: Service> Node<S> {
     fn route(&mut self, input: Input) -> bool {
         match input {
             Input::Message { from, message } => return self.message(from, message),
-            Input::Beat(beat) => {
-                self.protocol.heartbeat(beat);
+            Input::Beat(heartbeat) => {
+                self.protocol.on_heartbeat(heartbeat);
                 return true;
             }
             Input::StoreChanged(change) => {
@@ -166,7 +166,7 @@ impl<S: Service> Node<S> {
                 if let LinkEvent::Down { peer } = &event {
                     self.service.disconnected(peer);
                 }
-                self.protocol.link(event);
+                self.protocol.on_link(event);
             }
             Input::Command(Command::Leave) => self.protocol.begin_leaving(),
             Input::Command(_) | Input::EffectReport(_) => {
@@ -186,7 +186,7 @@ impl<S: Service> Node<S> {
         match message {
             Message::Contact { seeds } => {
                 join.contacts
-                    .on_contact(state, &from, &seeds, &topology.hears);
+                    .on_contact(state, &from, &seeds, &topology.reachable);
             }
             Message::ContactAck { seeds, .. } => join.on_contact_ack(state, &from, &seeds),
             Message::ContactNack { seeds, reason } => {
@@ -195,13 +195,13 @@ impl<S: Service> Node<S> {
             Message::Join {
                 generation,
                 version,
-            } => self.protocol.join_requested(&from, generation, &version),
+            } => self.protocol.on_join(&from, generation, &version),
             Message::JoinRefused { generation } => {
                 if join.on_join_refused(state, generation) == JoinStep::Reincarnate {
                     self.stop(StopReason::Reincarnate);
                 }
             }
-            Message::Gossip { to, gossip } => return self.protocol.gossip(&from, &to, &gossip),
+            Message::Gossip { to, gossip } => return self.protocol.on_gossip(&from, &to, &gossip),
             message => {
                 let input = Input::Message { from, message };
                 return self.with_service(|service, node| service.input(node, input));
@@ -282,7 +282,7 @@ impl<S: Service> Node<S> {
         if matches!(pending.tag, Purpose::Seal) {
             // After a failure the periodic read sets the pace.
             if matches!(outcome, CommitOutcome::Committed { .. }) {
-                follower.want(state);
+                follower.request_read(state);
             }
             return;
         }
@@ -295,7 +295,7 @@ impl<S: Service> Node<S> {
             self.apply(changes, pending.tag.takes_by().unwrap_or(TakenBy::Grant));
         } else {
             // Refused or unknown: the next read shows the actual state (W1, W4).
-            follower.want(state);
+            follower.request_read(state);
         }
         let Protocol {
             state,
@@ -421,7 +421,7 @@ impl<S: Service> Node<S> {
         let now = state.now;
         if self.due.is_some_and(|due| due <= now) {
             // A peer may have become unreachable.
-            detector.look(now, state.times().unreachable_after());
+            detector.check(now, state.times().unreachable_after());
         }
         let is_settled = state.joined_in.is_some() && !state.leaving;
         let has_work = roster.has_waiting() || self.service.needs_step();

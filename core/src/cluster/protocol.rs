@@ -85,20 +85,20 @@ impl Protocol {
             .restart_timers(now, late, self.state.times().unreachable_after());
     }
 
-    pub(super) fn heartbeat(&mut self, beat: Beat) {
-        planted!(HeartbeatByAddress => let beat = {
+    pub(super) fn on_heartbeat(&mut self, heartbeat: Beat) {
+        planted!(HeartbeatByAddress => let heartbeat = {
             let mut peers = self.links.connected().iter();
-            let peer = peers.find(|peer| peer.address == beat.from.address);
-            Beat { from: peer.unwrap_or(&beat.from).clone(), ..beat }
+            let peer = peers.find(|peer| peer.address == heartbeat.from.address);
+            Beat { from: peer.unwrap_or(&heartbeat.from).clone(), ..heartbeat }
         });
-        let from = beat.from.clone();
-        let vacant = beat.vacant;
+        let from = heartbeat.from.clone();
+        let vacant = heartbeat.vacant;
         if self.membership.status(&from).is_none() {
             self.check_duplicate(&from);
         }
-        if is_ahead(&self.state, &beat) {
-            self.follower.want(&mut self.state);
-            let last = self.detector.heard(&from);
+        if is_ahead(&self.state, &heartbeat) {
+            self.follower.request_read(&mut self.state);
+            let last = self.detector.last_heartbeat(&from);
             if !last.is_some_and(|(_, last)| is_ahead(&self.state, last)) {
                 self.heartbeats.invalidate();
             }
@@ -108,17 +108,22 @@ impl Protocol {
             // generation.
             self.forget_removed();
         }
-        if self.detector.record(self.state.now, beat) {
+        if self.detector.record(self.state.now, heartbeat) {
             self.singleton.on_heartbeat(&self.state, &from, vacant);
         }
     }
 
     /// Merges a peer's gossip; true if it held nothing new.
-    pub(super) fn gossip(&mut self, from: &Identity, to: &Identity, gossip: &Arc<Gossip>) -> bool {
+    pub(super) fn on_gossip(
+        &mut self,
+        from: &Identity,
+        to: &Identity,
+        gossip: &Arc<Gossip>,
+    ) -> bool {
         let received = self.membership.receive(from, to, gossip);
         if received.newer_roster {
             // Gossip only spreads decisions. A process stops only on what it reads from the store.
-            self.follower.want(&mut self.state);
+            self.follower.request_read(&mut self.state);
         }
         if received.changed {
             self.gossiper.dirty = true;
@@ -127,7 +132,7 @@ impl Protocol {
             let joining = joining.map(|member| &member.identity);
             let now = self.state.now;
             let generation = self.state.generation();
-            self.roster.joiners.told_of(now, generation, joining);
+            self.roster.joiners.on_gossip(now, generation, joining);
         }
         if received.reply {
             self.gossiper.reply(&mut self.state, &self.membership, from);
@@ -137,18 +142,13 @@ impl Protocol {
 
     /// F2: a `Join` of an older generation is refused. One of a newer generation waits like one of the
     /// current: we may read that generation only after others have decided about the joiner.
-    pub(super) fn join_requested(
-        &mut self,
-        from: &Identity,
-        generation: Generation,
-        version: &str,
-    ) {
+    pub(super) fn on_join(&mut self, from: &Identity, generation: Generation, version: &str) {
         let current = self.state.generation();
         if !self.state.is_member() || self.state.members().contains(from) {
             return;
         }
         if generation > current {
-            self.follower.want(&mut self.state);
+            self.follower.request_read(&mut self.state);
         }
         let is_outdated = generation < current;
         planted!(ListsAnyGeneration => let is_outdated = false);
@@ -161,7 +161,7 @@ impl Protocol {
         }
         self.check_full(from);
         let now = self.state.now;
-        self.roster.joiners.asks(now, from.clone(), generation);
+        self.roster.joiners.on_join(now, from.clone(), generation);
         self.detector.expect(now, from);
         if self.membership.add_joining(from, version) {
             self.gossiper.dirty = true;
@@ -169,7 +169,7 @@ impl Protocol {
         }
     }
 
-    pub(super) fn link(&mut self, event: LinkEvent) {
+    pub(super) fn on_link(&mut self, event: LinkEvent) {
         match event {
             LinkEvent::Up { peer } => {
                 self.links.up(&peer);
@@ -242,7 +242,7 @@ impl Protocol {
                 .await_heartbeats(state.now, state.times().unreachable_after());
         }
         let peers = self.topology.peers(&self.membership, &self.detector);
-        self.roster.step(state, peers, update.changed);
+        self.roster.step(state, peers, update);
         self.singleton.step(state, peers);
         update.changed
     }
@@ -321,7 +321,8 @@ impl Protocol {
 
     fn forget_removed(&mut self) {
         let membership = &self.membership;
-        self.detector.keep(|peer| membership.status(peer).is_some());
+        self.detector
+            .retain(|peer| membership.status(peer).is_some());
     }
 
     /// S4: a member is dead if another incarnation answers at its address. A removed incarnation
@@ -345,7 +346,7 @@ impl Protocol {
             return;
         }
         self.singleton.on_proof(&mut self.state, dead, how);
-        self.detector.bury(self.state.now, dead);
+        self.detector.mark_dead(self.state.now, dead);
         let is_neighbour = self.topology.neighbours.contains(&self.state.me, dead);
         if is_neighbour && self.membership.observe(dead, false) {
             self.gossiper.dirty = true;

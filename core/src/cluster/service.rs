@@ -256,7 +256,9 @@ impl<T> Handle<'_, T> {
 
     /// Reads the cluster's records soon, to learn whether the singleton moved.
     pub(crate) fn refresh(&mut self) {
-        self.protocol.follower.want(&mut self.protocol.state);
+        self.protocol
+            .follower
+            .request_read(&mut self.protocol.state);
     }
 
     /// The last known generation of the roster.

@@ -68,9 +68,9 @@ pub(super) struct Records {
     pub(super) split: Option<Versioned<SplitRecord>>,
     /// The version of the holder's store heartbeat.
     pub(super) store_heartbeat: Option<Version>,
-    /// What a newer release added to `pulse` (W7).
+    /// What a newer release added to its record (W7).
     pub(super) store_heartbeat_rest: Rest,
-    /// When `pulse` was last seen to advance, or first seen.
+    /// When it was last seen to advance, or first seen.
     pub(super) store_heartbeat_at: Time,
     /// The store's uptime then.
     pub(super) store_heartbeat_uptime: Duration,
@@ -206,7 +206,7 @@ impl State {
         self.records.store_heartbeat_uptime = self.store.uptime(self.now);
     }
 
-    /// The next content of `pulse`, with what a newer release added (W7).
+    /// The next store heartbeat, with what a newer release added (W7).
     pub(super) fn store_heartbeat_record(&self, epoch: Epoch, count: u64) -> Content {
         encode(&PulseRecord {
             epoch,
@@ -265,7 +265,7 @@ impl State {
         self.now.since(self.store.last_contact())
     }
 
-    /// Whether that was within `vacant-after` (S7).
+    /// Whether that was within `store-unreachable-after` (S7).
     pub(super) fn has_store(&self) -> bool {
         self.store.last_success().is_some()
             && self.store_age() < self.times().store_unreachable_after()

@@ -45,8 +45,9 @@ pub(super) fn view(protocol: &Protocol, now: Time) -> ClusterView {
 fn not_ready(protocol: &Protocol, others_have_store: bool) -> Option<&'static str> {
     let state = &protocol.state;
     let members = state.members();
-    let hears = &protocol.topology.hears;
-    let is_isolated = || members.len() > 1 && !members.iter().any(|member| hears.contains(member));
+    let reachable = &protocol.topology.reachable;
+    let is_isolated =
+        || members.len() > 1 && !members.iter().any(|member| reachable.contains(member));
     if state.leaving {
         Some("this server is leaving")
     } else if state.records.cluster.is_none() {

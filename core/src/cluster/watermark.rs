@@ -19,14 +19,14 @@ const CLUSTERS_MAX: usize = 8;
 #[non_exhaustive]
 pub struct Watermark {
     /// The latest first.
-    clusters: Vec<Seen>,
+    clusters: Vec<ClusterWrites>,
     /// The clusters that a repair has replaced. Only an old copy of the store has them.
     #[serde(default)]
     replaced: Vec<ClusterId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Seen {
+struct ClusterWrites {
     id: ClusterId,
     writes: BTreeMap<Key, (Version, TransactionId)>,
 }
@@ -51,46 +51,46 @@ impl Watermark {
     #[doc(hidden)]
     #[must_use]
     pub fn remembers(&self, id: &ClusterId) -> bool {
-        self.clusters.iter().any(|seen| seen.id == *id)
+        self.clusters.iter().any(|known| known.id == *id)
     }
 
     pub(super) fn latest_cluster(&self) -> Option<&ClusterId> {
-        self.clusters.first().map(|seen| &seen.id)
+        self.clusters.first().map(|known| &known.id)
     }
 
     /// Notes the records of this cluster in a read, or in our own commit.
     pub(super) fn raise(&mut self, id: &ClusterId, layout: &Layout, found: &Snapshot) {
-        let mut seen = match self.clusters.iter().position(|seen| seen.id == *id) {
+        let mut known = match self.clusters.iter().position(|known| known.id == *id) {
             Some(index) => self.clusters.remove(index),
-            None => Seen {
+            None => ClusterWrites {
                 id: id.clone(),
                 writes: BTreeMap::new(),
             },
         };
         for key in layout.own().into_iter().chain([&cluster_key()]) {
             if let Some(stored) = found.records.get(key)
-                && seen
+                && known
                     .writes
                     .get(key)
                     .is_none_or(|(version, _)| *version < stored.version)
             {
                 let write = (stored.version, stored.written_by.clone());
-                seen.writes.insert(key.clone(), write);
+                known.writes.insert(key.clone(), write);
             }
         }
-        self.clusters.insert(0, seen);
+        self.clusters.insert(0, known);
         self.clusters.truncate(CLUSTERS_MAX);
     }
 
-    /// Forgets the writes of a cluster whose `pulse` is past ours. If it lost some while we were
+    /// Forgets the writes of a cluster whose store heartbeat is past ours. If it lost some while we were
     /// stopped, it has run on without them for longer than they had taken, and a seal would prevent
     /// nothing. Its id stays, to find its records if `cluster` is lost.
     pub(super) fn forget_if_passed(&mut self, layout: &Layout, found: &Snapshot) {
-        let pulse = layout.pulse();
-        for seen in &mut self.clusters {
-            let versions = seen.writes.get(&pulse).zip(found.records.get(&pulse));
+        let key = layout.pulse();
+        for known in &mut self.clusters {
+            let versions = known.writes.get(&key).zip(found.records.get(&key));
             if versions.is_some_and(|((ours, _), stored)| stored.version > *ours) {
-                seen.writes.clear();
+                known.writes.clear();
             }
         }
     }
@@ -114,8 +114,8 @@ impl Watermark {
             let found = found.records.get(&key)?.version;
             return Some(Damage::WentBack { key, found });
         }
-        let seen = self.clusters.iter().filter(|seen| seen.id == *id);
-        for (key, (version, writer)) in seen.flat_map(|seen| &seen.writes) {
+        let known = self.clusters.iter().filter(|known| known.id == *id);
+        for (key, (version, writer)) in known.flat_map(|known| &known.writes) {
             if let Some(stored) = found.records.get(key)
                 && stored.version <= *version
                 && stored.written_by != *writer

@@ -81,10 +81,10 @@ impl Gossip {
         merged.version.merge(&other.version);
         merged.reachability.merge(&other.reachability);
         let removed = &merged.tombstones;
-        let stays = |one: &Identity| !removed.contains(one);
+        let stays = |member: &Identity| !removed.contains(member);
         // Clocks and observations name only members.
         if !merged.members.keys().all(stays) {
-            merged.members.retain(|one, _| stays(one));
+            merged.members.retain(|member, _| stays(member));
             merged.version.retain(stays);
             merged.reachability.retain(stays);
         }
@@ -95,7 +95,9 @@ impl Gossip {
                 merged.seen.extend(side.seen.iter().cloned());
             }
         }
-        merged.seen.retain(|one| merged.members.contains_key(one));
+        merged
+            .seen
+            .retain(|member| merged.members.contains_key(member));
         (merged, Relation::of(equal[0], equal[1]))
     }
 
@@ -140,8 +142,8 @@ impl Gossip {
         let newly_listed: BTreeSet<&Address> = roster
             .listed
             .iter()
-            .filter(|one| !first && !self.roster.lists(one))
-            .map(|one| &one.address)
+            .filter(|member| !first && !self.roster.lists(member))
+            .map(|member| &member.address)
             .collect();
         let is_gone = |member: &&Member| {
             let identity = &member.identity;
@@ -189,7 +191,7 @@ impl Gossip {
         let mut in_roster = [false; MEMBERS_MAX];
         for identity in listed {
             let Some(position) = members.of(identity) else {
-                return Err(violation("a listed server is no member", identity));
+                return Err(violation("a server in the roster is no member", identity));
             };
             if std::mem::replace(&mut in_roster[position], true) {
                 return Err(violation("a roster lists an incarnation twice", &"roster"));

@@ -181,7 +181,7 @@ fn each_broken_invariant_is_named() {
         ),
         (
             |g| drop(g.members.remove(&id(1))),
-            "a listed server is no member: h:1",
+            "a server in the roster is no member: h:1",
         ),
         (
             |g| g.roster.listed.push(id(2)),

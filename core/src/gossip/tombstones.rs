@@ -74,8 +74,8 @@ impl Tombstones {
     /// the same ones.
     fn forget_oldest(&mut self) {
         while self.removed.len() > TOMBSTONES_MAX {
-            let ages = self.removed.iter().map(|(one, at)| (*at, one));
-            let Some(oldest) = ages.min().map(|(_, one)| one.clone()) else {
+            let ages = self.removed.iter().map(|(member, at)| (*at, member));
+            let Some(oldest) = ages.min().map(|(_, member)| member.clone()) else {
                 return;
             };
             self.removed.remove(&oldest);
@@ -88,16 +88,16 @@ mod tests {
     use super::*;
     use crate::identity::{Address, Incarnation};
 
-    fn id(life: u64) -> Identity {
-        Identity::new(Address::new("h", 1), Incarnation(life))
+    fn id(incarnation: u64) -> Identity {
+        Identity::new(Address::new("h", 1), Incarnation(incarnation))
     }
 
     #[test]
     fn beyond_the_bound_the_oldest_removal_is_forgotten() {
         let mut tombstones = Tombstones::default();
         let max = TOMBSTONES_MAX as u64;
-        for life in 0..max {
-            tombstones.add(id(life), Generation(max - life));
+        for incarnation in 0..max {
+            tombstones.add(id(incarnation), Generation(max - incarnation));
         }
         tombstones.add(id(max), Generation(max));
         assert_eq!(tombstones.entries().len(), TOMBSTONES_MAX);
@@ -110,20 +110,20 @@ mod tests {
 
     #[test]
     fn merging_full_sets_gives_the_same_whichever_comes_first() {
-        let of = |lives: std::ops::Range<u64>| {
+        let of = |incarnations: std::ops::Range<u64>| {
             Tombstones::new(
-                lives
-                    .map(|life| (id(life), Generation(life % 50)))
+                incarnations
+                    .map(|incarnation| (id(incarnation), Generation(incarnation % 50)))
                     .collect(),
             )
         };
         let left = of(0..200);
         let right = of(150..400);
-        let mut one = left.clone();
+        let mut member = left.clone();
         let mut other = right.clone();
-        one.merge(&right);
+        member.merge(&right);
         other.merge(&left);
-        assert_eq!(one, other);
-        assert_eq!(one.entries().len(), TOMBSTONES_MAX);
+        assert_eq!(member, other);
+        assert_eq!(member.entries().len(), TOMBSTONES_MAX);
     }
 }

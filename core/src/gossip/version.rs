@@ -82,7 +82,7 @@ impl VectorClock {
 
     /// Drops the entries of the members that `stays` rejects.
     pub fn retain(&mut self, stays: impl Fn(&Identity) -> bool) {
-        self.entries.retain(|one, _| stays(one));
+        self.entries.retain(|member, _| stays(member));
     }
 
     /// The entries; a missing one is 0.

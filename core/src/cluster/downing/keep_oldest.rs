@@ -65,7 +65,7 @@ mod tests {
             let members = roster.listed.iter().zip(part_of);
             members
                 .filter(|(_, of)| **of == part)
-                .map(|(one, _)| one.clone())
+                .map(|(member, _)| member.clone())
                 .collect()
         };
         (0..parts)

@@ -5,6 +5,7 @@ use super::joiners::Joiners;
 use super::resolver::{Action, Resolver};
 use crate::cluster::membership::Membership;
 use crate::cluster::reachability::connectivity::Peers;
+use crate::cluster::reachability::topology::Update;
 use crate::cluster::singleton::succession::is_alive;
 use crate::cluster::state::{Purpose, RosterOp, State};
 use crate::gossip::Status;
@@ -32,6 +33,7 @@ pub(crate) struct RosterKeeper {
     pub(crate) resolver: Resolver,
     /// Whether a member waits to be removed from the roster.
     exiting: bool,
+    /// Whether a change or an announcement is in flight.
     committing: bool,
     /// The earliest times of the next change of the roster, announcement, and answer to one.
     change_at: Time,
@@ -72,16 +74,15 @@ impl RosterKeeper {
         }
     }
 
-    /// Advances the state. `changes` is true if heartbeats, roster or membership changed since the
-    /// last step.
-    pub(crate) fn step(&mut self, state: &mut State, peers: Peers<'_>, changes: bool) {
+    /// Sends the write that is due: an admission, a removal, or else the resolver's.
+    pub(crate) fn step(&mut self, state: &mut State, peers: Peers<'_>, update: Update) {
         let Some(roster) = state.roster() else {
             return;
         };
         if !state.is_member() {
             return;
         }
-        if changes {
+        if update.changed {
             let side = peers.connectivity.connected();
             self.resolver.set_side(state, roster, side);
             self.exiting = exiting(roster, peers.membership).next().is_some();
@@ -125,41 +126,47 @@ impl RosterKeeper {
             return None;
         }
         let older = leaders(state, roster, peers);
-        let older: Vec<_> = older.take_while(|one| **one != state.me).collect();
+        let older: Vec<_> = older.take_while(|member| **member != state.me).collect();
         planted!(LeaderAloneLists if !older.is_empty() => return None);
         let turn = ADMISSION_DELAY.saturating_mul(u32::try_from(older.len()).unwrap_or(u32::MAX));
         let now = state.now;
-        let detection = state.times().unreachable_after();
+        let unreachable_after = state.times().unreachable_after();
         let me = &state.me;
         let detector = peers.detector;
-        let known = |joiner: &Identity| {
-            let theirs = detector.heard(joiner).map(|(_, beat)| beat);
-            let is_connected = detector.connected(now, detection, me, joiner);
+        let is_connected_to_all = |joiner: &Identity| {
+            let heartbeat = detector
+                .last_heartbeat(joiner)
+                .map(|(_, heartbeat)| heartbeat);
+            let is_connected = detector.connected(now, unreachable_after, me, joiner);
             planted!(ListsUnconnected => return is_connected);
             is_connected
-                && theirs.is_some_and(|theirs| {
-                    let counts = |one: &&Identity| self.counts(me, one, &older, peers);
-                    roster.listed.iter().filter(counts).all(|one| {
-                        let replaced = one.address == joiner.address;
-                        let hears = theirs.hears.contains(one);
-                        replaced || (hears && can_reach(me, one, joiner, peers))
+                && heartbeat.is_some_and(|heartbeat| {
+                    let is_required =
+                        |member: &&Identity| self.is_required(me, member, &older, peers);
+                    roster.listed.iter().filter(is_required).all(|member| {
+                        let replaced = member.address == joiner.address;
+                        let joiner_reaches = heartbeat.hears.contains(member);
+                        replaced || (joiner_reaches && can_reach(me, member, joiner, peers))
                     })
                 })
         };
-        let mut room = free_slots(state, roster);
+        let mut free = free_slots(state, roster);
         let mut fits = |joiner: &Identity| {
-            let place = usize::from(!replaces(roster, joiner));
-            let left = room.checked_sub(place);
-            room = left.unwrap_or(room);
+            let needed = usize::from(!replaces(roster, joiner));
+            let left = free.checked_sub(needed);
+            free = left.unwrap_or(free);
             left.is_some()
         };
         let joiners: Vec<_> = self
             .joiners
             .iter()
-            .filter(|(id, one)| {
-                let current = one.generation == roster.generation;
+            .filter(|(id, joiner)| {
+                let current = joiner.generation == roster.generation;
                 planted!(ListsAnyGeneration => let current = true);
-                current && now >= one.asked.after(turn) && !roster.lists(id) && known(id)
+                current
+                    && now >= joiner.first_join.after(turn)
+                    && !roster.lists(id)
+                    && is_connected_to_all(id)
             })
             .map(|(id, _)| id.clone())
             .filter(|id| fits(id))
@@ -169,9 +176,15 @@ impl RosterKeeper {
 
     /// Whether a joiner must be connected with this member: this server is, or an older one can reach
     /// it.
-    fn counts(&self, me: &Identity, one: &Identity, older: &[&Identity], peers: Peers<'_>) -> bool {
-        let heard = |by: &&Identity| *by == one || can_reach(me, by, one, peers);
-        one != me && (self.resolver.side().contains(one) || older.iter().any(heard))
+    fn is_required(
+        &self,
+        me: &Identity,
+        member: &Identity,
+        older: &[&Identity],
+        peers: Peers<'_>,
+    ) -> bool {
+        let reaches = |by: &&Identity| *by == member || can_reach(me, by, member, peers);
+        member != me && (self.resolver.side().contains(member) || older.iter().any(reaches))
     }
 
     /// Resolves a network partition (R4).
@@ -228,17 +241,20 @@ impl RosterKeeper {
         if !self.exiting {
             return None;
         }
-        let leaves: BTreeSet<_> = exiting(roster, peers.membership).cloned().collect();
-        let mine = leaves.contains(&state.me);
-        if !(leads(state, roster, peers) || mine) {
+        let all: BTreeSet<_> = exiting(roster, peers.membership).cloned().collect();
+        let is_exiting = all.contains(&state.me);
+        if !(leads(state, roster, peers) || is_exiting) {
             return None;
         }
-        let gone = if mine {
+        let gone = if is_exiting {
             BTreeSet::from([state.me.clone()])
         } else {
-            leaves
+            all
         };
-        let stay = roster.listed.iter().filter(|one| !gone.contains(*one));
+        let stay = roster
+            .listed
+            .iter()
+            .filter(|member| !gone.contains(*member));
         Some(roster.keeping(&stay.cloned().collect()))
     }
 
@@ -265,13 +281,13 @@ impl RosterKeeper {
 /// Whether a member can reach another member or a joiner, which sends heartbeats to all. Its own
 /// heartbeats say so; if it sends none to this server, it is enough that it does not report the other
 /// unreachable (R3).
-fn can_reach(me: &Identity, by: &Identity, one: &Identity, peers: Peers<'_>) -> bool {
+fn can_reach(me: &Identity, by: &Identity, member: &Identity, peers: Peers<'_>) -> bool {
     if peers.neighbours.contains(me, by) {
-        let heard = peers.detector.heard(by);
-        heard.is_some_and(|(_, beat)| beat.hears.contains(one))
+        let last = peers.detector.last_heartbeat(by);
+        last.is_some_and(|(_, heartbeat)| heartbeat.hears.contains(member))
     } else {
         let table = &peers.membership.gossip().reachability;
-        !table.says_unreachable(by, one)
+        !table.says_unreachable(by, member)
     }
 }
 
@@ -286,8 +302,9 @@ fn leaders<'a>(
     roster: &'a Roster,
     peers: Peers<'a>,
 ) -> impl Iterator<Item = &'a Identity> {
-    roster.listed.iter().filter(move |one| {
-        **one == state.me || (peers.connectivity.is_reachable(one) && is_alive(state, peers, one))
+    roster.listed.iter().filter(move |member| {
+        **member == state.me
+            || (peers.connectivity.is_reachable(member) && is_alive(state, peers, member))
     })
 }
 
@@ -297,14 +314,14 @@ fn leads(state: &State, roster: &Roster, peers: Peers<'_>) -> bool {
 
 /// How many more members the roster can hold.
 pub(crate) fn free_slots(state: &State, roster: &Roster) -> usize {
-    let most = state.limits().members_max;
-    most.saturating_sub(roster.listed.len())
+    let max = state.limits().members_max;
+    max.saturating_sub(roster.listed.len())
 }
 
 /// Whether a joiner replaces an earlier incarnation of itself.
 pub(crate) fn replaces(roster: &Roster, joiner: &Identity) -> bool {
     let mut listed = roster.listed.iter();
-    listed.any(|one| one.address == joiner.address)
+    listed.any(|member| member.address == joiner.address)
 }
 
 /// The members that wait to be removed.
@@ -312,7 +329,7 @@ fn exiting<'a>(
     roster: &'a Roster,
     membership: &'a Membership,
 ) -> impl Iterator<Item = &'a Identity> {
-    let waits = |one: &&Identity| membership.status(one) == Some(Status::Exiting);
+    let waits = |member: &&Identity| membership.status(member) == Some(Status::Exiting);
     roster.listed.iter().filter(waits)
 }
 

@@ -1,13 +1,17 @@
 //! What one server knows of the membership, and how it changes.
 //!
-//! | status  | becomes             | by                                   |
-//! | ------- | ------------------- | ------------------------------------ |
-//! | absent  | Joining             | `add_joining`, where its Join arrived |
-//! | Joining | Up                  | `adopt`: it is in the roster         |
-//! | Joining | removed             | `remove_joining`; `adopt`: superseded |
-//! | Up      | Leaving             | `set_leaving`, at any member         |
-//! | Leaving | Exiting             | `set_exiting`                        |
-//! | Up or later | removed         | `adopt`: it is not in the roster     |
+//! | [`Status`] | on | next |
+//! |---|---|---|
+//! | unknown | its `Join` arrives ([`Membership::add_joining`]), or gossip reports it | `Joining` |
+//! | unknown, `Joining` | a roster with it is read or gossiped ([`Membership::adopt`]) | `Up` |
+//! | `Joining` | it stops asking ([`Membership::remove_joining`]), or another incarnation of its address takes its place | removed |
+//! | `Up` | it is told to leave ([`Membership::set_leaving`]) | `Leaving` |
+//! | `Leaving` | it has drained and handed over ([`Membership::set_exiting`]) | `Exiting` |
+//! | `Up`, `Leaving`, `Exiting` | a roster without it is read or gossiped: it has left, was downed, or was replaced | removed |
+//!
+//! A status never goes back: of two, a merge keeps the later. A removed incarnation has a tombstone,
+//! which keeps gossip from adding it again. `WeaklyUp` and `Down` exist on the wire, but nothing sets
+//! them. An unreachable member keeps its status.
 //!
 //! The roster in the store decides which members are `Up`; gossip spreads it (rules R1, R2). No
 //! change waits for convergence. Gossip can delay a decision, but never makes one.
@@ -81,8 +85,8 @@ impl Membership {
         // An idle cluster gossips an equal state every second.
         let relation = self.gossip.compare(gossip);
         let equal = relation == Relation::Same;
-        let sound = || (equal && gossip.is_seen_by_members()) || gossip.check().is_ok();
-        if *to != self.me || !sound() {
+        let is_valid = || (equal && gossip.is_seen_by_members()) || gossip.check().is_ok();
+        if *to != self.me || !is_valid() {
             return Received::default();
         }
         let mine = self.gossip.roster.generation;
@@ -99,23 +103,23 @@ impl Membership {
             ..Received::default()
         };
         let table = &self.gossip.reachability;
-        let strangers = !gossip.members.contains_key(from)
+        let is_ignored = !gossip.members.contains_key(from)
             || !gossip.members.contains_key(&self.me)
             || table.says_unreachable(&self.me, from);
-        if strangers {
+        if is_ignored {
             return dropped;
         }
         if newer_roster {
-            return self.take_newer(gossip);
+            return self.merge_newer_generation(gossip);
         }
         // Different rosters of one generation come from different stores: drop the state (R1).
         if gossip.roster != self.gossip.roster || !self.gossip.members.contains_key(from) {
             return dropped;
         }
         if equal {
-            return self.take_same(gossip);
+            return self.merge_seen_sets(gossip);
         }
-        self.take_equal(gossip, relation)
+        self.merge_same_generation(gossip, relation)
     }
 
     /// Adopts a roster if its generation is higher than ours; returns whether it was.
@@ -176,7 +180,7 @@ impl Membership {
         true
     }
 
-    /// Permanently removes a joiner that went away before it was admitted; returns whether there
+    /// Permanently removes a joiner that disappeared before it was admitted; returns whether there
     /// was one. The roster in the store decides whether it was admitted after all.
     pub fn remove_joining(&mut self, identity: &Identity) -> bool {
         if self.status(identity).is_none_or(Status::is_listed) {
@@ -190,12 +194,12 @@ impl Membership {
 
     /// Marks an `Up` member as `Leaving`; returns whether its status changed.
     pub fn set_leaving(&mut self, identity: &Identity) -> bool {
-        self.step(identity, Status::Up, Status::Leaving)
+        self.advance(identity, Status::Up, Status::Leaving)
     }
 
     /// Marks a `Leaving` member as ready for removal; returns whether its status changed.
     pub fn set_exiting(&mut self, identity: &Identity) -> bool {
-        self.step(identity, Status::Leaving, Status::Exiting)
+        self.advance(identity, Status::Leaving, Status::Exiting)
     }
 
     /// Records whether this server can reach `subject`; returns whether that changed the state.
@@ -209,7 +213,7 @@ impl Membership {
         if *subject == self.me
             || [subject, &self.me]
                 .iter()
-                .any(|one| !members.contains_key(*one))
+                .any(|member| !members.contains_key(*member))
         {
             return false;
         }
@@ -279,22 +283,24 @@ impl Membership {
     #[must_use]
     pub fn blockers(&self) -> BTreeMap<Identity, Blocker> {
         let blocking = self.blocking();
-        blocking.map(|(one, why)| (one.clone(), why)).collect()
+        blocking
+            .map(|(member, why)| (member.clone(), why))
+            .collect()
     }
 
     fn blocking(&self) -> impl Iterator<Item = (&Identity, Blocker)> {
         let members = &self.gossip.members;
-        let founded = members
+        let has_member = members
             .values()
             .any(|member| matches!(member.status, Status::Up | Status::Leaving));
         members.iter().filter_map(move |(identity, member)| {
             let (must_see, may_be_silent) = match member.status {
                 Status::Up | Status::Leaving => (true, false),
                 // Until there is a first member, the joiners have to agree.
-                Status::Joining | Status::WeaklyUp => (!founded, false),
+                Status::Joining | Status::WeaklyUp => (!has_member, false),
                 Status::Exiting | Status::Down => (false, true),
             };
-            if !may_be_silent && *identity != self.me && self.is_called_unreachable(identity) {
+            if !may_be_silent && *identity != self.me && self.is_reported_unreachable(identity) {
                 Some((identity, Blocker::Unreachable))
             } else if must_see && !self.gossip.seen.contains(identity) {
                 Some((identity, Blocker::HasNotSeen))
@@ -306,7 +312,7 @@ impl Membership {
 
     /// Whether an observer that is not `Down` reports `subject` unreachable. `Down` observers do
     /// not count for convergence.
-    fn is_called_unreachable(&self, subject: &Identity) -> bool {
+    fn is_reported_unreachable(&self, subject: &Identity) -> bool {
         self.gossip
             .reachability
             .rows()
@@ -316,7 +322,8 @@ impl Membership {
             })
     }
 
-    fn take_newer(&mut self, theirs: &Gossip) -> Received {
+    /// Merges a state with a later roster.
+    fn merge_newer_generation(&mut self, theirs: &Gossip) -> Received {
         let mut mine = (*self.gossip).clone();
         let asked_since = theirs.members.keys().cloned().collect();
         mine.take_roster(&theirs.roster, &asked_since);
@@ -344,7 +351,7 @@ impl Membership {
     }
 
     /// Merges an equal state, in which only the seen set can differ.
-    fn take_same(&mut self, theirs: &Arc<Gossip>) -> Received {
+    fn merge_seen_sets(&mut self, theirs: &Arc<Gossip>) -> Received {
         let knows_me = theirs.seen.contains(&self.me);
         if knows_me && theirs.seen.is_superset(&self.gossip.seen) {
             // Nodes in the same process share one allocation.
@@ -362,14 +369,14 @@ impl Membership {
     }
 
     /// Merges a different state with the same roster. Mostly one of the two includes the other.
-    fn take_equal(&mut self, theirs: &Arc<Gossip>, compared: Relation) -> Received {
+    fn merge_same_generation(&mut self, theirs: &Arc<Gossip>, compared: Relation) -> Received {
         planted!(SeenMergedBlindly => let compared = Relation::Concurrent);
         let mut relation = compared;
         if compared == Relation::Before {
             self.gossip = theirs.clone();
         } else if compared == Relation::Concurrent {
-            let (merged, found) = self.gossip.union(theirs);
-            relation = found;
+            let (merged, actual) = self.gossip.union(theirs);
+            relation = actual;
             if merged.members.len() > MEMBERS_MAX {
                 return Received::default();
             }
@@ -389,7 +396,7 @@ impl Membership {
         }
     }
 
-    fn step(&mut self, identity: &Identity, from: Status, to: Status) -> bool {
+    fn advance(&mut self, identity: &Identity, from: Status, to: Status) -> bool {
         if self.status(identity) != Some(from) {
             return false;
         }

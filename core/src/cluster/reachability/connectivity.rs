@@ -31,7 +31,7 @@ pub(crate) struct Observations<'a> {
     pub(crate) detector: &'a Detector,
     pub(crate) table: &'a ReachabilityTable,
     pub(crate) now: Time,
-    pub(crate) detection: Duration,
+    pub(crate) unreachable_after: Duration,
 }
 
 /// Everything that a server knows of the others, as input to its decisions.
@@ -51,10 +51,10 @@ pub(crate) struct Connectivity {
 }
 
 impl Connectivity {
-    /// Computes the connectivity to the members `listed`.
-    pub(crate) fn update(&mut self, observed: Observations<'_>, listed: &[Identity]) {
-        let positions = Positions::new(listed.iter());
-        let mut members = observed.members(listed, &positions);
+    /// Computes the connectivity to the members `in_roster`.
+    pub(crate) fn update(&mut self, observed: Observations<'_>, in_roster: &[Identity]) {
+        let positions = Positions::new(in_roster.iter());
+        let mut members = observed.members(in_roster, &positions);
         observed.find_paths(&mut members, &positions);
         let connected = |member: &Observed<'_>| {
             planted!(FarIsConnected if member.is_far => return true);
@@ -62,7 +62,7 @@ impl Connectivity {
         };
         let reachable = |member: &Observed<'_>| {
             member.identity == observed.me
-                || member.hears.is_some()
+                || member.reaches.is_some()
                 || (member.is_far && member.has_path)
         };
         select(&mut self.connected, &members, &positions, connected);
@@ -70,8 +70,8 @@ impl Connectivity {
     }
 
     /// Whether this member is reachable (R2).
-    pub(crate) fn is_reachable(&self, one: &Identity) -> bool {
-        self.reachable.contains(one)
+    pub(crate) fn is_reachable(&self, member: &Identity) -> bool {
+        self.reachable.contains(member)
     }
 
     /// The members that this server is connected with, itself included (R3).
@@ -104,36 +104,36 @@ struct Observed<'a> {
     /// A path leads to it over pairs that exchange heartbeats and reach each other.
     has_path: bool,
     /// The peers that its last heartbeat reports reachable, unless it has fallen silent.
-    hears: Option<&'a BTreeSet<Identity>>,
+    reaches: Option<&'a BTreeSet<Identity>>,
     /// The members that it reports unreachable in gossip.
     reports: Option<&'a BTreeSet<Identity>>,
 }
 
 impl Observed<'_> {
     /// Whether it gets no heartbeats from its neighbour. Gossip says so of a new neighbour only after
-    /// the detection time, and until then a path would lead across a partition.
+    /// `unreachable-after`, and until then a path would lead across a partition.
     fn misses(&self, neighbour: &Self) -> bool {
         let names_it = |set: &BTreeSet<Identity>| set.contains(neighbour.identity);
-        self.reports.is_some_and(names_it) || !self.hears.is_none_or(names_it)
+        self.reports.is_some_and(names_it) || !self.reaches.is_none_or(names_it)
     }
 }
 
 impl<'a> Observations<'a> {
-    fn members(self, listed: &'a [Identity], positions: &Positions<'_>) -> Vec<Observed<'a>> {
+    fn members(self, in_roster: &'a [Identity], positions: &Positions<'_>) -> Vec<Observed<'a>> {
         let observe = |identity: &'a Identity| {
-            let is_direct = self
-                .detector
-                .connected(self.now, self.detection, self.me, identity);
+            let is_direct =
+                self.detector
+                    .connected(self.now, self.unreachable_after, self.me, identity);
             Observed {
                 identity,
                 is_far: identity != self.me,
                 is_direct,
                 has_path: is_direct,
-                hears: None,
+                reaches: None,
                 reports: None,
             }
         };
-        let mut members: Vec<_> = listed.iter().map(observe).collect();
+        let mut members: Vec<_> = in_roster.iter().map(observe).collect();
         for at in self
             .neighbours
             .of(self.me)
@@ -141,9 +141,9 @@ impl<'a> Observations<'a> {
         {
             members[at].is_far = false;
         }
-        for beat in self.detector.current(self.now, self.detection) {
-            if let Some(at) = positions.of(&beat.from) {
-                members[at].hears = Some(&*beat.hears);
+        for heartbeat in self.detector.current(self.now, self.unreachable_after) {
+            if let Some(at) = positions.of(&heartbeat.from) {
+                members[at].reaches = Some(&*heartbeat.hears);
             }
         }
         for (observer, row) in self.table.rows() {
@@ -189,7 +189,7 @@ mod tests {
         Identity::new(Address::new("h", port), Incarnation(u64::from(port)))
     }
 
-    fn beat(from: &Identity, hears: BTreeSet<Identity>) -> Beat {
+    fn heartbeat(from: &Identity, hears: BTreeSet<Identity>) -> Beat {
         Beat {
             from: from.clone(),
             sequence: 1,
@@ -212,19 +212,19 @@ mod tests {
         count: u16,
         broken: impl Fn(u16, u16) -> bool,
     ) -> Connectivity {
-        let listed: Vec<_> = (1..=count).map(id).collect();
+        let in_roster: Vec<_> = (1..=count).map(id).collect();
         let me = id(1);
-        let neighbours = Neighbours::new(&me, &listed, None, 2);
+        let neighbours = Neighbours::new(&me, &in_roster, None, 2);
         let mut detector = Detector::default();
         let mut table = ReachabilityTable::default();
-        for one in &listed {
-            for other in neighbours.of(one) {
-                let cut = broken(one.address.port(), other.address.port());
+        for member in &in_roster {
+            for other in neighbours.of(member) {
+                let cut = broken(member.address.port(), other.address.port());
                 if cut {
-                    table.observe(one, other, false);
-                } else if *one == me {
+                    table.observe(member, other, false);
+                } else if *member == me {
                     let hears = neighbours.of(other).cloned().collect();
-                    detector.record(Time::ZERO, beat(other, hears));
+                    detector.record(Time::ZERO, heartbeat(other, hears));
                 }
             }
         }
@@ -234,14 +234,14 @@ mod tests {
             detector: &detector,
             table: &table,
             now: Time::ZERO,
-            detection: Duration::from_secs(5),
+            unreachable_after: Duration::from_secs(5),
         };
-        connectivity.update(observed, &listed);
+        connectivity.update(observed, &in_roster);
         connectivity
     }
 
     fn ports(set: &BTreeSet<Identity>) -> Vec<u16> {
-        set.iter().map(|one| one.address.port()).collect()
+        set.iter().map(|member| member.address.port()).collect()
     }
 
     #[test]
@@ -254,7 +254,7 @@ mod tests {
     #[test]
     fn of_a_cut_nothing_beyond_it_is_seen_wherever_it_lies() {
         let side = |n: u16| n <= 4;
-        let connectivity = connectivity(12, |one, other| side(one) != side(other));
+        let connectivity = connectivity(12, |member, other| side(member) != side(other));
         let connected = ports(connectivity.connected());
         assert!(connected.contains(&1) && connected.iter().all(|n| side(*n)));
         assert!((5..=12).all(|n| !connectivity.is_reachable(&id(n))));
@@ -272,7 +272,7 @@ mod tests {
     #[test]
     fn a_dead_server_is_not_connected_though_its_observers_are_far_away() {
         for dead in 2..=12 {
-            let connectivity = connectivity(12, |one, other| one == dead || other == dead);
+            let connectivity = connectivity(12, |member, other| member == dead || other == dead);
             let expected: Vec<_> = (1..=12).filter(|n| *n != dead).collect();
             assert_eq!(ports(connectivity.connected()), expected);
         }
@@ -280,11 +280,11 @@ mod tests {
 
     #[test]
     fn one_broken_link_parts_its_ends_only_from_each_other() {
-        let listed: Vec<_> = (1..=12).map(id).collect();
-        let neighbours = Neighbours::new(&id(1), &listed, None, 2);
+        let in_roster: Vec<_> = (1..=12).map(id).collect();
+        let neighbours = Neighbours::new(&id(1), &in_roster, None, 2);
         let near: Vec<_> = neighbours
             .of(&id(1))
-            .map(|one| one.address.port())
+            .map(|member| member.address.port())
             .collect();
         for other in 2..=12 {
             let connectivity = connectivity(12, |a, b| a.min(b) == 1 && a.max(b) == other);
@@ -301,8 +301,8 @@ mod tests {
 
     #[test]
     fn a_distant_server_that_receives_no_heartbeats_is_not_connected() {
-        let listed: Vec<_> = (1..=12).map(id).collect();
-        let neighbours = Neighbours::new(&id(1), &listed, None, 2);
+        let in_roster: Vec<_> = (1..=12).map(id).collect();
+        let neighbours = Neighbours::new(&id(1), &in_roster, None, 2);
         let distant = (2..=12)
             .find(|port| !neighbours.contains(&id(1), &id(*port)))
             .unwrap();

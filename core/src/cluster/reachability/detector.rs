@@ -1,6 +1,6 @@
 //! The failure detector (rule R3): a fixed heartbeat timeout, in integer arithmetic.
 //!
-//! A member that is silent for the detection time is unreachable. Akka's phi accrual detector
+//! A member that is silent for `unreachable-after` is unreachable. Akka's phi accrual detector
 //! answers the same questions from the same heartbeats, so it can replace this one behind the same
 //! interface if arbitration by gossip needs it.
 
@@ -26,8 +26,8 @@ struct Record {
     /// The last heartbeat, and when it came.
     last: Option<(Time, Beat)>,
     /// The sequence number of the last heartbeat before it was proved dead.
-    buried: Option<u64>,
-    /// Whether it had been silent for `detection` at the last check.
+    dead_after: Option<u64>,
+    /// Whether it had been silent for `timeout` at the last check.
     silent: bool,
 }
 
@@ -36,33 +36,33 @@ struct Record {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Detector {
     records: BTreeMap<Identity, Record>,
-    picture: u64,
+    version: u64,
 }
 
 impl Detector {
     /// Records a heartbeat; returns whether it was accepted. One whose sequence number is not
     /// higher than that incarnation's last is a stale replay, and is ignored.
-    pub fn record(&mut self, now: Time, beat: Beat) -> bool {
-        if let Some(record) = self.records.get_mut(&beat.from) {
+    pub fn record(&mut self, now: Time, heartbeat: Beat) -> bool {
+        if let Some(record) = self.records.get_mut(&heartbeat.from) {
             let last = record.last.as_ref().map(|(_, last)| last);
-            let known = last.map(|last| last.sequence).or(record.buried);
+            let known = last.map(|last| last.sequence).or(record.dead_after);
             planted!(StaleBeatTaken => let known = None);
-            if known.is_some_and(|known| beat.sequence <= known) {
+            if known.is_some_and(|known| heartbeat.sequence <= known) {
                 return false;
             }
-            let same = last.is_some_and(|last| last.hears == beat.hears) && !record.silent;
-            self.picture = self.picture.wrapping_add(u64::from(!same));
+            let same = last.is_some_and(|last| last.hears == heartbeat.hears) && !record.silent;
+            self.version = self.version.wrapping_add(u64::from(!same));
             record.silent = false;
             record.counted_from = now;
-            record.last = Some((now, beat));
+            record.last = Some((now, heartbeat));
             return true;
         }
         if self.records.len() >= FOLLOWED_MAX {
             return false;
         }
-        self.picture = self.picture.wrapping_add(1);
+        self.version = self.version.wrapping_add(1);
         self.records
-            .insert(beat.from.clone(), Record::new(now, Some(beat)));
+            .insert(heartbeat.from.clone(), Record::new(now, Some(heartbeat)));
         true
     }
 
@@ -76,34 +76,34 @@ impl Detector {
     /// detected too. Does nothing if it is already monitored.
     pub fn expect(&mut self, now: Time, identity: &Identity) {
         if !self.records.contains_key(identity) && self.records.len() < FOLLOWED_MAX {
-            self.picture = self.picture.wrapping_add(1);
+            self.version = self.version.wrapping_add(1);
             self.records
                 .insert(identity.clone(), Record::new(now, None));
         }
     }
 
     /// Like [`Self::expect`], but discards any earlier record: for a new neighbour.
-    pub fn expect_anew(&mut self, now: Time, identity: &Identity) {
+    pub fn restart(&mut self, now: Time, identity: &Identity) {
         self.records.remove(identity);
         self.expect(now, identity);
     }
 
     /// Stops monitoring the incarnations that `keeps` rejects: removed members and former joiners.
-    pub fn keep(&mut self, keeps: impl Fn(&Identity) -> bool) {
+    pub fn retain(&mut self, keeps: impl Fn(&Identity) -> bool) {
         let before = self.records.len();
         self.records.retain(|identity, _| keeps(identity));
         let changed = self.records.len() != before;
-        self.picture = self.picture.wrapping_add(u64::from(changed));
+        self.version = self.version.wrapping_add(u64::from(changed));
     }
 
     /// Marks an incarnation as proved dead. It is unreachable until a heartbeat arrives with a
     /// higher sequence number than all before, so reordered or duplicate heartbeats do not revive
     /// it.
-    pub fn bury(&mut self, now: Time, identity: &Identity) {
-        self.picture = self.picture.wrapping_add(1);
+    pub fn mark_dead(&mut self, now: Time, identity: &Identity) {
+        self.version = self.version.wrapping_add(1);
         if let Some(record) = self.records.get_mut(identity) {
-            let last = record.last.take().map(|(_, beat)| beat.sequence);
-            record.buried = last.or(record.buried);
+            let last = record.last.take().map(|(_, heartbeat)| heartbeat.sequence);
+            record.dead_after = last.or(record.dead_after);
             record.counted_from = now;
             record.silent = false;
         }
@@ -129,31 +129,31 @@ impl Detector {
         }
     }
 
-    /// Checks which incarnations are silent, and updates [`Self::picture`].
-    pub fn look(&mut self, now: Time, detection: Duration) {
+    /// Checks which incarnations are silent, and updates [`Self::version`].
+    pub fn check(&mut self, now: Time, timeout: Duration) {
         for record in self.records.values_mut() {
-            let silent = now >= record.counted_from.after(detection);
-            self.picture = self
-                .picture
+            let silent = now >= record.counted_from.after(timeout);
+            self.version = self
+                .version
                 .wrapping_add(u64::from(silent != record.silent));
             record.silent = silent;
         }
     }
 
-    /// A version number for caches. It stays the same from one [`Self::look`] to the next while no
-    /// incarnation changes in whether it is reachable ([`Self::hears`]), silent ([`Self::silence`]
-    /// of `detection`) or connected ([`Self::connected`]). Results that depend only on these need
+    /// A version number for caches. It stays the same from one [`Self::check`] to the next while no
+    /// incarnation changes in whether it is reachable ([`Self::reachable`]), silent ([`Self::silence`]
+    /// of `timeout`) or connected ([`Self::connected`]). Results that depend only on these need
     /// not be recomputed.
     #[must_use]
-    pub const fn picture(&self) -> u64 {
-        self.picture
+    pub const fn version(&self) -> u64 {
+        self.version
     }
 
     /// The last heartbeat of this incarnation, and when it came.
     #[must_use]
-    pub fn heard(&self, identity: &Identity) -> Option<(Time, &Beat)> {
+    pub fn last_heartbeat(&self, identity: &Identity) -> Option<(Time, &Beat)> {
         let last = self.records.get(identity)?.last.as_ref();
-        last.map(|(at, beat)| (*at, beat))
+        last.map(|(at, heartbeat)| (*at, heartbeat))
     }
 
     /// For how long this incarnation has been silent, as counted; `None` when it is not monitored.
@@ -163,70 +163,64 @@ impl Detector {
         Some(now.since(record.counted_from))
     }
 
-    /// The reachable incarnations: they sent a heartbeat, and their silence is below `detection`.
+    /// The reachable incarnations: they sent a heartbeat, and their silence is below `timeout`.
     #[must_use]
-    pub fn hears(&self, now: Time, detection: Duration) -> BTreeSet<Identity> {
-        let beats = self.current(now, detection);
-        beats.map(|beat| beat.from.clone()).collect()
+    pub fn reachable(&self, now: Time, timeout: Duration) -> BTreeSet<Identity> {
+        let heartbeats = self.current(now, timeout);
+        heartbeats.map(|heartbeat| heartbeat.from.clone()).collect()
     }
 
     /// The last heartbeat of each reachable incarnation, in the order of their identities.
-    pub(super) fn current(&self, now: Time, detection: Duration) -> impl Iterator<Item = &Beat> {
+    pub(super) fn current(&self, now: Time, timeout: Duration) -> impl Iterator<Item = &Beat> {
         self.records
             .values()
-            .filter(move |record| record.is_heard(now, detection))
-            .filter_map(|record| record.last.as_ref().map(|(_, beat)| beat))
+            .filter(move |record| record.is_reachable(now, timeout))
+            .filter_map(|record| record.last.as_ref().map(|(_, heartbeat)| heartbeat))
     }
 
-    /// Whether [`Self::hears`] would return this incarnation.
+    /// Whether [`Self::reachable`] would return this incarnation.
     #[must_use]
-    pub fn hears_one(&self, now: Time, detection: Duration, identity: &Identity) -> bool {
+    pub fn is_reachable(&self, now: Time, timeout: Duration, identity: &Identity) -> bool {
         let record = self.records.get(identity);
-        record.is_some_and(|record| record.is_heard(now, detection))
+        record.is_some_and(|record| record.is_reachable(now, timeout))
     }
 
     /// Whether `me` and `other` reach each other: `other` is reachable, and its last heartbeat
     /// reports `me` reachable (rule R3). Every node is connected with itself.
     #[must_use]
-    pub fn connected(
-        &self,
-        now: Time,
-        detection: Duration,
-        me: &Identity,
-        other: &Identity,
-    ) -> bool {
+    pub fn connected(&self, now: Time, timeout: Duration, me: &Identity, other: &Identity) -> bool {
         let Some(record) = self.records.get(other) else {
             return me == other;
         };
-        let hears_me = |(_, beat): &(Time, Beat)| beat.hears.contains(me);
-        let mutual = record.last.as_ref().is_some_and(hears_me);
-        let hears = record.is_heard(now, detection);
-        planted!(OneEarSuffices if mutual || hears => return true);
-        me == other || (mutual && hears)
+        let reaches_me = |(_, heartbeat): &(Time, Beat)| heartbeat.hears.contains(me);
+        let mutual = record.last.as_ref().is_some_and(reaches_me);
+        let is_reachable = record.is_reachable(now, timeout);
+        planted!(OneEarSuffices if mutual || is_reachable => return true);
+        me == other || (mutual && is_reachable)
     }
 
-    /// When the next incarnation becomes silent for `detection`, if no heartbeat comes; `None` when
+    /// When the next incarnation becomes silent for `timeout`, if no heartbeat comes; `None` when
     /// all are silent already or none is monitored.
     #[must_use]
-    pub fn next_expiry(&self, now: Time, detection: Duration) -> Option<Time> {
+    pub fn next_expiry(&self, now: Time, timeout: Duration) -> Option<Time> {
         let ends = self.records.values();
-        let ends = ends.map(|record| record.counted_from.after(detection));
+        let ends = ends.map(|record| record.counted_from.after(timeout));
         ends.filter(|end| *end > now).min()
     }
 }
 
 impl Record {
-    fn new(now: Time, beat: Option<Beat>) -> Self {
+    fn new(now: Time, heartbeat: Option<Beat>) -> Self {
         Self {
             counted_from: now,
-            last: beat.map(|beat| (now, beat)),
-            buried: None,
+            last: heartbeat.map(|heartbeat| (now, heartbeat)),
+            dead_after: None,
             silent: false,
         }
     }
 
-    fn is_heard(&self, now: Time, detection: Duration) -> bool {
-        self.last.is_some() && now.since(self.counted_from) < detection
+    fn is_reachable(&self, now: Time, timeout: Duration) -> bool {
+        self.last.is_some() && now.since(self.counted_from) < timeout
     }
 }
 
@@ -238,13 +232,13 @@ mod tests {
     use crate::records::singleton::Epoch;
     use std::sync::Arc;
 
-    const DETECTION: Duration = Duration::from_secs(5);
+    const TIMEOUT: Duration = Duration::from_secs(5);
 
-    fn id(port: u16, life: u64) -> Identity {
-        Identity::new(Address::new("h", port), Incarnation(life))
+    fn id(port: u16, incarnation: u64) -> Identity {
+        Identity::new(Address::new("h", port), Incarnation(incarnation))
     }
 
-    fn beat(from: &Identity, sequence: u64, hears: &[Identity]) -> Beat {
+    fn heartbeat(from: &Identity, sequence: u64, hears: &[Identity]) -> Beat {
         Beat {
             from: from.clone(),
             sequence,
@@ -265,56 +259,59 @@ mod tests {
     fn an_expected_peer_is_not_reachable_before_its_first_heartbeat() {
         let mut detector = Detector::default();
         detector.expect(at(1), &id(2, 1));
-        assert!(!detector.hears_one(at(2), DETECTION, &id(2, 1)));
-        detector.record(at(2), beat(&id(2, 1), 1, &[]));
-        assert!(detector.hears_one(at(2), DETECTION, &id(2, 1)));
+        assert!(!detector.is_reachable(at(2), TIMEOUT, &id(2, 1)));
+        detector.record(at(2), heartbeat(&id(2, 1), 1, &[]));
+        assert!(detector.is_reachable(at(2), TIMEOUT, &id(2, 1)));
     }
 
     #[test]
     fn silence_for_exactly_the_detection_time_is_unreachable() {
         let mut detector = Detector::default();
-        assert!(detector.record(at(1), beat(&id(2, 1), 1, &[])));
-        assert_eq!(detector.next_expiry(at(1), DETECTION), Some(at(6)));
+        assert!(detector.record(at(1), heartbeat(&id(2, 1), 1, &[])));
+        assert_eq!(detector.next_expiry(at(1), TIMEOUT), Some(at(6)));
         let just_before = Time::from_millis(5_999);
-        assert!(detector.hears(just_before, DETECTION).contains(&id(2, 1)));
-        assert!(detector.hears(at(6), DETECTION).is_empty());
-        assert_eq!(detector.next_expiry(at(6), DETECTION), None);
+        assert!(detector.reachable(just_before, TIMEOUT).contains(&id(2, 1)));
+        assert!(detector.reachable(at(6), TIMEOUT).is_empty());
+        assert_eq!(detector.next_expiry(at(6), TIMEOUT), None);
     }
 
     #[test]
     fn a_stale_replay_does_not_keep_a_dead_member_alive() {
         let mut detector = Detector::default();
-        assert!(detector.record(at(1), beat(&id(2, 1), 7, &[])));
-        assert!(!detector.record(at(4), beat(&id(2, 1), 7, &[])));
-        assert!(!detector.record(at(4), beat(&id(2, 1), 6, &[])));
+        assert!(detector.record(at(1), heartbeat(&id(2, 1), 7, &[])));
+        assert!(!detector.record(at(4), heartbeat(&id(2, 1), 7, &[])));
+        assert!(!detector.record(at(4), heartbeat(&id(2, 1), 6, &[])));
         assert_eq!(
             detector.silence(at(4), &id(2, 1)),
-            Some(DETECTION - at(2).since(at(0)))
+            Some(TIMEOUT - at(2).since(at(0)))
         );
-        assert!(detector.record(at(4), beat(&id(2, 1), 8, &[])));
+        assert!(detector.record(at(4), heartbeat(&id(2, 1), 8, &[])));
         assert_eq!(detector.silence(at(4), &id(2, 1)), Some(Duration::ZERO));
     }
 
     #[test]
     fn a_beat_from_before_its_death_does_not_bring_a_member_back() {
         let mut detector = Detector::default();
-        detector.record(at(1), beat(&id(2, 1), 7, &[]));
+        detector.record(at(1), heartbeat(&id(2, 1), 7, &[]));
         for _ in 0..2 {
-            detector.bury(at(2), &id(2, 1));
-            assert!(!detector.record(at(2), beat(&id(2, 1), 7, &[])));
-            assert!(detector.hears(at(2), DETECTION).is_empty());
+            detector.mark_dead(at(2), &id(2, 1));
+            assert!(!detector.record(at(2), heartbeat(&id(2, 1), 7, &[])));
+            assert!(detector.reachable(at(2), TIMEOUT).is_empty());
         }
         // A firewall refused our connection, but the member is alive.
-        assert!(detector.record(at(3), beat(&id(2, 1), 8, &[])));
-        assert!(detector.hears_one(at(3), DETECTION, &id(2, 1)));
+        assert!(detector.record(at(3), heartbeat(&id(2, 1), 8, &[])));
+        assert!(detector.is_reachable(at(3), TIMEOUT, &id(2, 1)));
     }
 
     #[test]
     fn the_beats_of_a_new_life_do_not_keep_the_old_one_alive() {
         let mut detector = Detector::default();
-        detector.record(at(0), beat(&id(2, 1), 900, &[]));
-        assert!(detector.record(at(4), beat(&id(2, 2), 1, &[])));
-        assert_eq!(detector.hears(at(6), DETECTION), BTreeSet::from([id(2, 2)]));
+        detector.record(at(0), heartbeat(&id(2, 1), 900, &[]));
+        assert!(detector.record(at(4), heartbeat(&id(2, 2), 1, &[])));
+        assert_eq!(
+            detector.reachable(at(6), TIMEOUT),
+            BTreeSet::from([id(2, 2)])
+        );
     }
 
     #[test]
@@ -322,11 +319,11 @@ mod tests {
         let mut detector = Detector::default();
         detector.expect(at(0), &id(2, 1));
         detector.expect(at(3), &id(2, 1));
-        assert_eq!(detector.next_expiry(at(3), DETECTION), Some(at(5)));
-        assert_eq!(detector.silence(at(5), &id(2, 1)), Some(DETECTION));
-        assert!(detector.hears(at(1), DETECTION).is_empty());
-        assert_eq!(detector.heard(&id(2, 1)), None);
-        detector.keep(|one| *one != id(2, 1));
+        assert_eq!(detector.next_expiry(at(3), TIMEOUT), Some(at(5)));
+        assert_eq!(detector.silence(at(5), &id(2, 1)), Some(TIMEOUT));
+        assert!(detector.reachable(at(1), TIMEOUT).is_empty());
+        assert_eq!(detector.last_heartbeat(&id(2, 1)), None);
+        detector.retain(|member| *member != id(2, 1));
         assert_eq!(detector.silence(at(5), &id(2, 1)), None);
     }
 
@@ -334,15 +331,18 @@ mod tests {
     fn after_ones_own_pause_the_count_starts_anew_for_everyone() {
         // Rule S5.
         let mut detector = Detector::default();
-        detector.record(at(0), beat(&id(2, 1), 1, &[]));
+        detector.record(at(0), heartbeat(&id(2, 1), 1, &[]));
         detector.expect(at(0), &id(3, 1));
         detector.reset(at(60), at(59).since(at(0)));
         assert_eq!(
-            detector.hears(at(64), DETECTION),
+            detector.reachable(at(64), TIMEOUT),
             BTreeSet::from([id(2, 1)])
         );
-        assert_eq!(detector.next_expiry(at(64), DETECTION), Some(at(65)));
-        assert_eq!(detector.heard(&id(2, 1)).map(|(when, _)| when), Some(at(0)));
+        assert_eq!(detector.next_expiry(at(64), TIMEOUT), Some(at(65)));
+        assert_eq!(
+            detector.last_heartbeat(&id(2, 1)).map(|(when, _)| when),
+            Some(at(0))
+        );
     }
 
     #[test]
@@ -351,24 +351,24 @@ mod tests {
         let me = id(1, 1);
         let other = id(2, 1);
         let mut detector = Detector::default();
-        assert!(detector.connected(at(0), DETECTION, &me, &me));
-        assert!(!detector.connected(at(0), DETECTION, &me, &other));
-        detector.record(at(0), beat(&other, 1, &[id(3, 1)]));
-        assert!(!detector.connected(at(0), DETECTION, &me, &other));
-        detector.record(at(1), beat(&other, 2, std::slice::from_ref(&me)));
-        assert!(detector.connected(at(5), DETECTION, &me, &other));
-        assert!(!detector.connected(at(6), DETECTION, &me, &other));
+        assert!(detector.connected(at(0), TIMEOUT, &me, &me));
+        assert!(!detector.connected(at(0), TIMEOUT, &me, &other));
+        detector.record(at(0), heartbeat(&other, 1, &[id(3, 1)]));
+        assert!(!detector.connected(at(0), TIMEOUT, &me, &other));
+        detector.record(at(1), heartbeat(&other, 2, std::slice::from_ref(&me)));
+        assert!(detector.connected(at(5), TIMEOUT, &me, &other));
+        assert!(!detector.connected(at(6), TIMEOUT, &me, &other));
     }
 
     #[test]
     fn it_follows_no_more_than_its_bound() {
         let mut detector = Detector::default();
-        for life in 0..FOLLOWED_MAX as u64 {
-            assert!(detector.record(at(0), beat(&id(2, life), 1, &[])));
+        for incarnation in 0..FOLLOWED_MAX as u64 {
+            assert!(detector.record(at(0), heartbeat(&id(2, incarnation), 1, &[])));
         }
-        assert!(!detector.record(at(0), beat(&id(3, 0), 1, &[])));
-        assert!(detector.record(at(1), beat(&id(2, 0), 2, &[])));
-        detector.keep(|one| *one != id(2, 0));
-        assert!(detector.record(at(1), beat(&id(3, 0), 1, &[])));
+        assert!(!detector.record(at(0), heartbeat(&id(3, 0), 1, &[])));
+        assert!(detector.record(at(1), heartbeat(&id(2, 0), 2, &[])));
+        detector.retain(|member| *member != id(2, 0));
+        assert!(detector.record(at(1), heartbeat(&id(3, 0), 1, &[])));
     }
 }

@@ -18,21 +18,21 @@ pub(crate) struct Neighbours {
 }
 
 impl Neighbours {
-    /// Computes the neighbours of the members `listed`. While `me` is still joining, it sends
+    /// Computes the neighbours of the members `in_roster`. While `me` is still joining, it sends
     /// heartbeats to all of them.
     pub(crate) fn new(
         me: &Identity,
-        listed: &[Identity],
+        in_roster: &[Identity],
         holder: Option<&Identity>,
         monitored_by: usize,
     ) -> Self {
-        let members: BTreeSet<Identity> = listed.iter().cloned().collect();
-        let ring = |one: &Identity| (one.clone(), neighbours(one, &members, monitored_by));
-        let mut of: BTreeMap<_, _> = listed.iter().map(ring).collect();
-        let is_first_candidate =
-            holder.is_some_and(|holder| first_candidates(listed, holder).any(|one| one == me));
+        let members: BTreeSet<Identity> = in_roster.iter().cloned().collect();
+        let ring = |member: &Identity| (member.clone(), neighbours(member, &members, monitored_by));
+        let mut of: BTreeMap<_, _> = in_roster.iter().map(ring).collect();
+        let is_first_candidate = holder
+            .is_some_and(|holder| first_candidates(in_roster, holder).any(|member| member == me));
         if let Some(holder) = holder.filter(|holder| members.contains(*holder)) {
-            for candidate in first_candidates(listed, holder) {
+            for candidate in first_candidates(in_roster, holder) {
                 of.entry(holder.clone())
                     .or_insert_with(BTreeSet::new)
                     .insert(candidate.clone());
@@ -50,9 +50,9 @@ impl Neighbours {
         }
     }
 
-    /// The servers with which `one` exchanges heartbeats.
-    pub(crate) fn of(&self, one: &Identity) -> impl Iterator<Item = &Identity> {
-        self.of.get(one).into_iter().flatten()
+    /// The servers with which `member` exchanges heartbeats.
+    pub(crate) fn of(&self, member: &Identity) -> impl Iterator<Item = &Identity> {
+        self.of.get(member).into_iter().flatten()
     }
 
     /// Whether the holder must send us fast heartbeats.
@@ -66,9 +66,9 @@ impl Neighbours {
     }
 
     /// Whether these two exchange heartbeats.
-    pub(crate) fn contains(&self, one: &Identity, other: &Identity) -> bool {
+    pub(crate) fn contains(&self, member: &Identity, other: &Identity) -> bool {
         self.of
-            .get(one)
+            .get(member)
             .is_some_and(|neighbours| neighbours.contains(other))
     }
 }
@@ -76,12 +76,12 @@ impl Neighbours {
 /// The members to which the holder must send fast heartbeats: its first candidates by age (S5). Its
 /// neighbours on the ring get them at the same interval.
 pub(crate) fn first_candidates<'a>(
-    listed: &'a [Identity],
+    in_roster: &'a [Identity],
     holder: &'a Identity,
 ) -> impl Iterator<Item = &'a Identity> {
-    listed
+    in_roster
         .iter()
-        .filter(move |one| *one != holder)
+        .filter(move |member| *member != holder)
         .take(CANDIDATES)
 }
 
@@ -97,17 +97,18 @@ mod tests {
     #[test]
     fn lanes_are_the_same_from_both_ends() {
         for count in 1..=16 {
-            let listed: Vec<_> = (1..=count).map(id).collect();
+            let in_roster: Vec<_> = (1..=count).map(id).collect();
             for monitored_by in [2, 5, 9] {
-                let neighbours = Neighbours::new(&listed[0], &listed, listed.last(), monitored_by);
-                for one in &listed {
-                    for other in neighbours.of(one) {
+                let neighbours =
+                    Neighbours::new(&in_roster[0], &in_roster, in_roster.last(), monitored_by);
+                for member in &in_roster {
+                    for other in neighbours.of(member) {
                         assert!(
-                            neighbours.contains(other, one),
-                            "{count}: {one} and {other}"
+                            neighbours.contains(other, member),
+                            "{count}: {member} and {other}"
                         );
                     }
-                    assert!(!neighbours.contains(one, one));
+                    assert!(!neighbours.contains(member, member));
                 }
             }
         }
@@ -115,19 +116,19 @@ mod tests {
 
     #[test]
     fn the_holder_exchanges_beats_with_its_first_five_candidates_wherever_they_lie() {
-        let listed: Vec<_> = (1..=16).map(id).collect();
-        let neighbours = Neighbours::new(&id(1), &listed, Some(&id(3)), 2);
+        let in_roster: Vec<_> = (1..=16).map(id).collect();
+        let neighbours = Neighbours::new(&id(1), &in_roster, Some(&id(3)), 2);
         for candidate in [1, 2, 4, 5, 6] {
             assert!(neighbours.contains(&id(3), &id(candidate)));
         }
-        let away = (7..=16).filter(|n| !neighbours.contains(&id(3), &id(*n)));
-        assert!(away.count() >= 8);
+        let distant = (7..=16).filter(|n| !neighbours.contains(&id(3), &id(*n)));
+        assert!(distant.count() >= 8);
     }
 
     #[test]
     fn who_joins_beats_to_all() {
-        let listed: Vec<_> = (1..=12).map(id).collect();
-        let neighbours = Neighbours::new(&id(20), &listed, None, 9);
+        let in_roster: Vec<_> = (1..=12).map(id).collect();
+        let neighbours = Neighbours::new(&id(20), &in_roster, None, 9);
         assert_eq!(neighbours.of(&id(20)).count(), 12);
         assert!(!neighbours.contains(&id(1), &id(20)));
     }

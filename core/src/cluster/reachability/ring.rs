@@ -19,17 +19,20 @@ pub fn neighbours(
     members: &BTreeSet<Identity>,
     monitored_by: usize,
 ) -> BTreeSet<Identity> {
-    let mut ring: Vec<&Identity> = members.iter().filter(|one| *one != me).collect();
+    let mut ring: Vec<&Identity> = members.iter().filter(|member| *member != me).collect();
     if ring.len() <= monitored_by {
         return ring.into_iter().cloned().collect();
     }
-    ring.sort_by_key(|one| place(one));
-    let split = ring.partition_point(|one| place(one) < place(me));
+    ring.sort_by_key(|member| place(member));
+    let split = ring.partition_point(|member| place(member) < place(me));
     ring.rotate_left(split); // Now clockwise from `me`.
     let side = monitored_by.div_ceil(2);
     let after = ring.iter().take(side);
     let before = ring.iter().rev().take(side);
-    after.chain(before).map(|one| (*one).clone()).collect()
+    after
+        .chain(before)
+        .map(|member| (*member).clone())
+        .collect()
 }
 
 /// The position on the ring. The hash is a bijection, so different incarnations never collide.
@@ -54,13 +57,13 @@ mod tests {
             let all = members(count);
             for monitored_by in 0..=20 {
                 let others = all.len() - 1;
-                for one in &all {
-                    let near = neighbours(one, &all, monitored_by);
-                    assert!(!near.contains(one));
-                    let want = (2 * monitored_by.div_ceil(2)).min(others);
-                    assert_eq!(near.len(), want.max(others.min(monitored_by)));
+                for member in &all {
+                    let near = neighbours(member, &all, monitored_by);
+                    assert!(!near.contains(member));
+                    let request_read = (2 * monitored_by.div_ceil(2)).min(others);
+                    assert_eq!(near.len(), request_read.max(others.min(monitored_by)));
                     for other in &near {
-                        assert!(neighbours(other, &all, monitored_by).contains(one));
+                        assert!(neighbours(other, &all, monitored_by).contains(member));
                     }
                 }
             }
@@ -70,8 +73,8 @@ mod tests {
     #[test]
     fn few_members_all_watch_each_other() {
         let all = members(10);
-        for one in &all {
-            assert_eq!(neighbours(one, &all, 9).len(), 9);
+        for member in &all {
+            assert_eq!(neighbours(member, &all, 9).len(), 9);
         }
     }
 
@@ -95,13 +98,16 @@ mod tests {
         for _round in 0..4 {
             let seen: Vec<Identity> = dead
                 .iter()
-                .filter(|one| ring.iter().any(|s| neighbours(s, &all, 4).contains(*one)))
+                .filter(|member| {
+                    ring.iter()
+                        .any(|s| neighbours(s, &all, 4).contains(*member))
+                })
                 .cloned()
                 .collect();
             assert!(dead.is_empty() || !seen.is_empty());
-            for one in &seen {
-                all.remove(one);
-                dead.remove(one);
+            for member in &seen {
+                all.remove(member);
+                dead.remove(member);
             }
         }
         assert!(dead.is_empty());

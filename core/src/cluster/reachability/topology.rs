@@ -17,7 +17,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Topology {
     /// The peers whose heartbeats arrive.
-    pub(crate) hears: Arc<BTreeSet<Identity>>,
+    pub(crate) reachable: Arc<BTreeSet<Identity>>,
     pub(crate) neighbours: Neighbours,
     /// Our neighbours, with the interval of our heartbeats to them.
     pub(crate) targets: Arc<BTreeMap<Address, Duration>>,
@@ -53,7 +53,7 @@ impl Topology {
         membership: &mut Membership,
     ) -> Update {
         let mut update = self.update_neighbours(state, detector, membership);
-        detector.look(state.now, state.times().unreachable_after());
+        detector.check(state.now, state.times().unreachable_after());
         update.changed = update.changed || self.is_stale(state, detector, membership.gossip());
         if update.changed {
             self.update_connectivity(state, detector, membership.gossip());
@@ -70,7 +70,7 @@ impl Topology {
 
     /// Whether the detector has seen no change since the last update.
     pub(crate) const fn matches(&self, detector: &Detector) -> bool {
-        self.detector == detector.picture()
+        self.detector == detector.version()
     }
 
     pub(crate) const fn peers<'a>(
@@ -102,21 +102,23 @@ impl Topology {
 
     fn update_connectivity(&mut self, state: &State, detector: &Detector, gossip: &Arc<Gossip>) {
         let now = state.now;
-        let detection = state.times().unreachable_after();
+        let unreachable_after = state.times().unreachable_after();
         let observed = Observations {
             me: &state.me,
             neighbours: &self.neighbours,
             detector,
             table: &gossip.reachability,
             now,
-            detection,
+            unreachable_after,
         };
         self.connectivity.update(observed, state.members());
-        let heard = detector.current(now, detection).map(|beat| &beat.from);
-        if !heard.eq(self.hears.iter()) {
-            self.hears = Arc::new(detector.hears(now, detection));
+        let senders = detector
+            .current(now, unreachable_after)
+            .map(|heartbeat| &heartbeat.from);
+        if !senders.eq(self.reachable.iter()) {
+            self.reachable = Arc::new(detector.reachable(now, unreachable_after));
         }
-        self.detector = detector.picture();
+        self.detector = detector.version();
         self.cluster = state.records.replaced;
         self.gossip = Some(gossip.clone());
     }
@@ -144,10 +146,10 @@ impl Topology {
         let times = state.times();
         let new = Neighbours::new(me, &roster.listed, holder, state.limits().monitored_by);
         let old = &self.neighbours;
-        let hears = detector.hears(state.now, times.unreachable_after());
+        let reachable = detector.reachable(state.now, times.unreachable_after());
         let added = new.of(me).filter(|peer| !old.contains(me, peer));
-        for peer in added.filter(|peer| !hears.contains(*peer)) {
-            detector.expect_anew(state.now, peer);
+        for peer in added.filter(|peer| !reachable.contains(*peer)) {
+            detector.restart(state.now, peer);
             update.awaits_neighbour = true;
         }
         for peer in old.of(me).filter(|peer| !new.contains(me, peer)) {
@@ -174,9 +176,9 @@ impl Topology {
         }
         let mut changed = false;
         for member in self.neighbours.of(&state.me) {
-            let reachable = self.hears.contains(member);
+            let reachable = self.reachable.contains(member);
             let silence = || detector.silence(state.now, member);
-            // No heartbeat has arrived yet, and the detection time has not passed: no verdict.
+            // No heartbeat has arrived yet, and `unreachable-after` has not passed: no verdict.
             if !reachable
                 && silence().is_none_or(|silence| silence < state.times().unreachable_after())
             {

@@ -47,7 +47,7 @@ pub(crate) fn is_alive(state: &State, peers: Peers<'_>, member: &Identity) -> bo
     if !peers.neighbours.contains(&state.me, member) {
         return peers.connectivity.is_reachable(member);
     }
-    let last = peers.detector.heard(member);
+    let last = peers.detector.last_heartbeat(member);
     last.is_some_and(|(at, heartbeat)| {
         state.now.since(at) < times.unreachable_after()
             && Duration::from_millis(heartbeat.store_age_ms) < store_age_max

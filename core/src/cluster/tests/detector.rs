@@ -13,14 +13,14 @@ fn at(seconds: u64) -> Time {
 fn with_silent_peer() -> Detector {
     let mut detector = Detector::default();
     detector.record(at(0), heartbeat(2, 1, &[]));
-    detector.look(at(6), secs(5));
+    detector.check(at(6), secs(5));
     detector
 }
 
 fn changes<T>(detector: &mut Detector, action: impl FnOnce(&mut Detector) -> T) -> bool {
-    let before = detector.picture();
+    let before = detector.version();
     action(detector);
-    detector.picture() != before
+    detector.version() != before
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn near_and_far(host: &mut Host) -> (Vec<u16>, Vec<u16>) {
     (2..=8).partition(|peer| neighbours.contains(&s(1), &s(*peer)))
 }
 
-fn hear_neighbours(host: &mut Host) {
+fn neighbours_send(host: &mut Host) {
     for neighbour in near_and_far(host).0 {
         host.heartbeat(neighbour, &ALL);
     }
@@ -25,7 +25,7 @@ fn hear_neighbours(host: &mut Host) {
 
 fn whole_ring(holder: u16) -> Host {
     let mut host = Host::new(&ALL, holder);
-    hear_neighbours(&mut host);
+    neighbours_send(&mut host);
     assert!(!host.protocol().topology.is_ring_broken);
     host
 }
@@ -115,7 +115,7 @@ fn r3_a_distant_member_that_is_ahead_gets_heartbeats_until_it_falls_silent() {
     let mut targeted = Vec::new();
     for second in 1..=12 {
         host.run_until(second * 1_000);
-        hear_neighbours(&mut host);
+        neighbours_send(&mut host);
         if second == 5 {
             let mut ahead = heartbeat(far, 1, &ALL);
             ahead.epoch = Epoch(6);

@@ -21,24 +21,24 @@ enum Step {
 }
 
 fn any_step() -> impl Strategy<Value = Step> {
-    let listed = 1..=4_u16;
+    let in_roster = 1..=4_u16;
     let known = 1..=7_u16;
     prop_oneof![
-        8 => (listed.clone(), known.clone()).prop_map(|(a, b)| Step::Send(a, b)),
-        2 => (listed.clone(), known.clone(), any::<bool>())
+        8 => (in_roster.clone(), known.clone()).prop_map(|(a, b)| Step::Send(a, b)),
+        2 => (in_roster.clone(), known.clone(), any::<bool>())
             .prop_map(|(a, b, c)| Step::Observe(a, b, c)),
-        1 => (listed.clone(), known.clone()).prop_map(|(a, b)| Step::Leave(a, b)),
-        2 => (listed.clone(), 5..=7_u16).prop_map(|(a, b)| Step::Join(a, b)),
-        1 => (listed.clone(), 5..=7_u16).prop_map(|(a, b)| Step::GoAway(a, b)),
-        2 => (listed.clone(), 3..=7_u16).prop_map(|(a, b)| Step::Roster(a, b)),
-        2 => listed.prop_map(Step::Read),
+        1 => (in_roster.clone(), known.clone()).prop_map(|(a, b)| Step::Leave(a, b)),
+        2 => (in_roster.clone(), 5..=7_u16).prop_map(|(a, b)| Step::Join(a, b)),
+        1 => (in_roster.clone(), 5..=7_u16).prop_map(|(a, b)| Step::GoAway(a, b)),
+        2 => (in_roster.clone(), 3..=7_u16).prop_map(|(a, b)| Step::Roster(a, b)),
+        2 => in_roster.prop_map(Step::Read),
     ]
 }
 
 /// Changes the store's roster. A removed incarnation is never admitted again (F2).
 fn change_roster(store: &mut Roster, ever: &mut BTreeSet<Identity>, subject: &Identity) {
     if store.lists(subject) {
-        let stay = store.listed.iter().filter(|one| *one != subject);
+        let stay = store.listed.iter().filter(|member| *member != subject);
         *store = store.keeping(&stay.cloned().collect());
     } else if ever.insert(subject.clone()) {
         *store = store.joined_by(std::slice::from_ref(subject));
@@ -85,19 +85,19 @@ proptest! {
                 }
             }
         }
-        cluster.servers.retain(|one, _| store.lists(one));
+        cluster.servers.retain(|member, _| store.lists(member));
         let running: Vec<Identity> = cluster.servers.keys().cloned().collect();
-        for one in &running {
-            cluster.at(one).adopt(&store);
+        for member in &running {
+            cluster.at(member).adopt(&store);
             for other in &running {
-                cluster.at(one).observe(other, true);
+                cluster.at(member).observe(other, true);
             }
         }
         cluster.settle();
         let first = cluster.at(&running[0]).gossip().clone();
-        for one in &running {
-            prop_assert_eq!(cluster.at(one).gossip(), &first);
-            prop_assert_eq!(first.members[one].status.is_listed(), true);
+        for member in &running {
+            prop_assert_eq!(cluster.at(member).gossip(), &first);
+            prop_assert_eq!(first.members[member].status.is_listed(), true);
         }
     }
 
@@ -115,11 +115,11 @@ proptest! {
                 take(&mut cluster, &mut store, &mut ever, step);
             }
         }
-        for one in cluster.servers.values() {
+        for member in cluster.servers.values() {
             for other in cluster.servers.values() {
-                let one = one.gossip();
+                let member = member.gossip();
                 let other = other.gossip();
-                prop_assert_eq!(one.version.relation(&other.version), one.union(other).1);
+                prop_assert_eq!(member.version.relation(&other.version), member.union(other).1);
             }
         }
     }

@@ -8,18 +8,18 @@ mod histories;
 mod rare;
 mod receiving;
 
-fn life(port: u16, incarnation: u64) -> Identity {
+fn identity_of(port: u16, incarnation: u64) -> Identity {
     Identity::new(Address::new("h", port), Incarnation(incarnation))
 }
 
 fn id(port: u16) -> Identity {
-    life(port, 1)
+    identity_of(port, 1)
 }
 
-fn roster(generation: u64, listed: &[Identity]) -> Roster {
+fn roster(generation: u64, in_roster: &[Identity]) -> Roster {
     Roster {
         generation: Generation(generation),
-        listed: listed.to_vec(),
+        listed: in_roster.to_vec(),
     }
 }
 
@@ -33,11 +33,11 @@ struct Cluster {
 impl Cluster {
     /// Servers 1 to `count`, all members, with equal states.
     fn of(count: u16) -> Self {
-        let listed: Vec<Identity> = (1..=count).map(id).collect();
+        let in_roster: Vec<Identity> = (1..=count).map(id).collect();
         let mut cluster = Self::default();
-        for one in &listed {
-            cluster.start(one);
-            cluster.at(one).adopt(&roster(5, &listed));
+        for member in &in_roster {
+            cluster.start(member);
+            cluster.at(member).adopt(&roster(5, &in_roster));
         }
         cluster.settle();
         cluster
@@ -127,7 +127,7 @@ fn gossip_that_is_not_for_me_or_does_not_contain_me_is_dropped() {
     let before = receiver.clone();
     // For the former incarnation of this address.
     assert_eq!(
-        receiver.receive(&id(1), &life(2, 9), &state),
+        receiver.receive(&id(1), &identity_of(2, 9), &state),
         Received::default()
     );
     // From a non-member.
@@ -248,8 +248,8 @@ fn it_does_not_converge_while_a_member_is_unreachable() {
     cluster.servers.remove(&id(3));
     cluster.at(&id(1)).observe(&id(3), false);
     cluster.settle();
-    for one in [id(1), id(2)] {
-        let server = cluster.at(&one);
+    for member in [id(1), id(2)] {
+        let server = cluster.at(&member);
         assert_eq!(server.unreachable(), BTreeSet::from([id(3)]));
         assert_eq!(server.observers_of(&id(3)), BTreeSet::from([id(1)]));
         assert_eq!(server.members().len(), 3);
@@ -349,9 +349,9 @@ fn a_server_that_restarts_at_its_address_joins_whatever_its_old_life_was() {
     // After Akka's QuickRestartSpec and RestartNodeSpec (rule F2).
     for old in [Status::Up, Status::Leaving, Status::Exiting] {
         let mut cluster = Cluster::of(3);
-        let mut listed = vec![id(1), id(2), id(3)];
+        let mut in_roster = vec![id(1), id(2), id(3)];
         for round in 2..5 {
-            let last = listed.last().expect("three").clone();
+            let last = in_roster.last().expect("three").clone();
             if old >= Status::Leaving {
                 cluster.at(&id(1)).set_leaving(&last);
             }
@@ -360,21 +360,25 @@ fn a_server_that_restarts_at_its_address_joins_whatever_its_old_life_was() {
             }
             cluster.servers.remove(&last);
             cluster.at(&id(1)).observe(&last, false);
-            let fresh = life(3, round);
+            let fresh = identity_of(3, round);
             cluster.start(&fresh);
             assert!(cluster.at(&id(2)).add_joining(&fresh, "1"));
             cluster.settle();
             let joins = cluster.at(&fresh).members().len();
-            assert_eq!(joins, 4, "beside its old life");
+            assert_eq!(joins, 4, "beside its old incarnation");
             let generation = Generation(round + 3);
-            let next = Roster { generation, listed }.joined_by(std::slice::from_ref(&fresh));
+            let next = Roster {
+                generation,
+                listed: in_roster,
+            }
+            .joined_by(std::slice::from_ref(&fresh));
             cluster.at(&id(2)).adopt(&next);
             cluster.settle();
             cluster.expect_agreed();
             assert_eq!(cluster.at(&id(1)).status(&last), None);
             assert_eq!(cluster.at(&id(1)).status(&fresh), Some(Status::Up));
             assert!(cluster.at(&id(1)).unreachable().is_empty());
-            listed = next.listed;
+            in_roster = next.listed;
         }
     }
 }
@@ -386,19 +390,19 @@ fn churn_does_not_make_gossip_grow() {
     let stable = [id(1), id(2), id(3)];
     for round in 0..200 {
         let generation = 6 + 2 * round;
-        let guests = [life(8, round + 1), life(9, round + 1)];
-        let mut listed = stable.to_vec();
+        let guests = [identity_of(8, round + 1), identity_of(9, round + 1)];
+        let mut in_roster = stable.to_vec();
         for guest in &guests {
             cluster.start(guest);
             cluster.at(&id(1)).add_joining(guest, "1");
-            listed.push(guest.clone());
+            in_roster.push(guest.clone());
         }
-        cluster.at(&id(1)).adopt(&roster(generation, &listed));
+        cluster.at(&id(1)).adopt(&roster(generation, &in_roster));
         cluster.settle();
         cluster.at(&guests[0]).set_leaving(&guests[0]);
         cluster.at(&guests[1]).observe(&id(2), false);
         cluster.settle();
-        cluster.servers.retain(|one, _| stable.contains(one));
+        cluster.servers.retain(|member, _| stable.contains(member));
         cluster.at(&id(2)).adopt(&roster(generation + 1, &stable));
         cluster.settle();
         cluster.expect_agreed();
@@ -422,8 +426,8 @@ fn there_are_no_more_members_than_the_bound_and_one_joiner_of_an_address() {
     }
     assert!(!server.add_joining(&id(65), "1"));
     assert!(
-        server.add_joining(&life(2, 2), "1"),
-        "in the place of the older life"
+        server.add_joining(&identity_of(2, 2), "1"),
+        "in the place of the older incarnation"
     );
     assert_eq!(server.status(&id(2)), None);
     assert_eq!(server.members().len(), MEMBERS_MAX);
@@ -437,10 +441,10 @@ fn a_full_roster_fits() {
     member.add_joining(&id(65), "1");
     assert!(member.adopt(&full));
     assert_eq!(member.gossip().check(), Ok(()));
-    let mut restarted = Membership::new(life(2, 2), "1".to_owned());
+    let mut restarted = Membership::new(identity_of(2, 2), "1".to_owned());
     assert!(!restarted.adopt(&full));
-    assert!(restarted.adopt(&full.joined_by(&[life(2, 2)])));
-    assert_eq!(restarted.status(&life(2, 2)), Some(Status::Up));
+    assert!(restarted.adopt(&full.joined_by(&[identity_of(2, 2)])));
+    assert_eq!(restarted.status(&identity_of(2, 2)), Some(Status::Up));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Branches that exist for one rare reason each.
 
-use super::{Cluster, id, life, roster};
+use super::{Cluster, id, identity_of, roster};
 use crate::cluster::membership::{Blocker, Membership, Received};
 use crate::gossip::{Status, TOMBSTONES_MAX};
 use crate::identity::{Address, Identity, Incarnation};
@@ -11,17 +11,17 @@ use std::sync::Arc;
 #[test]
 fn a_restarted_server_that_reads_its_own_old_life_in_the_roster_goes_on_joining() {
     // Rule F2: it is about to replace its old incarnation. Nobody was admitted since it asked.
-    let mut server = Membership::new(life(2, 2), "1".to_owned());
+    let mut server = Membership::new(identity_of(2, 2), "1".to_owned());
     assert!(server.adopt(&roster(5, &[id(1), id(2)])));
-    assert_eq!(server.status(&life(2, 2)), Some(Status::Joining));
+    assert_eq!(server.status(&identity_of(2, 2)), Some(Status::Joining));
     assert_eq!(server.status(&id(2)), Some(Status::Up));
     // The same when it learns the roster from gossip first.
     let mut cluster = Cluster::of(2);
-    cluster.start(&life(2, 2));
-    cluster.at(&id(1)).add_joining(&life(2, 2), "1");
-    cluster.send(&id(1), &life(2, 2));
-    let joiner = cluster.at(&life(2, 2));
-    assert_eq!(joiner.status(&life(2, 2)), Some(Status::Joining));
+    cluster.start(&identity_of(2, 2));
+    cluster.at(&id(1)).add_joining(&identity_of(2, 2), "1");
+    cluster.send(&id(1), &identity_of(2, 2));
+    let joiner = cluster.at(&identity_of(2, 2));
+    assert_eq!(joiner.status(&identity_of(2, 2)), Some(Status::Joining));
     assert_eq!(joiner.members().len(), 3);
 }
 
@@ -32,12 +32,13 @@ fn a_joiner_that_the_newer_state_knows_is_no_older_life() {
     let mut cluster = Cluster::of(2);
     cluster
         .at(&id(2))
-        .adopt(&roster(6, &[id(1), id(2), life(3, 2)]));
-    for one in [id(1), id(2)] {
-        cluster.at(&one).add_joining(&life(3, 3), "1");
+        .adopt(&roster(6, &[id(1), id(2), identity_of(3, 2)]));
+    for member in [id(1), id(2)] {
+        cluster.at(&member).add_joining(&identity_of(3, 3), "1");
     }
     cluster.send(&id(2), &id(1));
-    let statuses = [life(3, 2), life(3, 3)].map(|one| cluster.at(&id(1)).status(&one));
+    let statuses =
+        [identity_of(3, 2), identity_of(3, 3)].map(|member| cluster.at(&id(1)).status(&member));
     assert_eq!(statuses, [Some(Status::Up), Some(Status::Joining)]);
 }
 
@@ -66,7 +67,7 @@ fn what_a_member_that_is_down_says_blocks_nobody() {
     let mut state = (**cluster.at(&id(2)).gossip()).clone();
     let before = cluster.at(&id(1)).blockers();
     assert_eq!(before, BTreeMap::from([(id(2), Blocker::Unreachable)]));
-    state.members.get_mut(&id(3)).expect("listed").status = Status::Down;
+    state.members.get_mut(&id(3)).expect("a member").status = Status::Down;
     let received = cluster.at(&id(1)).receive(&id(2), &id(1), &Arc::new(state));
     assert!(received.changed);
     cluster.servers.remove(&id(3));

@@ -1,6 +1,6 @@
 //! Which gossip is dropped, which is answered, and what counts for convergence (rule R2).
 
-use super::{Cluster, id, life, roster};
+use super::{Cluster, id, identity_of, roster};
 use crate::cluster::membership::{Membership, Received};
 use crate::gossip::Gossip;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ fn news_is_dropped_if_it_is_invalid_or_misaddressed_or_either_side_lacks_its_sen
     Arc::make_mut(&mut invalid).version.increment(&id(9));
     for (from, to, gossip) in [
         (id(2), id(1), &invalid),
-        (id(2), life(1, 9), news),
+        (id(2), identity_of(1, 9), news),
         (id(4), id(1), news),
         (id(5), id(1), news),
     ] {
