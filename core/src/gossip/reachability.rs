@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_observation_twice_is_no_news() {
+    fn repeated_observation_is_no_news() {
         let mut table = ReachabilityTable::default();
         assert!(!table.observe(&id(1), &id(2), true));
         assert!(table.rows().is_empty());
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn one_observer_is_enough_and_all_must_withdraw() {
+    fn unreachable_until_all_observers_withdraw() {
         let mut table = ReachabilityTable::default();
         table.observe(&id(1), &id(3), false);
         table.observe(&id(2), &id(3), false);
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn an_observers_newer_row_wins_whole_also_when_it_is_empty() {
+    fn newer_row_wins_even_if_empty() {
         let mut old = ReachabilityTable::default();
         old.observe(&id(1), &id(2), false);
         let mut new = old.clone();
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_removed_observer_said_dies_with_it() {
+    fn removed_observer_loses_its_row() {
         let mut table = ReachabilityTable::default();
         table.observe(&id(1), &id(2), false);
         table.observe(&id(3), &id(1), false);

@@ -38,7 +38,7 @@ fn state(members: &[(u16, Status)]) -> Gossip {
 }
 
 #[test]
-fn of_two_statuses_the_higher_wins_in_both_directions() {
+fn higher_status_wins() {
     use Status::{Down, Exiting, Leaving, Up};
     let order = [Up, Leaving, Exiting, Down];
     for (place, low) in order.iter().enumerate() {
@@ -53,7 +53,7 @@ fn of_two_statuses_the_higher_wins_in_both_directions() {
 }
 
 #[test]
-fn a_merge_of_states_that_differ_was_seen_by_nobody() {
+fn concurrent_merge_is_unseen() {
     let mut one = state(&[(1, Status::Up), (2, Status::Leaving)]);
     let mut other = state(&[(1, Status::Leaving), (2, Status::Up)]);
     one.seen = BTreeSet::from([id(1)]);
@@ -71,7 +71,7 @@ fn a_merge_of_states_that_differ_was_seen_by_nobody() {
 }
 
 #[test]
-fn a_removed_member_stays_removed_and_its_traces_go_on_both_sides() {
+fn removal_survives_a_merge() {
     let all = [(1, Status::Up), (2, Status::Up), (3, Status::Joining)];
     let mut lagging = state(&all);
     lagging.seen = BTreeSet::from([id(1), id(3)]);
@@ -90,7 +90,7 @@ fn a_removed_member_stays_removed_and_its_traces_go_on_both_sides() {
 }
 
 #[test]
-fn a_later_roster_removes_who_it_does_not_list_and_keeps_who_joins() {
+fn later_roster_removes_members_not_joiners() {
     let mut gossip = state(&[
         (1, Status::Up),
         (2, Status::Leaving),
@@ -118,7 +118,7 @@ fn a_later_roster_removes_who_it_does_not_list_and_keeps_who_joins() {
 }
 
 #[test]
-fn a_joining_life_is_removed_when_another_life_of_its_address_gets_listed() {
+fn admitted_incarnation_displaces_a_joiner() {
     let older = Identity::new(Address::new("h", 9), Incarnation(1));
     let newer = Identity::new(Address::new("h", 9), Incarnation(2));
     let joining = |identity: &Identity| Member {
@@ -144,7 +144,7 @@ fn a_joining_life_is_removed_when_another_life_of_its_address_gets_listed() {
 }
 
 #[test]
-fn a_joiner_taken_for_gone_is_up_when_the_store_listed_it() {
+fn roster_overrides_a_joiners_tombstone() {
     let mut gossip = state(&[(1, Status::Up), (2, Status::Joining)]);
     gossip.remove(&id(2), Generation(4));
     gossip.take_roster(&roster(5, &[1, 2]), &BTreeSet::new());
@@ -281,7 +281,7 @@ proptest! {
 
     /// Every merged state is valid and includes both inputs.
     #[test]
-    fn a_merged_state_is_sound_and_nobody_removed_is_in_it(a in any_state(), b in any_state()) {
+    fn merge_is_valid_without_removed_members(a in any_state(), b in any_state()) {
         let merged = a.merge(&b);
         prop_assert_eq!(merged.check(), Ok(()));
         for removed in a.tombstones.entries().keys().chain(b.tombstones.entries().keys()) {

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_the_bound_the_oldest_removal_is_forgotten() {
+    fn limit_forgets_the_oldest_removal() {
         let mut tombstones = Tombstones::default();
         let max = TOMBSTONES_MAX as u64;
         for incarnation in 0..max {
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn merging_full_sets_gives_the_same_whichever_comes_first() {
+    fn merging_full_sets_is_commutative() {
         let of = |incarnations: std::ops::Range<u64>| {
             Tombstones::new(
                 incarnations

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_compare_entry_by_entry_and_a_missing_entry_is_zero() {
+    fn missing_entry_compares_as_zero() {
         for (left, right, want) in [
             (clock(&[]), clock(&[]), Relation::Same),
             (clock(&[(1, 2)]), clock(&[(1, 2)]), Relation::Same),
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn merging_takes_the_maximum_and_counts_nothing() {
+    fn merging_takes_the_maximum() {
         let mut merged = clock(&[(1, 2), (2, 1)]);
         merged.merge(&clock(&[(2, 5), (3, 1)]));
         assert_eq!(merged, clock(&[(1, 2), (2, 5), (3, 1)]));

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_sides_exactly_one_is_preferred() {
+    fn one_of_two_sides_is_preferred() {
         let mut splits = 0;
         for count in 1..=5 {
             let roster = servers(count);
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn of_three_sides_at_most_one_is_preferred() {
+    fn never_two_of_three_sides() {
         let mut none = 0;
         for count in 1..=5 {
             let roster = servers(count);
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn of_the_survivors_of_any_crash_at_most_one_side_is_preferred() {
+    fn never_two_sides_after_crashes() {
         // Part 2 crashed: it decides nothing, but it is still in the roster.
         for count in 1..=5 {
             let roster = servers(count);
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_listed_is_not_counted() {
+    fn joiners_are_not_counted() {
         // Joining servers neither help nor hurt.
         let roster = servers(3);
         let mut side: BTreeSet<Identity> = roster.listed[..1].iter().cloned().collect();
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_roster_prefers_nobody() {
+    fn empty_roster_prefers_nobody() {
         let side = servers(2).listed.into_iter().collect();
         assert!(!is_preferred(&Roster::default(), &side, true));
     }

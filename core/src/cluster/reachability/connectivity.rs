@@ -245,14 +245,14 @@ mod tests {
     }
 
     #[test]
-    fn all_are_connected_though_most_exchange_no_beats() {
+    fn paths_connect_distant_members() {
         let connectivity = connectivity(12, |_, _| false);
         assert_eq!(connectivity.connected().len(), 12);
         assert!((1..=12).all(|n| connectivity.is_reachable(&id(n))));
     }
 
     #[test]
-    fn of_a_cut_nothing_beyond_it_is_seen_wherever_it_lies() {
+    fn no_path_crosses_a_partition() {
         let side = |n: u16| n <= 4;
         let connectivity = connectivity(12, |member, other| side(member) != side(other));
         let connected = ports(connectivity.connected());
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_fails_as_another_returns_is_not_connected() {
+    fn one_fails_as_another_returns() {
         let without = |dead: u16| move |from: u16, to: u16| from == dead || to == dead;
         let connectivity = updated(connectivity(12, without(5)), 12, without(7));
         let expected: Vec<_> = (1..=12).filter(|n| *n != 7).collect();
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_server_is_not_connected_though_its_observers_are_far_away() {
+    fn distant_dead_server_is_disconnected() {
         for dead in 2..=12 {
             let connectivity = connectivity(12, |member, other| member == dead || other == dead);
             let expected: Vec<_> = (1..=12).filter(|n| *n != dead).collect();
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn one_broken_link_parts_its_ends_only_from_each_other() {
+    fn broken_link_separates_only_its_ends() {
         let in_roster: Vec<_> = (1..=12).map(id).collect();
         let neighbours = Neighbours::new(&id(1), &in_roster, None, 2);
         let near: Vec<_> = neighbours
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_distant_server_that_receives_no_heartbeats_is_not_connected() {
+    fn one_way_loss_disconnects_distant_server() {
         let in_roster: Vec<_> = (1..=12).map(id).collect();
         let neighbours = Neighbours::new(&id(1), &in_roster, None, 2);
         let distant = (2..=12)

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expected_peer_is_not_reachable_before_its_first_heartbeat() {
+    fn unreachable_before_first_heartbeat() {
         let mut detector = Detector::default();
         detector.expect(at(1), &id(2, 1));
         assert!(!detector.is_reachable(at(2), TIMEOUT, &id(2, 1)));
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_for_exactly_the_detection_time_is_unreachable() {
+    fn unreachable_exactly_at_the_timeout() {
         let mut detector = Detector::default();
         assert!(detector.record(at(1), heartbeat(&id(2, 1), 1, &[])));
         assert_eq!(detector.next_expiry(at(1), TIMEOUT), Some(at(6)));
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_replay_does_not_keep_a_dead_member_alive() {
+    fn replayed_heartbeat_is_ignored() {
         let mut detector = Detector::default();
         assert!(detector.record(at(1), heartbeat(&id(2, 1), 7, &[])));
         assert!(!detector.record(at(4), heartbeat(&id(2, 1), 7, &[])));
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_beat_from_before_its_death_does_not_bring_a_member_back() {
+    fn old_heartbeat_revives_nobody() {
         let mut detector = Detector::default();
         detector.record(at(1), heartbeat(&id(2, 1), 7, &[]));
         for _ in 0..2 {
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn the_beats_of_a_new_life_do_not_keep_the_old_one_alive() {
+    fn incarnations_are_monitored_separately() {
         let mut detector = Detector::default();
         detector.record(at(0), heartbeat(&id(2, 1), 900, &[]));
         assert!(detector.record(at(4), heartbeat(&id(2, 2), 1, &[])));
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_never_beats_is_noticed() {
+    fn member_without_any_heartbeat_expires() {
         let mut detector = Detector::default();
         detector.expect(at(0), &id(2, 1));
         detector.expect(at(3), &id(2, 1));
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn after_ones_own_pause_the_count_starts_anew_for_everyone() {
+    fn own_pause_restarts_all_timers() {
         // Rule S5.
         let mut detector = Detector::default();
         detector.record(at(0), heartbeat(&id(2, 1), 1, &[]));
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn two_are_connected_only_if_each_hears_the_other() {
+    fn connection_needs_both_directions() {
         // Rule R3: one-way loss.
         let me = id(1, 1);
         let other = id(2, 1);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn it_follows_no_more_than_its_bound() {
+    fn monitored_incarnations_are_limited() {
         let mut detector = Detector::default();
         for incarnation in 0..FOLLOWED_MAX as u64 {
             assert!(detector.record(at(0), heartbeat(&id(2, incarnation), 1, &[])));

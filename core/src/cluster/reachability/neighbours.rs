@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn lanes_are_the_same_from_both_ends() {
+    fn pairs_are_symmetric() {
         for count in 1..=16 {
             let in_roster: Vec<_> = (1..=count).map(id).collect();
             for monitored_by in [2, 5, 9] {
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_holder_exchanges_beats_with_its_first_five_candidates_wherever_they_lie() {
+    fn first_five_candidates_neighbour_the_holder() {
         let in_roster: Vec<_> = (1..=16).map(id).collect();
         let neighbours = Neighbours::new(&id(1), &in_roster, Some(&id(3)), 2);
         for candidate in [1, 2, 4, 5, 6] {
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn who_joins_beats_to_all() {
+    fn joiner_sends_to_all() {
         let in_roster: Vec<_> = (1..=12).map(id).collect();
         let neighbours = Neighbours::new(&id(20), &in_roster, None, 9);
         assert_eq!(neighbours.of(&id(20)).count(), 12);

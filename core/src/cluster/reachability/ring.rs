@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_beats_to_a_member_is_beaten_to_by_it() {
+    fn neighbours_are_symmetric() {
         for count in 1..=20 {
             let all = members(count);
             for monitored_by in 0..=20 {
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn few_members_all_watch_each_other() {
+    fn small_ring_is_complete() {
         let all = members(10);
         for member in &all {
             assert_eq!(neighbours(member, &all, 9).len(), 9);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_not_in_the_set_yet_has_neighbours_too() {
+    fn joiner_has_neighbours() {
         let me = Identity::new(Address::new("z", 1), Incarnation(99));
         let all = members(16);
         let near = neighbours(&me, &all, 4);
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn when_a_whole_arc_dies_round_by_round_every_dead_one_is_seen() {
+    fn dead_arc_is_detected_in_rounds() {
         // No survivor monitors the middle of the arc until its ends are removed.
         let mut all = members(16);
         let mut ring: Vec<Identity> = all.iter().cloned().collect();

@@ -24,7 +24,7 @@ fn changes<T>(detector: &mut Detector, action: impl FnOnce(&mut Detector) -> T) 
 }
 
 #[test]
-fn the_version_changes_with_news_and_only_then() {
+fn version_changes_only_with_news() {
     let detector = &mut with_silent_peer();
     assert!(changes(detector, |it| it.record(at(6), heartbeat(2, 2, &[]))));
     assert!(!changes(detector, |it| it.record(at(6), heartbeat(2, 3, &[]))));
@@ -37,7 +37,7 @@ fn the_version_changes_with_news_and_only_then() {
 }
 
 #[test]
-fn a_new_neighbour_and_a_proof_of_death_restart_the_count() {
+fn restart_and_proof_reset_the_timer() {
     for restart in [Detector::expect_anew, Detector::bury] {
         let mut detector = with_silent_peer();
         restart(&mut detector, at(7), &s(2));
@@ -56,6 +56,6 @@ fn expectations_are_bounded_too() {
 }
 
 #[test]
-fn a_node_is_connected_with_itself_even_if_it_is_monitored() {
+fn node_is_connected_with_itself() {
     assert!(with_silent_peer().connected(at(6), secs(5), &s(2), &s(2)));
 }

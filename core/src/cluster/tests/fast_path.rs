@@ -32,7 +32,7 @@ fn inputs_without_news_cause_no_work() {
 }
 
 #[test]
-fn a_service_that_asks_for_a_step_gets_it() {
+fn service_can_request_a_step() {
     let mut host = idle();
     host.probe().needs_step = true;
     host.heartbeat(2, &[1]);
@@ -40,14 +40,14 @@ fn a_service_that_asks_for_a_step_gets_it() {
 }
 
 #[test]
-fn a_changed_record_causes_a_step() {
+fn changed_record_causes_a_step() {
     let mut host = idle();
     host.put(layout().challenge(), &ChallengeRecord::default());
     assert_eq!(host.probe().steps, 1);
 }
 
 #[test]
-fn the_start_and_the_end_of_an_outage_each_cause_a_step() {
+fn outage_start_and_end_cause_steps() {
     let mut host = idle();
     for outcome in [Some(failed_read()), None] {
         host.read_outcome = outcome;

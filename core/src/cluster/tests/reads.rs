@@ -33,7 +33,7 @@ fn b1_a_refresh_reads_at_once() {
 }
 
 #[test]
-fn s7_the_holder_wakes_for_its_read_before_other_members_do() {
+fn s7_holder_reads_first() {
     for (holder, due) in [(1, 400), (2, 500)] {
         let mut host = Host::new(&[1, 2], holder);
         let protocol = host.protocol();
@@ -45,7 +45,7 @@ fn s7_the_holder_wakes_for_its_read_before_other_members_do() {
 }
 
 #[test]
-fn f9_damage_ends_when_the_earlier_result_returns() {
+fn f9_earlier_result_ends_damage() {
     let mut host = Host::new(&[2], 2);
     let whole = all_records(&host);
     let mut partial = whole.clone();
@@ -55,7 +55,7 @@ fn f9_damage_ends_when_the_earlier_result_returns() {
 }
 
 #[test]
-fn f9_an_unchanged_result_after_our_own_commit_is_damage() {
+fn f9_own_commit_missing_is_damage() {
     let mut host = Host::new(&[1, 2], 2);
     let before = all_records(&host);
     assert!(!is_damaged(&mut host, &before));
@@ -70,7 +70,7 @@ fn f9_an_unchanged_result_after_our_own_commit_is_damage() {
 }
 
 #[test]
-fn f9_an_empty_store_is_reported_once_however_often_it_is_read() {
+fn f9_empty_store_is_reported_once() {
     let mut host = Host::new(&[2], 2);
     let former = std::mem::replace(&mut host.node, new_node());
     host.node.remember(former.watermark().clone());

@@ -14,7 +14,7 @@ fn a_new_node_has_a_timer() {
 }
 
 #[test]
-fn a_holder_that_stops_releases_the_singleton() {
+fn stopping_holder_releases_the_singleton() {
     let mut host = Host::new(&[1], 1);
     host.tell(Input::Command(Command::Leave));
     host.run_until(10_000);
@@ -22,14 +22,14 @@ fn a_holder_that_stops_releases_the_singleton() {
 }
 
 #[test]
-fn s1_a_server_that_never_was_a_member_does_not_acquire_the_singleton() {
+fn s1_non_member_acquires_nothing() {
     let mut host = Host::new(&[2], 1);
     assert_eq!(host.handle().fence(), None);
     assert!(host.probe().calls.is_empty());
 }
 
 #[test]
-fn only_a_pause_of_ten_seconds_is_reported() {
+fn only_long_pauses_are_reported() {
     for (pause, calls) in [(9_000, &[][..]), (11_000, &["resumed"])] {
         let mut host = Host::new(&[1, 2], 2);
         host.now = host.now.after(ms(pause));
@@ -39,7 +39,7 @@ fn only_a_pause_of_ten_seconds_is_reported() {
 }
 
 #[test]
-fn w2_a_fence_ends_with_its_tenure() {
+fn w2_fence_ends_with_its_tenure() {
     let mut host = Host::new(&[1, 2], 1);
     let fence = host.handle().fence().unwrap();
     let write = fence.guard(host.handle().transaction());
@@ -51,7 +51,7 @@ fn w2_a_fence_ends_with_its_tenure() {
 }
 
 #[test]
-fn another_member_is_alive_with_both_heartbeats_and_a_connection() {
+fn alive_needs_heartbeats_and_connection() {
     let mut host = Host::new(&[1, 2, 3, 4], 1);
     for peer in [2, 3] {
         host.heartbeat(peer, &[1]);
@@ -64,7 +64,7 @@ fn another_member_is_alive_with_both_heartbeats_and_a_connection() {
 }
 
 #[test]
-fn the_handle_knows_which_member_is_leaving() {
+fn handle_knows_leaving_members() {
     let mut host = Host::new(&[1, 2], 2);
     host.tell(Input::Command(Command::Leave));
     assert_eq!(
@@ -74,12 +74,12 @@ fn the_handle_knows_which_member_is_leaving() {
 }
 
 #[test]
-fn e8_an_isolated_member_reaches_the_holder_through_the_store() {
+fn e8_store_reaches_the_holder() {
     assert!(Host::new(&[1, 2, 3], 2).handle().reaches_holder());
 }
 
 #[test]
-fn s7_a_failure_of_any_kind_of_operation_begins_an_outage() {
+fn s7_any_failure_begins_an_outage() {
     for failed in 0..3 {
         // The holder's first store heartbeat is in flight.
         let mut host = Host::new(&[1], 1);

@@ -23,14 +23,14 @@ fn answer(host: &mut Host, ticket: Ticket) {
 }
 
 #[test]
-fn a6_an_immediate_operation_does_not_wait() {
+fn a6_immediate_operation_does_not_wait() {
     let (mut host, _) = full();
     host.handle().read(Query::default(), Immediate);
     assert_eq!(host.take_tickets().len(), 1);
 }
 
 #[test]
-fn a6_a_free_place_goes_to_the_waiting_operation_whose_time_counts_from_then() {
+fn a6_waiting_operation_gets_free_slot() {
     let (mut host, ticket) = full();
     host.probe().follow_up = Some(New);
     host.run_until(50);
@@ -41,7 +41,7 @@ fn a6_a_free_place_goes_to_the_waiting_operation_whose_time_counts_from_then() {
 }
 
 #[test]
-fn a6_an_operation_of_an_earlier_epoch_fails_unsent() {
+fn a6_earlier_epoch_fails_unsent() {
     let (mut host, ticket) = full();
     host.move_singleton(3);
     answer(&mut host, ticket);

@@ -40,7 +40,7 @@ fn update(host: &mut Host) -> Update {
 }
 
 #[test]
-fn r3_no_path_leads_over_a_neighbour_before_its_first_heartbeat() {
+fn r3_no_path_before_first_heartbeat() {
     let mut host = Host::new(&ALL, 8);
     assert_eq!(
         *host.protocol().topology.connectivity.connected(),
@@ -49,7 +49,7 @@ fn r3_no_path_leads_over_a_neighbour_before_its_first_heartbeat() {
 }
 
 #[test]
-fn r2_a_node_reaches_itself_and_a_neighbour_only_by_its_heartbeats() {
+fn r2_neighbour_needs_its_own_heartbeats() {
     let reaches =
         |host: &mut Host, peer| host.protocol().topology.connectivity.is_reachable(&s(peer));
     assert!(reaches(&mut Host::new(&[1, 2], 1), 1));
@@ -60,7 +60,7 @@ fn r2_a_node_reaches_itself_and_a_neighbour_only_by_its_heartbeats() {
 }
 
 #[test]
-fn r3_a_neighbour_that_misses_our_heartbeats_breaks_the_ring_and_all_are_awaited() {
+fn r3_one_way_loss_breaks_ring() {
     let mut host = whole_ring(8);
     let deaf = heartbeat(near_and_far(&mut host).0[0], 99, &[]);
     host.protocol().detector.record(Time::ZERO, deaf);
@@ -69,7 +69,7 @@ fn r3_a_neighbour_that_misses_our_heartbeats_breaks_the_ring_and_all_are_awaited
 }
 
 #[test]
-fn r3_a_report_breaks_the_ring_even_if_paths_lead_to_all() {
+fn r3_any_report_breaks_the_ring() {
     let mut host = whole_ring(8);
     let far = s(near_and_far(&mut host).1[0]);
     host.protocol().membership.observe(&far, false);
@@ -80,7 +80,7 @@ fn r3_a_report_breaks_the_ring_even_if_paths_lead_to_all() {
 }
 
 #[test]
-fn r3_a_joiner_judges_neither_the_ring_nor_its_members() {
+fn r3_joiner_judges_nobody() {
     let mut host = Host::new(&ALL[..7], 8);
     host.run_until(6_000);
     assert!(!host.protocol().topology.is_ring_broken);
@@ -88,7 +88,7 @@ fn r3_a_joiner_judges_neither_the_ring_nor_its_members() {
 }
 
 #[test]
-fn r3_a_silent_member_is_judged_by_paths_as_soon_as_it_is_no_neighbour() {
+fn r3_paths_judge_a_former_neighbour() {
     let mut host = Host::new(&ALL, 1);
     for neighbour in near_and_far(&mut whole_ring(8)).0 {
         host.heartbeat(neighbour, &ALL);
@@ -100,7 +100,7 @@ fn r3_a_silent_member_is_judged_by_paths_as_soon_as_it_is_no_neighbour() {
 }
 
 #[test]
-fn r3_reports_about_former_neighbours_are_withdrawn() {
+fn r3_former_neighbours_lose_their_reports() {
     let mut host = Host::new(&ALL, 1);
     host.run_until(5_000);
     assert!(host.protocol().membership.unreachable().len() >= 5);
@@ -109,7 +109,7 @@ fn r3_reports_about_former_neighbours_are_withdrawn() {
 }
 
 #[test]
-fn r3_a_distant_member_that_is_ahead_gets_heartbeats_until_it_falls_silent() {
+fn r3_member_ahead_gets_heartbeats() {
     let mut host = whole_ring(8);
     let far = near_and_far(&mut host).1[0];
     let mut targeted = Vec::new();

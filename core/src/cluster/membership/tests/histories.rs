@@ -64,7 +64,7 @@ proptest! {
     /// In any history every state stays valid and no removed member comes back. Once all members
     /// have read the roster and reach each other, they agree.
     #[test]
-    fn in_any_history_states_stay_sound_and_agree_in_the_end(
+    fn states_stay_valid_and_converge(
         steps in proptest::collection::vec(any_step(), 0..60)
     ) {
         let mut cluster = Cluster::of(4);
@@ -103,7 +103,7 @@ proptest! {
 
     /// While no member is removed, clocks are ordered as their states are.
     #[test]
-    fn clocks_and_states_relate_alike_while_nobody_is_removed(
+    fn clocks_order_states_without_removals(
         steps in proptest::collection::vec(any_step(), 0..60)
     ) {
         let mut cluster = Cluster::of(4);

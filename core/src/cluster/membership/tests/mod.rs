@@ -99,7 +99,7 @@ impl Cluster {
 }
 
 #[test]
-fn the_second_server_joins_through_the_first_and_is_up_when_the_roster_lists_it() {
+fn joiner_is_up_once_admitted() {
     let mut cluster = Cluster::of(1);
     let joiner = id(2);
     cluster.start(&joiner);
@@ -120,7 +120,7 @@ fn the_second_server_joins_through_the_first_and_is_up_when_the_roster_lists_it(
 }
 
 #[test]
-fn gossip_that_is_not_for_me_or_does_not_contain_me_is_dropped() {
+fn gossip_for_others_is_dropped() {
     let mut cluster = Cluster::of(2);
     let state = cluster.at(&id(1)).gossip().clone();
     let receiver = cluster.at(&id(2));
@@ -146,7 +146,7 @@ fn gossip_that_is_not_for_me_or_does_not_contain_me_is_dropped() {
 }
 
 #[test]
-fn two_rosters_of_one_generation_are_never_mixed() {
+fn conflicting_rosters_are_never_merged() {
     // Rule R1.
     let mut cluster = Cluster::of(2);
     let mut stranger = Membership::new(id(1), "1".to_owned());
@@ -158,7 +158,7 @@ fn two_rosters_of_one_generation_are_never_mixed() {
 }
 
 #[test]
-fn a_state_of_a_lower_generation_is_answered_and_never_merged() {
+fn lower_generation_is_answered_not_merged() {
     // Rule R2.
     let mut cluster = Cluster::of(3);
     cluster.at(&id(1)).adopt(&roster(6, &[id(1), id(2)]));
@@ -187,7 +187,7 @@ fn a_state_of_a_lower_generation_is_answered_and_never_merged() {
 }
 
 #[test]
-fn a_server_that_reads_that_it_was_left_out_is_no_member_any_more() {
+fn downed_server_is_no_member() {
     let mut cluster = Cluster::of(3);
     let left_out = cluster.at(&id(3));
     assert!(left_out.adopt(&roster(6, &[id(1), id(2)])));
@@ -199,7 +199,7 @@ fn a_server_that_reads_that_it_was_left_out_is_no_member_any_more() {
 }
 
 #[test]
-fn a_removed_member_does_not_come_back_by_a_lagging_peer() {
+fn lagging_peer_revives_no_member() {
     // Rule F2. Server 2 lags with 3 as Leaving.
     let mut cluster = Cluster::of(3);
     cluster.at(&id(2)).set_leaving(&id(3));
@@ -220,7 +220,7 @@ fn a_removed_member_does_not_come_back_by_a_lagging_peer() {
 }
 
 #[test]
-fn a_member_that_leaves_goes_through_leaving_and_exiting() {
+fn leaving_then_exiting() {
     let mut cluster = Cluster::of(3);
     assert!(
         !cluster.at(&id(1)).set_exiting(&id(3)),
@@ -242,7 +242,7 @@ fn a_member_that_leaves_goes_through_leaving_and_exiting() {
 }
 
 #[test]
-fn it_does_not_converge_while_a_member_is_unreachable() {
+fn unreachable_member_blocks_convergence() {
     // After Akka's ConvergenceSpec.
     let mut cluster = Cluster::of(3);
     cluster.servers.remove(&id(3));
@@ -267,7 +267,7 @@ fn it_does_not_converge_while_a_member_is_unreachable() {
 }
 
 #[test]
-fn a_pair_that_did_not_hear_each_other_heals() {
+fn mutually_unreachable_pair_heals() {
     // After Akka's SurviveNetworkInstabilitySpec: only the own row blocks gossip.
     let mut cluster = Cluster::of(3);
     cluster.at(&id(1)).observe(&id(2), false);
@@ -282,7 +282,7 @@ fn a_pair_that_did_not_hear_each_other_heals() {
 }
 
 #[test]
-fn a_dead_observers_word_goes_with_it() {
+fn removed_observer_loses_its_reports() {
     // Only 3 reported 2 unreachable, and then died.
     let mut cluster = Cluster::of(3);
     cluster.at(&id(3)).observe(&id(2), false);
@@ -296,7 +296,7 @@ fn a_dead_observers_word_goes_with_it() {
 }
 
 #[test]
-fn equal_states_of_unequal_seen_sets_are_exchanged() {
+fn different_seen_sets_are_exchanged() {
     // 2 and 3 got the same state from 1, which then falls silent.
     let mut cluster = Cluster::of(3);
     cluster.at(&id(1)).set_leaving(&id(1));
@@ -311,7 +311,7 @@ fn equal_states_of_unequal_seen_sets_are_exchanged() {
 }
 
 #[test]
-fn one_change_costs_at_most_two_messages_a_member() {
+fn change_costs_two_messages_per_member() {
     for count in [2, 3, 5, 16] {
         let mut cluster = Cluster::of(count);
         cluster.messages = 0;
@@ -332,7 +332,7 @@ fn one_change_costs_at_most_two_messages_a_member() {
 }
 
 #[test]
-fn a_roster_told_by_gossip_spreads_without_further_changes() {
+fn gossiped_roster_spreads_unchanged() {
     let mut cluster = Cluster::of(5);
     cluster.servers.remove(&id(5));
     let keeping: Vec<Identity> = (1..=4).map(id).collect();
@@ -345,7 +345,7 @@ fn a_roster_told_by_gossip_spreads_without_further_changes() {
 }
 
 #[test]
-fn a_server_that_restarts_at_its_address_joins_whatever_its_old_life_was() {
+fn restart_joins_from_any_old_status() {
     // After Akka's QuickRestartSpec and RestartNodeSpec (rule F2).
     for old in [Status::Up, Status::Leaving, Status::Exiting] {
         let mut cluster = Cluster::of(3);
@@ -384,7 +384,7 @@ fn a_server_that_restarts_at_its_address_joins_whatever_its_old_life_was() {
 }
 
 #[test]
-fn churn_does_not_make_gossip_grow() {
+fn churn_does_not_grow_gossip() {
     // After Akka's NodeChurnSpec.
     let mut cluster = Cluster::of(3);
     let stable = [id(1), id(2), id(3)];
@@ -418,7 +418,7 @@ fn churn_does_not_make_gossip_grow() {
 }
 
 #[test]
-fn there_are_no_more_members_than_the_bound_and_one_joiner_of_an_address() {
+fn members_and_joiners_are_limited() {
     let mut server = Membership::new(id(1), "1".to_owned());
     server.adopt(&roster(1, &[id(1)]));
     for port in 2..=64 {
@@ -448,7 +448,7 @@ fn a_full_roster_fits() {
 }
 
 #[test]
-fn a_joiner_makes_room_for_a_roster_by_removing_other_joiners() {
+fn roster_displaces_other_joiners() {
     let mut joiner = Membership::new(id(70), "1".to_owned());
     joiner.add_joining(&id(71), "1");
     joiner.add_joining(&id(72), "1");
@@ -458,7 +458,7 @@ fn a_joiner_makes_room_for_a_roster_by_removing_other_joiners() {
 }
 
 #[test]
-fn a_member_adopts_a_full_roster_that_removes_it() {
+fn full_roster_can_remove_us() {
     let mut member = Membership::new(id(70), "1".to_owned());
     member.adopt(&roster(1, &[id(70)]));
     assert!(member.adopt(&roster(2, &(1..=64).map(id).collect::<Vec<_>>())));
@@ -466,7 +466,7 @@ fn a_member_adopts_a_full_roster_that_removes_it() {
 }
 
 #[test]
-fn before_anybody_is_listed_those_that_join_must_have_seen() {
+fn joiners_converge_before_first_member() {
     let mut server = Membership::new(id(1), "1".to_owned());
     assert!(server.is_converged());
     server.add_joining(&id(2), "1");

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 #[test]
-fn a_restarted_server_that_reads_its_own_old_life_in_the_roster_goes_on_joining() {
+fn joins_beside_its_old_incarnation() {
     // Rule F2: it is about to replace its old incarnation. Nobody was admitted since it asked.
     let mut server = Membership::new(identity_of(2, 2), "1".to_owned());
     assert!(server.adopt(&roster(5, &[id(1), id(2)])));
@@ -26,7 +26,7 @@ fn a_restarted_server_that_reads_its_own_old_life_in_the_roster_goes_on_joining(
 }
 
 #[test]
-fn a_joiner_that_the_newer_state_knows_is_no_older_life() {
+fn joiner_in_newer_state_stays() {
     // Both know 3's third incarnation; only the sender knows that the second was admitted before
     // the third asked.
     let mut cluster = Cluster::of(2);
@@ -43,7 +43,7 @@ fn a_joiner_that_the_newer_state_knows_is_no_older_life() {
 }
 
 #[test]
-fn who_is_not_heard_is_not_listened_to_but_its_newer_roster_is_noticed() {
+fn unreachable_sender_only_triggers_a_read() {
     let mut cluster = Cluster::of(3);
     cluster.at(&id(1)).observe(&id(2), false);
     cluster.at(&id(2)).set_leaving(&id(3));
@@ -59,7 +59,7 @@ fn who_is_not_heard_is_not_listened_to_but_its_newer_roster_is_noticed() {
 }
 
 #[test]
-fn what_a_member_that_is_down_says_blocks_nobody() {
+fn down_observer_blocks_nobody() {
     // Only arbitration by gossip marks members `Down`; that status is still understood.
     let mut cluster = Cluster::of(3);
     cluster.at(&id(3)).observe(&id(2), false);
@@ -78,7 +78,7 @@ fn what_a_member_that_is_down_says_blocks_nobody() {
 
 /// A joiner that is not admitted retries every ten seconds, as a new incarnation.
 #[test]
-fn former_incarnations_of_a_joiner_stay_removed_beyond_the_limit_of_tombstones() {
+fn removal_outlasts_the_tombstone_limit() {
     let at = |port, incarnation| Identity::new(Address::new("h", port), Incarnation(incarnation));
     let a = at(1, 1);
     let b = at(2, 2);
@@ -103,14 +103,14 @@ fn former_incarnations_of_a_joiner_stay_removed_beyond_the_limit_of_tombstones()
 }
 
 #[test]
-fn a_server_never_reports_itself_unreachable() {
+fn never_reports_itself_unreachable() {
     let mut cluster = Cluster::of(2);
     assert!(!cluster.at(&id(1)).observe(&id(1), false));
     assert!(cluster.at(&id(1)).unreachable().is_empty());
 }
 
 #[test]
-fn a_state_is_dropped_if_the_merge_would_have_too_many_members() {
+fn oversized_merge_is_dropped() {
     for generation in [5, 6] {
         let mut cluster = Cluster::of(2);
         cluster
@@ -126,7 +126,7 @@ fn a_state_is_dropped_if_the_merge_would_have_too_many_members() {
 }
 
 #[test]
-fn members_that_differ_only_in_their_version_are_not_equal() {
+fn member_version_counts_in_equality() {
     let member =
         |version: &str| Membership::new(id(1), version.to_owned()).members()[&id(1)].clone();
     for (left, right) in [("", ""), ("", "1"), ("1", ""), ("1", "1"), ("1", "2")] {

@@ -13,7 +13,7 @@ fn agreed() -> (Membership, Gossip) {
 }
 
 #[test]
-fn a_state_that_still_has_a_removed_joiner_changes_nothing() {
+fn removed_joiner_is_no_news() {
     let (mut receiver, _) = agreed();
     receiver.add_joining(&id(4), "1");
     let stale = receiver.gossip().clone();
@@ -24,7 +24,7 @@ fn a_state_that_still_has_a_removed_joiner_changes_nothing() {
 }
 
 #[test]
-fn news_is_dropped_if_it_is_invalid_or_misaddressed_or_either_side_lacks_its_sender() {
+fn invalid_or_foreign_state_is_dropped() {
     let (mut sender, _) = agreed();
     let mut receiver = sender.clone();
     sender.add_joining(&id(4), "1");
@@ -48,7 +48,7 @@ fn news_is_dropped_if_it_is_invalid_or_misaddressed_or_either_side_lacks_its_sen
 }
 
 #[test]
-fn a_new_roster_and_a_removed_joiner_are_new_versions_that_nobody_else_has_seen() {
+fn local_changes_reset_the_seen_set() {
     let adopt: fn(&mut Membership) -> bool = |member| member.adopt(&roster(6, &[id(1), id(2)]));
     for change in [adopt, |member| member.remove_joining(&id(4))] {
         let mut cluster = Cluster::of(2);
@@ -63,7 +63,7 @@ fn a_new_roster_and_a_removed_joiner_are_new_versions_that_nobody_else_has_seen(
 }
 
 #[test]
-fn a_report_about_this_server_does_not_count_here() {
+fn reports_about_us_do_not_count() {
     let (mut member, mut gossip) = agreed();
     gossip.reachability.observe(&id(2), &id(1), false);
     gossip.reachability.observe(&id(2), &id(3), false);
@@ -74,7 +74,7 @@ fn a_report_about_this_server_does_not_count_here() {
 }
 
 #[test]
-fn an_unreachable_exiting_member_does_not_block_convergence() {
+fn converges_without_an_exiting_member() {
     let mut cluster = Cluster::of(2);
     let member = cluster.at(&id(1));
     assert!(member.set_leaving(&id(2)) && member.set_exiting(&id(2)));
@@ -83,14 +83,14 @@ fn an_unreachable_exiting_member_does_not_block_convergence() {
 }
 
 #[test]
-fn a_removed_server_never_converges() {
+fn removed_server_never_converges() {
     let (mut member, _) = agreed();
     member.adopt(&roster(6, &[]));
     assert!(!member.is_converged());
 }
 
 #[test]
-fn the_sender_of_a_newer_roster_gets_the_news_that_it_lacks() {
+fn newer_sender_gets_missing_news() {
     let (mut member, mut gossip) = agreed();
     gossip.roster.generation = gossip.roster.generation.next();
     member.set_leaving(&id(1));
@@ -98,7 +98,7 @@ fn the_sender_of_a_newer_roster_gets_the_news_that_it_lacks() {
 }
 
 #[test]
-fn an_equal_state_that_fewer_have_seen_does_not_undo_convergence() {
+fn smaller_seen_set_keeps_convergence() {
     let (mut member, mut gossip) = agreed();
     gossip.seen.remove(&id(3));
     member.receive(&id(2), &id(1), &Arc::new(gossip));
