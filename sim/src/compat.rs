@@ -49,3 +49,13 @@ pub(crate) mod in_oracle {
 pub(crate) mod in_coverage {
     pub use crate::coverage::{CoveragePoint as Thing, Tracker as Watch};
 }
+
+/// Re-exported by [`crate::trace`].
+pub(crate) mod in_trace {
+    /// Now [`crate::trace::observation`].
+    pub mod seen {
+        pub use crate::trace::observation::{
+            Observation as Seen, PerformedEffect as Deed, TaskObservation as TaskSeen, *,
+        };
+    }
+}

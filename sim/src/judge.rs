@@ -8,7 +8,7 @@ use crate::oracle::support::{kinds, liveness, report};
 use crate::oracle::{self, Oracles, Violation};
 use crate::schedule::model::Schedule;
 use crate::service::checks::{ServiceChecks, ServiceEvent};
-use crate::trace::seen::{NodeId, Phase, Seen, Sink, TaskSeen};
+use crate::trace::observation::{NodeId, Observation, Phase, Sink, TaskObservation};
 use crate::trace::trail::Gossips;
 use doyen_core::config::Config;
 use doyen_core::time::Time;
@@ -97,9 +97,14 @@ impl<'a> Judge<'a> {
     }
 
     /// Shows an observation to the oracles.
-    fn check(&mut self, kind: u32, at: Time, seen: &Seen<'_>) -> Result<(), Violation> {
+    fn check(
+        &mut self,
+        kind: u32,
+        at: Time,
+        observation: &Observation<'_>,
+    ) -> Result<(), Violation> {
         if let Some(service) = self.service {
-            let event = ServiceEvent::of(seen);
+            let event = ServiceEvent::of(observation);
             if let Some(ServiceEvent::Store(written)) = event {
                 service.written(written, &self.facts);
             }
@@ -108,10 +113,10 @@ impl<'a> Judge<'a> {
                 let oracles = self.oracles.active_mut();
                 return oracles
                     .filter(|oracle| oracle.listens() & kind != 0 && event.concerns(oracle.name()))
-                    .try_for_each(|oracle| oracle.seen(at, seen, &self.facts));
+                    .try_for_each(|oracle| oracle.seen(at, observation, &self.facts));
             }
         }
-        self.oracles.seen(kind, at, seen, &self.facts)
+        self.oracles.seen(kind, at, observation, &self.facts)
     }
 
     /// The first oracle of a user's service that still waits, and for what.
@@ -206,52 +211,52 @@ impl<'a> Judge<'a> {
 }
 
 impl Sink for Judge<'_> {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
         if let Some(recorder) = &mut self.recorder {
-            recorder.seen(at, seen);
+            recorder.seen(at, observation);
         }
-        self.facts.gossip = self.gossips.told(seen);
-        self.facts.observe(at, seen);
-        let kind = kinds::of(seen);
+        self.facts.gossip = self.gossips.told(observation);
+        self.facts.observe(at, observation);
+        let kind = kinds::of(observation);
         if kind & (kinds::CLIENT | kinds::COMMAND) != 0 {
-            self.names.observe(seen);
+            self.names.observe(observation);
         }
-        self.tracker.seen(kind, seen, &self.facts);
+        self.tracker.seen(kind, observation, &self.facts);
         self.note_forbidden(at);
         if self.violation.is_none()
-            && let Err(violation) = self.check(kind, at, seen)
+            && let Err(violation) = self.check(kind, at, observation)
         {
             self.violation = Some(self.named(violation));
         }
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>) {
+    fn task_seen(&mut self, at: Time, observation: &TaskObservation<'_>) {
         if let Some(recorder) = &mut self.recorder {
-            recorder.task_seen(at, seen);
+            recorder.task_seen(at, observation);
         }
-        if let TaskSeen::ChangeRequested { .. }
-        | TaskSeen::LivyRequested { .. }
-        | TaskSeen::ResetRequested { .. } = seen
+        if let TaskObservation::ChangeRequested { .. }
+        | TaskObservation::LivyRequested { .. }
+        | TaskObservation::ResetRequested { .. } = observation
         {
             self.facts.asked = at;
         }
-        if let TaskSeen::RouteStarted { node } = seen {
+        if let TaskObservation::RouteStarted { node } = observation {
             self.facts.relayed.insert(*node);
         }
-        if let TaskSeen::Store(written) = seen {
+        if let TaskObservation::Store(written) = observation {
             self.facts.drains.observe(at, written);
         }
-        if let TaskSeen::RelayFlooded { node } = seen {
+        if let TaskObservation::RelayFlooded { node } = observation {
             self.facts.flooding.insert(*node);
         }
-        self.facts.load.observe(at, seen);
-        self.tracker.task_seen(seen);
+        self.facts.load.observe(at, observation);
+        self.tracker.task_seen(observation);
         self.note_forbidden(at);
         if self.violation.is_none() {
             let found = self
                 .oracles
                 .active_mut()
-                .find_map(|oracle| oracle.task_seen(at, seen, &self.facts).err());
+                .find_map(|oracle| oracle.task_seen(at, observation, &self.facts).err());
             self.violation = found.map(|violation| self.named(violation));
         }
     }

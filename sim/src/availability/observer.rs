@@ -6,7 +6,7 @@
 use super::timeline::{Change, Exit, ServerIndex, Singleton, Timeline};
 use crate::oracle::support::records::{self, Records};
 use crate::schedule::model::Schedule;
-use crate::trace::seen::{Ended, NodeId, Seen, Sink, Written};
+use crate::trace::observation::{Ended, NodeId, Observation, Sink, Written};
 use doyen_core::identity::{Identity, Incarnation};
 use doyen_core::input::{Command, Input};
 use doyen_core::output::{ClusterEvent, Output, StopReason};
@@ -53,9 +53,9 @@ impl Observer {
     }
 
     /// The change that an observation of one server's process stands for.
-    fn change(&mut self, seen: &Seen<'_>) -> Option<Change> {
-        match seen {
-            Seen::Began { node, identity, .. } => {
+    fn change(&mut self, observation: &Observation<'_>) -> Option<Change> {
+        match observation {
+            Observation::Began { node, identity, .. } => {
                 let server = self.server(*node)?;
                 self.processes[server] = Some(Process {
                     incarnation: identity.incarnation,
@@ -64,7 +64,7 @@ impl Observer {
                 });
                 Some(Change::Started(server))
             }
-            Seen::Ended { node, how, .. } => {
+            Observation::Ended { node, how, .. } => {
                 let server = self.server(*node)?;
                 self.processes[server] = None;
                 let exit = match how {
@@ -73,8 +73,10 @@ impl Observer {
                 };
                 Some(Change::Stopped(server, exit))
             }
-            Seen::Paused { node, paused } => Some(Change::Paused(self.server(*node)?, *paused)),
-            Seen::Input {
+            Observation::Paused { node, paused } => {
+                Some(Change::Paused(self.server(*node)?, *paused))
+            }
+            Observation::Input {
                 node,
                 input: Input::Command(Command::Leave),
                 ..
@@ -83,7 +85,7 @@ impl Observer {
                 self.processes[server].as_mut()?.leaves = true;
                 None
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Event(event),
             } => {
@@ -141,10 +143,10 @@ impl Observer {
 }
 
 impl Sink for Observer {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        if let Seen::Store(written) = seen {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        if let Observation::Store(written) = observation {
             self.written(at, written);
-        } else if let Some(change) = self.change(seen) {
+        } else if let Some(change) = self.change(observation) {
             self.timeline.record(at, change);
         }
     }

@@ -5,7 +5,7 @@ pub mod direct;
 pub mod madsim;
 
 use crate::schedule::model::Schedule;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use doyen_core::store::model::StoreModel;
 use std::time::Duration;
 

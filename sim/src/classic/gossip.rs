@@ -1,6 +1,6 @@
 //! The state that members gossip, and what each of them derives from it.
 
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::Role;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,7 +3,7 @@
 //! `seed-node-timeout`.
 
 use super::settings::Settings;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::time::Time;
 use std::time::Duration;
 

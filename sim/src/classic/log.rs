@@ -1,7 +1,7 @@
 //! What happened in a run of the baseline, to whom and when.
 
 use super::gossip::MemberId;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::time::Time;
 use std::fmt;
 

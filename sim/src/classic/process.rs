@@ -10,7 +10,7 @@ use super::resolver::{Decision, Resolver};
 use super::settings::Settings;
 use super::singleton::SingletonManager;
 use crate::env::random::Random;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::Role;
 use doyen_core::time::Time;
 use std::cmp::Ordering;

@@ -13,7 +13,7 @@ use crate::run::reproduction::Reproduction;
 use crate::run::trial::{Trial, alone, recorded};
 use crate::schedule::format;
 use crate::schedule::model::Schedule;
-use crate::trace::seen::{Seen, Sink, TaskSeen};
+use crate::trace::observation::{Observation, Sink, TaskObservation};
 use crate::trace::trail::{Tracker, Trail};
 use anyhow::bail;
 use clap::Args;
@@ -60,17 +60,17 @@ struct Tracer {
 }
 
 impl Sink for Tracer {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        self.tracker.seen(at, seen);
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        self.tracker.seen(at, observation);
         if let Some(lines) = &mut self.lines {
             // A reader that goes away (`| head`) has seen enough.
-            let _ = writeln!(lines, "{at} {seen:?}");
+            let _ = writeln!(lines, "{at} {observation:?}");
         }
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>) {
+    fn task_seen(&mut self, at: Time, observation: &TaskObservation<'_>) {
         if let Some(lines) = &mut self.lines {
-            let _ = writeln!(lines, "{at} {seen:?}");
+            let _ = writeln!(lines, "{at} {observation:?}");
         }
     }
 

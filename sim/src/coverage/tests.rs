@@ -5,7 +5,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::history::{History, server};
 use crate::oracle::support::kinds;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::input::{Command, Input};
 use doyen_core::records::job::JobState;
 use doyen_core::store::transaction::Change;
@@ -53,8 +53,15 @@ impl Oracle for Counting {
         u32::MAX
     }
 
-    fn seen(&mut self, _: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        self.0.borrow_mut().seen(kinds::of(seen), seen, facts);
+    fn seen(
+        &mut self,
+        _: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        self.0
+            .borrow_mut()
+            .seen(kinds::of(observation), observation, facts);
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind, Transition, kind};
 use crate::schedule::model::Request;
-use crate::trace::seen::{Deed, NodeId, Seen, TaskSeen, Written};
+use crate::trace::observation::{NodeId, Observation, PerformedEffect, TaskObservation, Written};
 use doyen_core::identity::{CallId, ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{Input, LinkEvent};
 use doyen_core::jobs::catalog::ChangeError;
@@ -48,11 +48,11 @@ pub struct Tracker {
 
 impl Tracker {
     /// Counts an observation, which `facts` already include.
-    pub fn seen(&mut self, kind: u32, seen: &Seen<'_>, facts: &Facts) {
+    pub fn seen(&mut self, kind: u32, observation: &Observation<'_>, facts: &Facts) {
         const COUNTED: u32 = kinds::EVENT
             | kinds::STORE
             | kinds::LIFE
-            | kinds::DEED
+            | kinds::PERFORMED
             | kinds::CLIENT
             | kinds::ANSWER
             | kinds::LINK
@@ -60,16 +60,16 @@ impl Tracker {
         if kind & COUNTED == 0 {
             return;
         }
-        match seen {
-            Seen::Output {
+        match observation {
+            Observation::Output {
                 output: Output::Event(event),
                 ..
             } => self.event(event),
-            Seen::Output {
+            Observation::Output {
                 output: Output::Answer { answer, .. },
                 ..
             } => self.answer(answer),
-            Seen::Input {
+            Observation::Input {
                 input: Input::Link(event),
                 ..
             } => match event {
@@ -77,7 +77,7 @@ impl Tracker {
                 LinkEvent::Silent { .. } => self.counters.note(CoveragePoint::DialSilent),
                 LinkEvent::Up { .. } | LinkEvent::Down { .. } | LinkEvent::Rejected { .. } => {}
             },
-            Seen::Input {
+            Observation::Input {
                 node,
                 input: Input::StoreChanged(doyen_core::store::transaction::Change::Everything),
                 ..
@@ -88,42 +88,44 @@ impl Tracker {
                     self.counters.note(CoveragePoint::SessionLost);
                 }
             }
-            Seen::Store(written) => self.store(written, facts),
-            Seen::Ended { identity, how, .. } => self.ended(identity.incarnation, how, facts),
-            Seen::Deed { node, deed } => self.deed(*node, deed),
-            Seen::Read { node, found, .. } => self.read(*node, found.is_none(), facts),
+            Observation::Store(written) => self.store(written, facts),
+            Observation::Ended { identity, how, .. } => {
+                self.ended(identity.incarnation, how, facts)
+            }
+            Observation::Deed { node, deed: effect } => self.performed_effect(*node, effect),
+            Observation::Read { node, found, .. } => self.read(*node, found.is_none(), facts),
             _ => {}
         }
     }
 
-    pub(crate) fn task_seen(&mut self, seen: &TaskSeen<'_>) {
-        let point = match *seen {
-            TaskSeen::CallbackPosted {
+    pub(crate) fn task_seen(&mut self, observation: &TaskObservation<'_>) {
+        let point = match *observation {
+            TaskObservation::CallbackPosted {
                 is_accepted: true, ..
             } => CoveragePoint::CallbackAccepted,
-            TaskSeen::CallbackPosted { .. } => CoveragePoint::CallbackRejected,
-            TaskSeen::ApplicationAccepted {
+            TaskObservation::CallbackPosted { .. } => CoveragePoint::CallbackRejected,
+            TaskObservation::ApplicationAccepted {
                 context, intent, ..
             } if !self.submitted.insert((context.clone(), intent)) => {
                 CoveragePoint::ApplicationResubmitted
             }
-            TaskSeen::RouteMoved { .. } => CoveragePoint::DriverMoved,
-            TaskSeen::RelayResponded {
+            TaskObservation::RouteMoved { .. } => CoveragePoint::DriverMoved,
+            TaskObservation::RelayResponded {
                 response: Response::Denied(_),
                 ..
             } => CoveragePoint::DriverDenied,
-            TaskSeen::Reaped { .. } => CoveragePoint::ApplicationReaped,
-            TaskSeen::ExecutorsStarted {
+            TaskObservation::Reaped { .. } => CoveragePoint::ApplicationReaped,
+            TaskObservation::ExecutorsStarted {
                 is_warned: true, ..
             } => CoveragePoint::ExecutorsUnconfirmed,
-            TaskSeen::CrashPointReached { .. } => CoveragePoint::TaskCrashPoint,
-            TaskSeen::ObjectDeleted { name, .. } => {
+            TaskObservation::CrashPointReached { .. } => CoveragePoint::TaskCrashPoint,
+            TaskObservation::ObjectDeleted { name, .. } => {
                 if name.starts_with("rows-") {
                     self.counters.note(CoveragePoint::RowsDeleted);
                 }
                 CoveragePoint::ObjectDeleted
             }
-            TaskSeen::ChangeRequested {
+            TaskObservation::ChangeRequested {
                 id,
                 what: Request::Grant { .. } | Request::HandOver { .. },
                 ..
@@ -131,10 +133,10 @@ impl Tracker {
                 self.sharing.insert(id.to_owned());
                 return;
             }
-            TaskSeen::ChangeAnswered { id, outcome: Ok(_) } if self.sharing.remove(id) => {
+            TaskObservation::ChangeAnswered { id, outcome: Ok(_) } if self.sharing.remove(id) => {
                 CoveragePoint::RightsChanged
             }
-            TaskSeen::ChangeAnswered {
+            TaskObservation::ChangeAnswered {
                 outcome: Err(ChangeError::InUse(_)),
                 ..
             } => CoveragePoint::BinaryInUse,
@@ -176,8 +178,8 @@ impl Tracker {
         self.counters.note(point);
     }
 
-    fn ended(&mut self, who: Incarnation, how: &crate::trace::seen::Ended, facts: &Facts) {
-        use crate::trace::seen::Ended;
+    fn ended(&mut self, who: Incarnation, how: &crate::trace::observation::Ended, facts: &Facts) {
+        use crate::trace::observation::Ended;
         if let Some(node) = self.engines.get(&who)
             && facts.last_at_node(*node).is_some()
             && matches!(how, Ended::Killed)
@@ -198,31 +200,33 @@ impl Tracker {
         self.counters.note(point);
     }
 
-    fn deed(&mut self, node: NodeId, deed: &Deed) {
-        match deed {
-            Deed::DriverStarted {
+    fn performed_effect(&mut self, node: NodeId, effect: &PerformedEffect) {
+        match effect {
+            PerformedEffect::DriverStarted {
                 context, intent, ..
             } => {
                 if !self.intents.insert((context.to_string(), intent.0)) {
                     self.counters.note(CoveragePoint::LaunchDoubled);
                 }
             }
-            Deed::EngineStarted { driver, .. } => {
+            PerformedEffect::EngineStarted { driver, .. } => {
                 self.engines.insert(*driver, node);
             }
-            Deed::EngineEnded { driver, .. } => {
+            PerformedEffect::EngineEnded { driver, .. } => {
                 self.engines.remove(driver);
             }
-            Deed::Killed { hit: Some(_), .. } => self.counters.note(CoveragePoint::Killed),
-            Deed::Verified {
+            PerformedEffect::Killed { hit: Some(_), .. } => {
+                self.counters.note(CoveragePoint::Killed)
+            }
+            PerformedEffect::Verified {
                 driver: Some(_),
                 verdict: doyen_core::input::Verdict::Dead,
                 ..
             } => self.counters.note(CoveragePoint::AttemptProvedDead),
-            Deed::JobStarted { .. }
-            | Deed::JobEnded { .. }
-            | Deed::Killed { .. }
-            | Deed::Verified { .. } => {}
+            PerformedEffect::JobStarted { .. }
+            | PerformedEffect::JobEnded { .. }
+            | PerformedEffect::Killed { .. }
+            | PerformedEffect::Verified { .. } => {}
         }
     }
 

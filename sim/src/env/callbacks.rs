@@ -10,7 +10,7 @@ use super::outputs::Response;
 use super::store::{Call, CallId, CallOwner};
 use super::tasks::TaskOperation;
 use crate::schedule::options::CALLBACK_ATTEMPTS;
-use crate::trace::seen::{Sink, TaskSeen};
+use crate::trace::observation::{Sink, TaskObservation};
 use doyen_core::identity::JobId;
 use doyen_core::input::{Input, Ticket};
 use doyen_core::jobs::callback::{Attempt, Delivery, RetryPolicy, Step, Subject, turn};
@@ -199,13 +199,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let errors = self.receivers.entry(job.clone()).or_default();
         let is_accepted = *errors == 0;
         *errors = errors.saturating_sub(1);
-        let seen = TaskSeen::CallbackPosted {
+        let observation = TaskObservation::CallbackPosted {
             node: life.node,
             job: &job,
             subject,
             is_accepted,
         };
-        self.sink.task_seen(self.now, &seen);
+        self.sink.task_seen(self.now, &observation);
         let attempt = match response {
             Response::Lost => Attempt::Failed("no response".to_owned()),
             _ => Attempt::of_status(if is_accepted { 200 } else { 500 }),

@@ -9,7 +9,7 @@ use super::relay::RelayEvent;
 use super::store::damage::DamageEvent;
 use super::store::{CallOwner, StoreCall};
 use super::tasks::TaskEvent;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::JobId;
 use doyen_core::input::{Command, Input, RequestId};
 use doyen_core::store::key::Key;

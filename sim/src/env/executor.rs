@@ -7,7 +7,7 @@ use super::Env;
 use super::clock::ClockChange;
 use super::events::{BackendEvent, Event, Life};
 use super::lifecycle::ProcessSpec;
-use crate::trace::seen::{Ended, NodeId, Sink};
+use crate::trace::observation::{Ended, NodeId, Sink};
 use doyen_core::cluster::Watermark;
 use doyen_core::identity::Address;
 use doyen_core::input::{Input, RequestId};

@@ -3,7 +3,7 @@
 
 use super::events::Life;
 use crate::schedule::options::Container;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::{ContextId, Incarnation, JobId};
 use doyen_core::input::Verdict;
 use doyen_core::jobs::application::Tag;

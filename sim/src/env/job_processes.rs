@@ -7,7 +7,7 @@ use super::executor::Executor;
 use super::hosts::{AttemptId, EngineChild, RunningJob};
 use crate::schedule::model::LaunchFault;
 use crate::schedule::options::{compile_time, refusal_percent};
-use crate::trace::seen::{Deed, NodeId, Sink};
+use crate::trace::observation::{NodeId, PerformedEffect, Sink};
 use doyen_core::identity::JobId;
 use doyen_core::input::{EffectReport, NewJob};
 use doyen_core::records::context::ContextRecord;
@@ -110,11 +110,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
             ignores_term: attempt.ignores_term,
             jobs: BTreeMap::new(),
         });
-        let deed = Deed::EngineStarted {
+        let effect = PerformedEffect::EngineStarted {
             context: attempt.context.clone(),
             driver: attempt.driver,
         };
-        self.deed(node, &deed);
+        self.performed_effect(node, &effect);
         let mut takes = self.engine_delay(id, 50_000, 600_000);
         if !self.clear_for_engine(id, context) {
             if let Some(time) = compile_time(&context.settings) {
@@ -286,11 +286,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
         running.runs = true;
         let lasts = Duration::from_micros(running.lasts);
         let has_log = running.uses_objects;
-        let deed = Deed::JobStarted {
+        let effect = PerformedEffect::JobStarted {
             job: job.clone(),
             driver,
         };
-        self.deed(node, &deed);
+        self.performed_effect(node, &effect);
         self.store_pieces(id, &job);
         if has_log {
             self.store_log(id, &job);
@@ -332,7 +332,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let running = attempt.engine.as_mut()?.jobs.remove(job)?;
         if running.runs {
             let job = job.clone();
-            self.deed(node, &Deed::JobEnded { job, driver });
+            self.performed_effect(node, &PerformedEffect::JobEnded { job, driver });
         }
         Some(running)
     }
@@ -354,11 +354,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if attempt.engine.take().is_some()
             && let Some(node) = attempt.node
         {
-            let deed = Deed::EngineEnded {
+            let effect = PerformedEffect::EngineEnded {
                 context: attempt.context.clone(),
                 driver: attempt.driver,
             };
-            self.deed(node, &deed);
+            self.performed_effect(node, &effect);
             self.orphan_executors(id);
         }
     }

@@ -10,7 +10,7 @@ use super::manager::Submission;
 use crate::env::outputs::Response;
 use crate::schedule::model::LaunchFault;
 use crate::schedule::options::has_executors;
-use crate::trace::seen::{Deed, NodeId, Seen, Sink};
+use crate::trace::observation::{NodeId, Observation, PerformedEffect, Sink};
 use doyen_core::identity::{Address, ClusterId, ContextId, Identity, Incarnation, Role};
 use doyen_core::input::{Command, EffectReport, Input, Verdict};
 use doyen_core::jobs::application::{Tag, is_cluster_mode};
@@ -84,8 +84,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.queue.push(self.now.after(after), event);
     }
 
-    pub(crate) fn deed(&mut self, node: NodeId, deed: &Deed) {
-        self.observe(&Seen::Deed { node, deed });
+    pub(crate) fn performed_effect(&mut self, node: NodeId, effect: &PerformedEffect) {
+        self.observe(&Observation::Deed { node, deed: effect });
     }
 
     pub(super) fn launch_fault(&self, id: NodeId, how: LaunchFault) -> bool {
@@ -246,7 +246,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         let number = self.hosts.attempts.iter().filter(same).count() + 1;
         let name = format!("driver-of({})#{number}", attempt.context_name);
-        let deed = Deed::DriverStarted {
+        let effect = PerformedEffect::DriverStarted {
             context: attempt.context.clone(),
             intent: attempt.intent,
             driver: attempt.driver,
@@ -258,7 +258,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.nodes[node].attempt = Some(id);
         self.nodes[node].heeded = Some(Heeded::new(&launch.cluster, &launch.context));
         self.reset_clock(node);
-        self.deed(node, &deed);
+        self.performed_effect(node, &effect);
         let config = self.nodes[node].config.clone();
         self.start_process(node, ProcessSpec::Driver(config, launch));
     }
@@ -302,13 +302,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let node = &mut self.nodes[id];
         let life = node.life;
         let took = node.random.launch.micros(1_000, 5_000);
-        let deed = Deed::Verified {
+        let effect = PerformedEffect::Verified {
             context: context.clone(),
             driver,
             verdict,
             lives: self.hosts.really_lives(&context, driver),
         };
-        self.deed(id, &deed);
+        self.performed_effect(id, &effect);
         if response == Response::Delivered {
             let report = EffectReport::Verified {
                 context,
@@ -334,13 +334,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         // The handle is opened before the process is verified: pid and start time must fit.
         let found = self.hosts.find(host, &owner);
         let hit = found.filter(|one| self.hosts[*one].driver_lives);
-        let deed = Deed::Killed {
+        let effect = PerformedEffect::Killed {
             context: context.clone(),
             intent,
             owner: owner.clone(),
             hit: hit.map(|one| self.hosts[one].driver),
         };
-        self.deed(id, &deed);
+        self.performed_effect(id, &effect);
         if let Some(driver) = hit.and_then(|one| self.hosts[one].node) {
             let leave = Event::Request(self.nodes[driver].life, Box::new(Command::Leave));
             self.queue.push(self.now.after(KILL_POLL / 50), leave);

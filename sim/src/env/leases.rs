@@ -6,7 +6,7 @@ use super::events::{EngineStep, Event};
 use super::executor::Executor;
 use super::hosts::AttemptId;
 use super::paths::Side;
-use crate::trace::seen::{NodeId, Sink};
+use crate::trace::observation::{NodeId, Sink};
 use doyen_core::time::Time;
 use std::time::Duration;
 

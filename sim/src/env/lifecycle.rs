@@ -8,7 +8,7 @@ use super::node::ProcessState;
 use super::paths::Side;
 use super::process::{MakeMember, Process, ServerSpec};
 use super::store::Watch;
-use crate::trace::seen::{Ended, NodeId, Phase, Seen, Sink};
+use crate::trace::observation::{Ended, NodeId, Observation, Phase, Sink};
 use doyen_core::cluster::{Founding, Watermark};
 use doyen_core::config::ValidConfig;
 use doyen_core::identity::{ClusterId, Identity, Incarnation};
@@ -150,13 +150,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
             ..ProcessState::default()
         };
         self.lives.insert(node.identity.incarnation, node.life);
-        let seen = Seen::Began {
+        let observation = Observation::Began {
             node: id,
             name: &node.name,
             identity: &node.identity,
             role: node.role,
         };
-        self.sink.seen(now, &seen);
+        self.sink.seen(now, &observation);
         let delay = node.random.store.micros(300, 1_500);
         self.queue.push(now.after(delay), Event::Watch(node.life));
         if node.attempt.is_none() {
@@ -191,14 +191,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return;
         }
         for output in &std::mem::take(&mut self.nodes[id].process.outputs) {
-            self.observe(&Seen::Lost { node: id, output });
+            self.observe(&Observation::Lost { node: id, output });
         }
         self.end_life(id, &Ended::Killed);
     }
 
     /// A process has panicked.
     pub(crate) fn panicked(&mut self, id: NodeId, message: &str) {
-        self.observe(&Seen::Panicked { node: id, message });
+        self.observe(&Observation::Panicked { node: id, message });
         self.kill(id);
         self.restart_later(id);
     }
@@ -241,12 +241,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
         process.backlog.clear();
         X::end(self, id, how);
         self.close_links(self.nodes[id].life);
-        let seen = Seen::Ended {
+        let observation = Observation::Ended {
             node: id,
             identity: &self.nodes[id].identity,
             how,
         };
-        self.sink.seen(self.now, &seen);
+        self.sink.seen(self.now, &observation);
         self.answer_all(id, None);
         self.driver_ended(id);
         if self.nodes[id].attempt.is_none() && *how != Ended::Stopped(StopReason::Reincarnate) {
@@ -263,7 +263,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         process.pauses = process.pauses.saturating_add(1);
         if process.pauses == 1 {
             process.paused_at = self.now;
-            self.observe(&Seen::Paused {
+            self.observe(&Observation::Paused {
                 node: id,
                 paused: true,
             });
@@ -281,7 +281,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if self.nodes[id].is_paused() {
             return;
         }
-        self.observe(&Seen::Paused {
+        self.observe(&Observation::Paused {
             node: id,
             paused: false,
         });
@@ -313,7 +313,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         if process.wakes.1 > WAKES_PER_MILLI_MAX && !process.spins {
             process.spins = true;
-            self.observe(&Seen::Spins { node: id });
+            self.observe(&Observation::Spins { node: id });
         }
     }
 }

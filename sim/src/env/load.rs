@@ -6,7 +6,7 @@ use super::executor::Executor;
 use super::random::Random;
 use crate::schedule::load::{Load, LoadRequest};
 use crate::schedule::model::{Ask, At, Target};
-use crate::trace::seen::{LoadOutcome, NodeId, Sink, TaskSeen};
+use crate::trace::observation::{LoadOutcome, NodeId, Sink, TaskObservation};
 use doyen_core::identity::Role;
 use doyen_core::input::{Input, RequestId};
 use doyen_core::load::{Access, Admission, Class, EntryId};
@@ -221,12 +221,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let Some(attempt) = self.load.attempts.remove(&number) else {
             return;
         };
-        let seen = TaskSeen::LoadAnswered {
+        let observation = TaskObservation::LoadAnswered {
             load: attempt.load,
             sent: attempt.sent,
             outcome,
         };
-        self.sink.task_seen(self.now, &seen);
+        self.sink.task_seen(self.now, &observation);
         let until = Time::ZERO.after(self.load.loads[attempt.load].until.duration());
         if outcome != LoadOutcome::Served && attempt.retries > 0 && self.now < until {
             let retry = LoadEvent::Retry(attempt.load, attempt.retries - 1);

@@ -60,7 +60,7 @@ pub(crate) mod topology;
 use crate::schedule::model::{LaunchFault, Schedule};
 use crate::schedule::options::TypedSchedule;
 use crate::schedule::settings::{address_of, config_of};
-use crate::trace::seen::{NodeId, Phase, Seen, Sink};
+use crate::trace::observation::{NodeId, Observation, Phase, Sink};
 use clients::Clients;
 use doyen_core::cluster::Watermark;
 use doyen_core::config::ValidConfig;
@@ -292,7 +292,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Reports an observation to the sink.
-    pub(crate) fn observe(&mut self, seen: &Seen<'_>) {
-        self.sink.seen(self.now, seen);
+    pub(crate) fn observe(&mut self, observation: &Observation<'_>) {
+        self.sink.seen(self.now, observation);
     }
 }

@@ -11,7 +11,7 @@ use super::random::{Purpose, Random, Streams};
 use super::relay::{RelayHost, RouteHost};
 use super::store::Watch;
 use super::tasks::Tasks;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::cluster::Watermark;
 use doyen_core::config::ValidConfig;
 use doyen_core::identity::{ClusterId, Identity, Role};

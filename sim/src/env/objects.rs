@@ -6,7 +6,7 @@ use super::executor::Executor;
 use super::hosts::AttemptId;
 use crate::schedule::model::{ObjectKind, Request};
 use crate::schedule::users::{ANONYMOUS, Login, grantee};
-use crate::trace::seen::{NodeId, Sink, TaskSeen};
+use crate::trace::observation::{NodeId, Sink, TaskObservation};
 use doyen_core::identity::JobId;
 use doyen_core::input::Command;
 use doyen_core::jobs::catalog::{Edit, GrantChange, Requester, Shareable};
@@ -68,7 +68,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         self.sink.task_seen(
             self.now,
-            &TaskSeen::ChangeAuthenticated {
+            &TaskObservation::ChangeAuthenticated {
                 id: &id,
                 user: &login.0,
                 what,
@@ -208,7 +208,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         if let Some(name) = &newest {
             self.sink
-                .task_seen(self.now, &TaskSeen::ObjectChosen { name, by: &by });
+                .task_seen(self.now, &TaskObservation::ObjectChosen { name, by: &by });
         }
         self.preparation_time(node)
     }
@@ -297,7 +297,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if is_due {
             objects.stored.remove(name);
             self.sink
-                .task_seen(self.now, &TaskSeen::ObjectDeleted { node, name });
+                .task_seen(self.now, &TaskObservation::ObjectDeleted { node, name });
         }
         is_due
     }
@@ -306,7 +306,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let objects = self.objects.get_or_insert_default();
         objects.stored.insert(name.to_owned(), self.now);
         self.sink
-            .task_seen(self.now, &TaskSeen::ObjectStored { name, by });
+            .task_seen(self.now, &TaskObservation::ObjectStored { name, by });
     }
 
     /// The layout, if this server takes requests and reaches the stores.

@@ -7,7 +7,7 @@ use super::executor::Executor;
 use super::node::NodeRandom;
 use super::store::{Call, CallOwner, StoreFault};
 use crate::schedule::crash_point::{Accident, Act, Doing, Family};
-use crate::trace::seen::{NodeId, Sink};
+use crate::trace::observation::{NodeId, Sink};
 use doyen_core::output::{ClusterEvent, Output};
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //! store is an end of paths like every process.
 
 use super::random::{Purpose, Random, Streams};
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use std::time::Duration;
 
 /// An end of a path: the store, or a node.

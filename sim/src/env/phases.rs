@@ -17,7 +17,7 @@ use super::faults::Active;
 use super::store::CallOwner;
 use super::store::damage::DamageEvent;
 use crate::schedule::model::{At, FaultKind};
-use crate::trace::seen::{NodeId, Phase, Seen, Sink, TaskSeen};
+use crate::trace::observation::{NodeId, Observation, Phase, Sink, TaskObservation};
 use doyen_core::input::Input;
 use doyen_core::time::Time;
 use std::time::Duration;
@@ -69,7 +69,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return None;
         }
         self.phase = phase;
-        self.observe(&Seen::Phase(phase));
+        self.observe(&Observation::Phase(phase));
         Some(match phase {
             Phase::WarmUp => first_fault,
             Phase::Faults => heal,
@@ -187,10 +187,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         for &(node, _) in &views {
             if let Some(list) = &X::silent_drivers(self, node).filter(|list| list.count > 0) {
                 self.sink
-                    .task_seen(self.now, &TaskSeen::DriversSilent { node, list });
+                    .task_seen(self.now, &TaskObservation::DriversSilent { node, list });
             }
         }
-        self.observe(&Seen::Views { views: &views });
+        self.observe(&Observation::Views { views: &views });
         self.nodes.ids().for_each(|id| self.save_watermark(id));
         let next = self.now.after(SNAPSHOT_INTERVAL);
         self.queue.push(next, Event::Snapshot);

@@ -3,7 +3,7 @@
 use super::Env;
 use super::executor::Executor;
 use super::hosts::AttemptId;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use doyen_core::identity::JobId;
 use doyen_core::input::NewJob;
 use doyen_core::records::job::Payload;

@@ -7,7 +7,7 @@ use super::node::Node;
 use super::paths::Side;
 use super::topology::Network;
 use crate::schedule::model::{Target, Topology};
-use crate::trace::seen::{NodeId, Sink};
+use crate::trace::observation::{NodeId, Sink};
 use doyen_core::identity::{Identity, Role};
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::records::context::{NameRecord, OwnerRecord};

@@ -3,7 +3,7 @@
 use super::Env;
 use super::executor::Executor;
 use super::hosts::{AttemptId, HostId};
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 
 impl<X: Executor, S: Sink> Env<X, S> {
     /// `kill -9`, also of a driver that has not started yet.

@@ -2,7 +2,7 @@
 
 use super::paths::{Paths, Side};
 use crate::schedule::model::{Target, Topology};
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use std::collections::BTreeSet;
 
 /// The nodes that a topology is applied to.

@@ -79,11 +79,11 @@ fn first_violation(events: &[Event], mut facts: Facts) -> Option<(Violation, Opt
     let mut oracles = Oracles::default();
     let mut oracles = oracles.of_client_history();
     for event in events {
-        let seen = event.seen();
-        facts.observe(event.at, &seen);
+        let observation = event.seen();
+        facts.observe(event.at, &observation);
         for oracle in &mut oracles {
-            if oracle.listens() & kinds::of(&seen) != 0
-                && let Err(violation) = oracle.seen(event.at, &seen, &facts)
+            if oracle.listens() & kinds::of(&observation) != 0
+                && let Err(violation) = oracle.seen(event.at, &observation, &facts)
             {
                 return Some((violation, Some(event.line)));
             }

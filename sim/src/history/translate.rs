@@ -2,7 +2,7 @@
 
 use super::format::{Entry, ReadOutcome, Status, SubmitOutcome};
 use crate::schedule::model::{At, Request};
-use crate::trace::seen::{Deed, NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation, PerformedEffect};
 use doyen_core::identity::{ContextId, Incarnation, JobId};
 use doyen_core::input::RequestId;
 use doyen_core::output::{Answer, Output};
@@ -24,7 +24,7 @@ pub(super) struct Event {
 
 #[derive(Debug)]
 enum Kind {
-    Run(Deed),
+    Run(PerformedEffect),
     Sent {
         what: Request,
         key: Option<String>,
@@ -36,12 +36,12 @@ enum Kind {
 }
 
 impl Event {
-    pub(super) fn seen(&self) -> Seen<'_> {
+    pub(super) fn seen(&self) -> Observation<'_> {
         let node = NODE;
         let request = RequestId(self.line);
         match &self.kind {
-            Kind::Run(deed) => Seen::Deed { node, deed },
-            Kind::Sent { what, key, job } => Seen::Asked {
+            Kind::Run(effect) => Observation::Deed { node, deed: effect },
+            Kind::Sent { what, key, job } => Observation::Asked {
                 node,
                 request,
                 what,
@@ -49,8 +49,8 @@ impl Event {
                 job: job.as_ref(),
                 deadline: Time::from_millis(u64::MAX),
             },
-            Kind::Refusal(output) => Seen::Output { node, output },
-            Kind::Answered(answer) => Seen::Answered {
+            Kind::Refusal(output) => Observation::Output { node, output },
+            Kind::Answered(answer) => Observation::Answered {
                 node,
                 request,
                 answer: Some(answer),
@@ -118,7 +118,10 @@ fn kinds(line: u64, entry: &Entry, refused_runs: &BTreeMap<&str, &str>) -> Vec<K
             let stored = submission("", job, key.as_deref(), Some(job));
             let job = JobId::new(job.as_str());
             let driver = Incarnation(0);
-            vec![stored, Kind::Run(Deed::JobStarted { job, driver })]
+            vec![
+                stored,
+                Kind::Run(PerformedEffect::JobStarted { job, driver }),
+            ]
         }
         Entry::Submit {
             context,

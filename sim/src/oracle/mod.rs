@@ -41,7 +41,7 @@ pub mod support;
 pub use crate::compat::in_oracle::*;
 
 use crate::backend::Ran;
-use crate::trace::seen::{Seen, TaskSeen};
+use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::time::Time;
 use support::facts::Facts;
 
@@ -102,14 +102,24 @@ pub trait Oracle {
     ///
     /// # Errors
     /// The violation that it reveals.
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation>;
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation>;
 
     /// Checks one observation of a background task.
     ///
     /// # Errors
     /// The violation that it reveals.
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let _ = (at, seen, facts);
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let _ = (at, observation, facts);
         Ok(())
     }
 
@@ -172,11 +182,11 @@ macro_rules! oracles {
                 &mut self,
                 kind: u32,
                 at: Time,
-                seen: &Seen<'_>,
+                observation: &Observation<'_>,
                 facts: &Facts,
             ) -> Result<(), Violation> {
                 $(if self.$name.listens() & kind != 0 {
-                    self.$name.seen(at, seen, facts)?;
+                    self.$name.seen(at, observation, facts)?;
                 })+
                 Ok(())
             }
@@ -309,25 +319,25 @@ impl Oracles {
         &mut self,
         kind: u32,
         at: Time,
-        seen: &Seen<'_>,
+        observation: &Observation<'_>,
         facts: &Facts,
     ) -> Result<(), Violation> {
         if self.store_damage.has_happened() {
-            self.no_panic.seen(at, seen, facts)?;
-            return self.store_damage.seen(at, seen, facts);
+            self.no_panic.seen(at, observation, facts)?;
+            return self.store_damage.seen(at, observation, facts);
         }
         // For the frequent kinds, a constant lets the compiler skip the oracles that do not listen.
         match kind {
-            support::kinds::BEAT => self.show(support::kinds::BEAT, at, seen, facts),
-            support::kinds::MESSAGE => self.show(support::kinds::MESSAGE, at, seen, facts),
-            support::kinds::TIMEOUT => self.show(support::kinds::TIMEOUT, at, seen, facts),
-            support::kinds::SNAPSHOT => self.show(support::kinds::SNAPSHOT, at, seen, facts),
-            support::kinds::CHANGED => self.show(support::kinds::CHANGED, at, seen, facts),
-            support::kinds::SEND => self.show(support::kinds::SEND, at, seen, facts),
-            support::kinds::READ => self.show(support::kinds::READ, at, seen, facts),
-            support::kinds::PLAN => self.show(support::kinds::PLAN, at, seen, facts),
-            support::kinds::STORE => self.show(support::kinds::STORE, at, seen, facts),
-            _ => self.show(kind, at, seen, facts),
+            support::kinds::BEAT => self.show(support::kinds::BEAT, at, observation, facts),
+            support::kinds::MESSAGE => self.show(support::kinds::MESSAGE, at, observation, facts),
+            support::kinds::TIMEOUT => self.show(support::kinds::TIMEOUT, at, observation, facts),
+            support::kinds::SNAPSHOT => self.show(support::kinds::SNAPSHOT, at, observation, facts),
+            support::kinds::CHANGED => self.show(support::kinds::CHANGED, at, observation, facts),
+            support::kinds::SEND => self.show(support::kinds::SEND, at, observation, facts),
+            support::kinds::READ => self.show(support::kinds::READ, at, observation, facts),
+            support::kinds::PLAN => self.show(support::kinds::PLAN, at, observation, facts),
+            support::kinds::STORE => self.show(support::kinds::STORE, at, observation, facts),
+            _ => self.show(kind, at, observation, facts),
         }
     }
 }

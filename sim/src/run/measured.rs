@@ -13,7 +13,7 @@ use crate::oracle::support::report::list;
 use crate::panics::caught;
 use crate::schedule::measures::{Amount, Expected, Measure};
 use crate::schedule::model::{At, Schedule};
-use crate::trace::seen::{Both, Sink};
+use crate::trace::observation::{Both, Sink};
 use doyen_core::time::Time;
 use std::time::Duration;
 

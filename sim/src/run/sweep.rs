@@ -4,7 +4,7 @@
 use crate::schedule::check::{NAME_MAX, check};
 use crate::schedule::crash_point::Doing;
 use crate::schedule::model::{Accident, Act, At, Fault, FaultKind, Schedule, Target};
-use crate::trace::seen::{NodeId, Seen, Sink};
+use crate::trace::observation::{NodeId, Observation, Sink};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
 
@@ -59,10 +59,10 @@ impl Counter {
 }
 
 impl Sink for Counter {
-    fn seen(&mut self, now: Time, seen: &Seen<'_>) {
+    fn seen(&mut self, now: Time, observation: &Observation<'_>) {
         let at = self.at(now);
-        match seen {
-            Seen::Began { node, name, .. } => {
+        match observation {
+            Observation::Began { node, name, .. } => {
                 let name = name.split('#').next().unwrap_or_default().to_owned();
                 if let Ok(target) = Target::try_from(name) {
                     // A fault hits only who is there already.
@@ -70,7 +70,7 @@ impl Sink for Counter {
                     self.nodes.entry(*node).or_insert_with(acts);
                 }
             }
-            Seen::Output { node, output } => {
+            Observation::Output { node, output } => {
                 if let (Some(acts), Some(doing)) = (self.nodes.get_mut(node), Doing::of(output)) {
                     let times = acts.times.iter_mut();
                     let times = times.into_iter().find(|(kind, _)| *kind == doing.act());
@@ -257,10 +257,10 @@ mod tests {
         let driver = identity("driver");
         let s = NodeId(0);
         let d = NodeId(1);
-        let mut see = |millis: u64, seen: &Seen<'_>| {
-            counter.seen(Time::from_millis(1_000 + millis), seen);
+        let mut see = |millis: u64, observation: &Observation<'_>| {
+            counter.seen(Time::from_millis(1_000 + millis), observation);
         };
-        let began = |node, name, identity, role| Seen::Began {
+        let began = |node, name, identity, role| Observation::Began {
             node,
             name,
             identity,
@@ -269,7 +269,7 @@ mod tests {
         see(0, &began(s, "s1", &server, Role::Server));
         see(
             5,
-            &Seen::Output {
+            &Observation::Output {
                 node: s,
                 output: &commit(),
             },
@@ -277,7 +277,7 @@ mod tests {
         let query = Query::default();
         see(
             6,
-            &Seen::Output {
+            &Observation::Output {
                 node: s,
                 output: &Output::Read {
                     ticket: Ticket(2),
@@ -288,21 +288,21 @@ mod tests {
         see(900, &began(d, "driver-of(c1)#1", &driver, Role::Driver));
         see(
             901,
-            &Seen::Output {
+            &Observation::Output {
                 node: d,
                 output: &commit(),
             },
         );
         see(
             950,
-            &Seen::Output {
+            &Observation::Output {
                 node: d,
                 output: &commit(),
             },
         );
         see(
             30_000,
-            &Seen::Output {
+            &Observation::Output {
                 node: s,
                 output: &commit(),
             },

@@ -11,7 +11,7 @@ use crate::panics::caught;
 use crate::schedule::model::{Expect, Schedule};
 use crate::schedule::settings::config_of;
 use crate::service::checks::ServiceChecks;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use doyen_core::config::Config;
 use doyen_core::time::Time;
 use std::time::Duration;

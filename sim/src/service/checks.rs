@@ -10,7 +10,7 @@ use crate::oracle::support::strategies::OwnRule;
 use crate::panics::{Panic, caught};
 use crate::schedule::model::Schedule;
 use crate::schedule::settings::STRATEGY;
-use crate::trace::seen::{Phase, Seen, Written};
+use crate::trace::observation::{Observation, Phase, Written};
 use doyen_core::identity::Identity;
 use doyen_core::output::Output;
 use doyen_core::records::cluster::ClusterRecord;
@@ -90,12 +90,12 @@ pub(crate) enum ServiceEvent<'a> {
 }
 
 impl<'a> ServiceEvent<'a> {
-    pub(crate) fn of(seen: &'a Seen<'a>) -> Option<Self> {
-        match seen {
-            Seen::Store(written) => {
+    pub(crate) fn of(observation: &'a Observation<'a>) -> Option<Self> {
+        match observation {
+            Observation::Store(written) => {
                 is_of_service(written.transaction).then_some(Self::Store(written))
             }
-            Seen::Output { output, .. } => match output {
+            Observation::Output { output, .. } => match output {
                 Output::Commit { transaction, .. } => is_of_service(transaction),
                 Output::Read { query, .. } => {
                     !query.keys.iter().any(|key| is_of_cluster(kind(key)))

@@ -13,7 +13,7 @@ use crate::run::trial::{Trial, alone, judged};
 use crate::schedule::check::SEED_MAX;
 use crate::schedule::model::Schedule;
 use crate::trace::differ::{Scribe, Window, difference, window};
-use crate::trace::seen::{Both, Sink};
+use crate::trace::observation::{Both, Sink};
 use crate::trace::trail::Tracker;
 use doyen_core::cluster::Service;
 use std::collections::BTreeMap;

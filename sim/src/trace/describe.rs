@@ -2,7 +2,7 @@
 
 use crate::schedule::model::{FaultKind, Request};
 use crate::schedule::settings::PORT;
-use crate::trace::seen::{Deed, Ended, Written};
+use crate::trace::observation::{Ended, PerformedEffect, Written};
 use doyen_core::identity::{Address, Identity, Role};
 use doyen_core::input::Verdict;
 use doyen_core::output::{Answer, ClusterEvent, Effect, Output, StopReason, TakenBy};
@@ -325,9 +325,9 @@ pub(crate) const fn commit_outcome(outcome: &CommitOutcome) -> &'static str {
     }
 }
 
-pub(crate) fn deed(deed: &Deed) -> String {
-    match deed {
-        Deed::DriverStarted {
+pub(crate) fn performed_effect(effect: &PerformedEffect) -> String {
+    match effect {
+        PerformedEffect::DriverStarted {
             context, intent, ..
         } => {
             format!(
@@ -335,11 +335,15 @@ pub(crate) fn deed(deed: &Deed) -> String {
                 intent.0
             )
         }
-        Deed::EngineStarted { context, .. } => format!("starts the engine of context {context}"),
-        Deed::EngineEnded { context, .. } => format!("sees the engine of context {context} end"),
-        Deed::JobStarted { job, .. } => format!("starts job {job}"),
-        Deed::JobEnded { job, .. } => format!("ends job {job}"),
-        Deed::Killed { context, hit, .. } => {
+        PerformedEffect::EngineStarted { context, .. } => {
+            format!("starts the engine of context {context}")
+        }
+        PerformedEffect::EngineEnded { context, .. } => {
+            format!("sees the engine of context {context} end")
+        }
+        PerformedEffect::JobStarted { job, .. } => format!("starts job {job}"),
+        PerformedEffect::JobEnded { job, .. } => format!("ends job {job}"),
+        PerformedEffect::Killed { context, hit, .. } => {
             let missed = if hit.is_some() {
                 ""
             } else {
@@ -347,7 +351,7 @@ pub(crate) fn deed(deed: &Deed) -> String {
             };
             format!("kills the driver of context {context}{missed}")
         }
-        Deed::Verified {
+        PerformedEffect::Verified {
             context, verdict, ..
         } => {
             let found = if *verdict == Verdict::Dead {

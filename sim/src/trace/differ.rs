@@ -3,7 +3,7 @@
 //! Checkpoints narrow it to a window. Both runs are then repeated, and only that window is
 //! recorded.
 
-use super::seen::{Seen, Sink};
+use super::observation::{Observation, Sink};
 use super::trail::Trail;
 use doyen_core::time::Time;
 
@@ -74,9 +74,9 @@ impl Scribe {
 }
 
 impl Sink for Scribe {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
         if (self.window.from..self.window.to).contains(&self.length) {
-            self.lines.push(line(at, seen));
+            self.lines.push(line(at, observation));
         }
         self.length += 1;
     }
@@ -88,10 +88,10 @@ impl Sink for Scribe {
 
 /// Formats an observation as one line.
 #[must_use]
-pub fn line(at: Time, seen: &Seen<'_>) -> String {
-    match seen {
+pub fn line(at: Time, observation: &Observation<'_>) -> String {
+    match observation {
         // The store's content is omitted: the changed keys are enough.
-        Seen::Store(written) => format!(
+        Observation::Store(written) => format!(
             "{at} Store {{ by: {}, outcome: {:?}, told: {}, stamp: {:?}, {:?} }}",
             written.by, written.outcome, written.told, written.stamp, written.transaction
         ),
@@ -115,19 +115,19 @@ pub fn difference(window: Window, one: &[String], other: &[String]) -> Option<Di
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::trace::seen::NodeId;
+    use crate::trace::observation::NodeId;
     use crate::trace::trail::Tracker;
     use doyen_core::input::Input;
 
     /// A run of `length` observations, of which the one at `odd` is changed.
-    fn run(length: u64, odd: u64, sink: &mut dyn FnMut(Time, &Seen<'_>)) {
+    fn run(length: u64, odd: u64, sink: &mut dyn FnMut(Time, &Observation<'_>)) {
         for number in 0..length {
-            let seen = Seen::Input {
+            let observation = Observation::Input {
                 node: NodeId(1),
                 clock: Time::from_millis(number + u64::from(number == odd)),
                 input: &Input::Timeout,
             };
-            sink(Time::from_millis(number), &seen);
+            sink(Time::from_millis(number), &observation);
         }
     }
 

@@ -6,5 +6,8 @@ pub mod differ;
 pub mod digest;
 pub mod hash;
 pub(crate) mod moved;
-pub mod seen;
+pub mod observation;
 pub mod trail;
+
+#[doc(hidden)]
+pub use crate::compat::in_trace::*;

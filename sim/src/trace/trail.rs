@@ -2,7 +2,7 @@
 
 use super::digest::Digest;
 use super::hash::Hash64;
-use super::seen::{Seen, Sink};
+use super::observation::{Observation, Sink};
 use doyen_core::gossip::Gossip;
 use doyen_core::input::Input;
 use doyen_core::output::Output;
@@ -58,9 +58,9 @@ pub struct Tracker {
 }
 
 impl Sink for Tracker {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        match (seen, self.gossips.told(seen)) {
-            (Seen::Views { views }, _) => {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        match (observation, self.gossips.told(observation)) {
+            (Observation::Views { views }, _) => {
                 let mut state = Hash64::default();
                 for (node, view) in *views {
                     state.word(u64::from(node.0));
@@ -72,7 +72,7 @@ impl Sink for Tracker {
             (_, Some(gossip)) => self.hash.pair(at.as_nanos(), gossip),
             (_, None) => self.hash.word(at.as_nanos()),
         }
-        seen.digest(&mut self.hash);
+        observation.digest(&mut self.hash);
         self.length += 1;
         if self.length.is_multiple_of(EVERY) {
             self.checkpoints.push(self.checkpoint());
@@ -105,9 +105,9 @@ impl Tracker {
 }
 
 /// The gossip that this observation carries, if any.
-const fn gossip_of<'a>(seen: &Seen<'a>) -> Option<&'a Arc<Gossip>> {
-    match seen {
-        Seen::Input {
+const fn gossip_of<'a>(observation: &Observation<'a>) -> Option<&'a Arc<Gossip>> {
+    match observation {
+        Observation::Input {
             input:
                 Input::Message {
                     message: Message::Gossip { gossip, .. },
@@ -115,7 +115,7 @@ const fn gossip_of<'a>(seen: &Seen<'a>) -> Option<&'a Arc<Gossip>> {
                 },
             ..
         }
-        | Seen::Output {
+        | Observation::Output {
             output:
                 Output::Send {
                     message: Message::Gossip { gossip, .. },
@@ -123,7 +123,7 @@ const fn gossip_of<'a>(seen: &Seen<'a>) -> Option<&'a Arc<Gossip>> {
                 },
             ..
         }
-        | Seen::Lost {
+        | Observation::Lost {
             output:
                 Output::Send {
                     message: Message::Gossip { gossip, .. },
@@ -148,8 +148,8 @@ pub struct Gossips {
 
 impl Gossips {
     /// The digest of the gossip that an observation carries, if any.
-    pub fn told(&mut self, seen: &Seen<'_>) -> Option<u64> {
-        gossip_of(seen).map(|gossip| self.digest(gossip))
+    pub fn told(&mut self, observation: &Observation<'_>) -> Option<u64> {
+        gossip_of(observation).map(|gossip| self.digest(gossip))
     }
 
     fn digest(&mut self, gossip: &Arc<Gossip>) -> u64 {
@@ -175,18 +175,18 @@ impl Gossips {
 mod tests {
     use super::*;
     use crate::oracle::support::history::server;
-    use crate::trace::seen::{NodeId, Phase};
+    use crate::trace::observation::{NodeId, Phase};
 
     fn trail(observations: u64, odd: Option<u64>) -> Trail {
         let mut tracker = Tracker::default();
         for number in 0..observations {
             let clock = Time::from_millis(number + u64::from(odd == Some(number)));
-            let seen = Seen::Input {
+            let observation = Observation::Input {
                 node: NodeId(1),
                 clock,
                 input: &Input::Timeout,
             };
-            tracker.seen(Time::from_millis(number), &seen);
+            tracker.seen(Time::from_millis(number), &observation);
         }
         tracker.trail()
     }
@@ -214,9 +214,9 @@ mod tests {
     fn every_observation_counts() {
         let mut tracker = Tracker::default();
         let empty = tracker.trail().hash();
-        tracker.seen(Time::ZERO, &Seen::Phase(Phase::Faults));
+        tracker.seen(Time::ZERO, &Observation::Phase(Phase::Faults));
         let one = tracker.trail().hash();
-        tracker.seen(Time::ZERO, &Seen::Spins { node: NodeId(1) });
+        tracker.seen(Time::ZERO, &Observation::Spins { node: NodeId(1) });
         let two = tracker.trail().hash();
         assert!(empty != one && one != two);
     }
@@ -234,7 +234,7 @@ mod tests {
     fn told(gossips: &mut Gossips, gossip: &Arc<Gossip>) -> u64 {
         let node = NodeId(1);
         let output = &telling(gossip);
-        gossips.told(&Seen::Output { node, output }).unwrap()
+        gossips.told(&Observation::Output { node, output }).unwrap()
     }
 
     #[test]
@@ -274,7 +274,7 @@ mod tests {
             let mut tracker = Tracker::default();
             let node = NodeId(1);
             let output = &telling(&Arc::new(gossip));
-            tracker.seen(Time::ZERO, &Seen::Output { node, output });
+            tracker.seen(Time::ZERO, &Observation::Output { node, output });
             tracker.trail().hash()
         };
         assert_eq!(run(1), run(1));

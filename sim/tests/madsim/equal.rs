@@ -17,13 +17,13 @@ use doyen_sim::schedule::generate::generate;
 use doyen_sim::schedule::generate::profile::Profile;
 use doyen_sim::schedule::model::Schedule;
 use doyen_sim::schedule::settings::config_of;
-use doyen_sim::trace::seen::{Seen, Sink};
+use doyen_sim::trace::observation::{Observation, Sink};
 
 /// The run goes on to its last second.
 struct Patient;
 
 impl Sink for Patient {
-    fn seen(&mut self, _: Time, _: &Seen<'_>) {}
+    fn seen(&mut self, _: Time, _: &Observation<'_>) {}
 
     fn is_settled(&self) -> bool {
         false

@@ -3,7 +3,7 @@
 use crate::watcher::{Watcher, at, named, play, schedule, with};
 use doyen_core::output::{ClusterEvent, TakenBy};
 use doyen_sim::schedule::model::{Fault, FaultKind, Target, Topology};
-use doyen_sim::trace::seen::NodeId;
+use doyen_sim::trace::observation::NodeId;
 
 #[track_caller]
 fn assert_whole(watcher: &Watcher, servers: usize) {

@@ -8,7 +8,7 @@ use doyen_core::time::Time;
 use doyen_sim::backend::Ran;
 use doyen_sim::backend::madsim::{Conformance, Madsim};
 use doyen_sim::schedule::model::{Ask, At, Fault, Schedule, Target};
-use doyen_sim::trace::seen::{Ended, NodeId, Seen, Sink};
+use doyen_sim::trace::observation::{Ended, NodeId, Observation, Sink};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -31,18 +31,18 @@ pub(crate) struct Watcher {
 }
 
 impl Sink for Watcher {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
         let mut hasher = DefaultHasher::new();
-        let line = format!("{} {seen:?}", at.as_nanos());
+        let line = format!("{} {observation:?}", at.as_nanos());
         (self.digest, &line).hash(&mut hasher);
         self.lines.push(line);
         self.digest = hasher.finish();
-        match seen {
-            Seen::Began { node, identity, .. } => {
+        match observation {
+            Observation::Began { node, identity, .. } => {
                 self.began.push((at, *node, (*identity).clone()));
             }
-            Seen::Ended { node, how, .. } => self.ended.push((at, *node, (*how).clone())),
-            Seen::Output {
+            Observation::Ended { node, how, .. } => self.ended.push((at, *node, (*how).clone())),
+            Observation::Output {
                 node,
                 output: Output::Event(event),
             } => {
@@ -52,24 +52,29 @@ impl Sink for Watcher {
                     self.taken.push((at, *node, *by));
                 }
             }
-            Seen::Asked { request, .. } => {
+            Observation::Asked { request, .. } => {
                 self.asked.insert(*request, at);
             }
-            Seen::Answered {
+            Observation::Answered {
                 request, answer, ..
             } => {
                 self.answers.insert(*request, (at, answer.cloned()));
             }
-            Seen::Read { found, .. } => self.reads.push(found.map(|found| found.is_some())),
-            Seen::Views { views } => self.views = views.to_vec(),
-            Seen::Spins { .. } | Seen::Panicked { .. } => panic!("{at} {seen:?}"),
+            Observation::Read { found, .. } => self.reads.push(found.map(|found| found.is_some())),
+            Observation::Views { views } => self.views = views.to_vec(),
+            Observation::Spins { .. } | Observation::Panicked { .. } => {
+                panic!("{at} {observation:?}")
+            }
             _ => {}
         }
         if !matches!(
-            seen,
-            Seen::Input { .. } | Seen::Output { .. } | Seen::Views { .. } | Seen::Store(_)
+            observation,
+            Observation::Input { .. }
+                | Observation::Output { .. }
+                | Observation::Views { .. }
+                | Observation::Store(_)
         ) {
-            let _ = writeln!(self.story, "{at} {seen:?}");
+            let _ = writeln!(self.story, "{at} {observation:?}");
         }
     }
 

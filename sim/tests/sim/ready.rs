@@ -4,7 +4,7 @@ use doyen_core::time::Time;
 use doyen_sim::backend::Backend;
 use doyen_sim::backend::direct::Direct;
 use doyen_sim::schedule::format;
-use doyen_sim::trace::seen::{Seen, Sink};
+use doyen_sim::trace::observation::{Observation, Sink};
 use std::collections::BTreeMap;
 
 /// Who was ready, second by second.
@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 struct Ready(BTreeMap<u64, Vec<u16>>);
 
 impl Sink for Ready {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        if let Seen::Views { views } = seen {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        if let Observation::Views { views } = observation {
             let ready = views.iter().filter(|(_, view)| view.ready);
             let ready = ready.map(|(node, _)| node.0).collect();
             self.0.insert(at.as_millis() / 1_000, ready);

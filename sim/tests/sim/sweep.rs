@@ -14,7 +14,7 @@ use doyen_sim::run::trial::trial;
 use doyen_sim::schedule::fairness;
 use doyen_sim::schedule::format::{read, write};
 use doyen_sim::schedule::model::{Accident, Act, At, FaultKind, Setting};
-use doyen_sim::trace::seen::{Ended, Seen, Sink};
+use doyen_sim::trace::observation::{Ended, Observation, Sink};
 
 const BASE: &str = r#"
 format = 1
@@ -47,18 +47,18 @@ struct Accidents {
 }
 
 impl Sink for Accidents {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        match seen {
-            Seen::Ended {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        match observation {
+            Observation::Ended {
                 how: Ended::Killed, ..
             } => self.killed += 1,
-            Seen::Paused { paused: true, .. } => self.paused += 1,
-            Seen::Store(written) => {
+            Observation::Paused { paused: true, .. } => self.paused += 1,
+            Observation::Store(written) => {
                 self.untold += usize::from(!written.told);
                 let soon = EPOCH_MS + at.as_millis() + 60_000;
                 self.ahead += usize::from(written.stamp.0 > soon);
             }
-            Seen::Input {
+            Observation::Input {
                 input:
                     Input::Committed {
                         outcome: CommitOutcome::Unknown | CommitOutcome::NotSent { .. },

@@ -6,7 +6,7 @@ use super::dialler::{Dialler, State};
 use super::events::{Attempt, Event};
 use crate::env::events::Life;
 use crate::env::paths::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, Path, Side};
-use crate::trace::seen::{NodeId, Sink};
+use crate::trace::observation::{NodeId, Sink};
 use doyen_core::identity::{Address, Identity};
 use doyen_core::input::LinkEvent;
 use doyen_core::time::Time;

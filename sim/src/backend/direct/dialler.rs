@@ -2,7 +2,7 @@
 //! the pauses of servers here; their own longer first pause is simulated by the madsim backend.
 
 use super::connection::{ConnId, Lane};
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::Address;
 use doyen_core::time::Time;
 use std::time::Duration;

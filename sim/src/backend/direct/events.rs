@@ -2,7 +2,7 @@
 
 use super::connection::{ConnId, Frame, Lane};
 use crate::env::events::{BackendEvent, Life};
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::input::LinkEvent;
 use doyen_core::time::Time;
 

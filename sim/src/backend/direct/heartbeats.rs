@@ -6,7 +6,7 @@ use super::connection::{ConnId, DIALLER, Frame, Lane};
 use super::events::Event;
 use crate::env::events::{Event as EnvEvent, Life};
 use crate::env::paths::{BeatFate, Side};
-use crate::trace::seen::{NodeId, Sink};
+use crate::trace::observation::{NodeId, Sink};
 use doyen_core::identity::Address;
 use doyen_core::input::Input;
 use doyen_core::output::BeatPlan;

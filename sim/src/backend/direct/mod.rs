@@ -14,7 +14,7 @@ use super::{Backend, HarnessFault, Ran};
 use crate::env::phases::PHASES;
 use crate::env::process::MakeMember;
 use crate::schedule::model::Schedule;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use doyen_core::identity::ClusterId;
 use doyen_core::store::model::StoreModel;
 use doyen_core::time::Time;

@@ -6,7 +6,7 @@ use super::connection::{ACCEPTOR, ConnId, DIALLER, Frame, Lane};
 use super::events::Event;
 use crate::env::events::{Event as EnvEvent, Life};
 use crate::env::paths::{Path, Side, USER_TIMEOUT};
-use crate::trace::seen::{NodeId, Sink};
+use crate::trace::observation::{NodeId, Sink};
 use doyen_core::identity::Identity;
 use doyen_core::input::{Input, LinkEvent};
 use doyen_core::time::Time;

@@ -13,7 +13,7 @@ use crate::env::lifecycle::ProcessSpec;
 use crate::env::process::Process;
 use crate::panics::caught;
 use crate::schedule::model::{Fault, FaultKind, Schedule};
-use crate::trace::seen::{Ended, NodeId, Seen, Sink};
+use crate::trace::observation::{Ended, NodeId, Observation, Sink};
 use doyen_core::cluster::Watermark;
 use doyen_core::identity::{Address, Identity};
 use doyen_core::input::{Input, RequestId};
@@ -239,12 +239,12 @@ impl<S: Sink> Simulation<S> {
             return;
         };
         let clock = node.clock.read(self.now);
-        let seen = Seen::Input {
+        let observation = Observation::Input {
             node: id,
             clock,
             input: &input,
         };
-        self.sink.seen(self.now, &seen);
+        self.sink.seen(self.now, &observation);
         // An input is large: it is moved only once, when the process takes it.
         match caught(|| core.handle(clock, mem::replace(&mut input, Input::Timeout))) {
             Ok(()) => self.drain(id),
@@ -259,11 +259,11 @@ impl<S: Sink> Simulation<S> {
             return;
         };
         while let Some(output) = core.poll_output() {
-            let seen = Seen::Output {
+            let observation = Observation::Output {
                 node: id,
                 output: &output,
             };
-            self.sink.seen(self.now, &seen);
+            self.sink.seen(self.now, &observation);
             node.runtime.is_stopping |= matches!(output, Output::Stop(_));
             if !matches!(output, Output::Event(_)) {
                 node.process.outputs.push_back(output);

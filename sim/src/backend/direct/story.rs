@@ -6,7 +6,7 @@ use crate::env::events::Event;
 use crate::env::executor::PathChange;
 use crate::env::paths::Side;
 use crate::schedule::model::{Phases, Schedule, StoreProfile};
-use crate::trace::seen::{Ended, NodeId, Seen, Sink};
+use crate::trace::observation::{Ended, NodeId, Observation, Sink};
 use doyen_core::config::Config;
 use doyen_core::identity::{Address, Identity, Role};
 use doyen_core::input::{Command, Input, RequestId};
@@ -45,25 +45,25 @@ impl History {
 }
 
 impl Sink for History {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        match seen {
-            Seen::Began { node, identity, .. } => {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        match observation {
+            Observation::Began { node, identity, .. } => {
                 self.addresses.insert(*node, identity.address.clone());
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Event(event),
             } => self.note(at, *node, Happened::Event(event.clone())),
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Effect(effect),
             } => self.note(at, *node, Happened::Effect(effect.clone())),
-            Seen::Ended {
+            Observation::Ended {
                 node,
                 how: Ended::Stopped(reason),
                 ..
             } => self.note(at, *node, Happened::Stopped(reason.clone())),
-            Seen::Answered {
+            Observation::Answered {
                 request,
                 answer: Some(answer),
                 ..
@@ -71,11 +71,11 @@ impl Sink for History {
                 let given = (at, (*answer).clone());
                 self.answers.insert(*request, given);
             }
-            Seen::Spins { node } => {
+            Observation::Spins { node } => {
                 let address = self.addresses.get(node);
                 panic!("{address:?} is woken for nothing at {at}");
             }
-            Seen::Panicked { node, message } => {
+            Observation::Panicked { node, message } => {
                 let address = self.addresses.get(node);
                 panic!("{address:?} panicked at {at}: {message}");
             }

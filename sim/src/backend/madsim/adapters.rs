@@ -6,7 +6,7 @@ use crate::env::outputs::CrashPoints;
 use crate::env::process::Process;
 use crate::panics::caught;
 use crate::schedule::crash_point::Accident;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use async_trait::async_trait;
 use doyen_core::input::{Command, EffectReport, Input, RequestId};
 use doyen_core::output::{Answer, Effect, Output, StopReason};

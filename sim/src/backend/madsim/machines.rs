@@ -11,7 +11,7 @@ use crate::env::lifecycle::ProcessSpec;
 use crate::env::paths::{Path, Quality, Side};
 use crate::env::process::Process;
 use crate::env::store::TIMED_OUT;
-use crate::trace::seen::{Ended, NodeId, Seen, Sink};
+use crate::trace::observation::{Ended, NodeId, Observation, Sink};
 use doyen_core::cluster::Watermark;
 use doyen_core::identity::{Address, Identity};
 use doyen_core::input::{Command, EffectReport, Input, RequestId, Ticket};
@@ -195,7 +195,7 @@ impl Executor for Machines {
 
     fn end<S: Sink>(env: &mut Env<Self, S>, id: NodeId, how: &Ended) {
         for output in &env.release(id, how) {
-            env.observe(&Seen::Lost { node: id, output });
+            env.observe(&Observation::Lost { node: id, output });
         }
     }
 

@@ -12,7 +12,7 @@ use crate::env::phases::PHASES;
 use crate::env::process::MakeMember;
 use crate::env::random::{Purpose, Streams};
 use crate::schedule::model::Schedule;
-use crate::trace::seen::{Ended, NodeId, Seen, Sink};
+use crate::trace::observation::{Ended, NodeId, Observation, Sink};
 use doyen_core::input::{Input, Ticket};
 use doyen_core::output::{Output, StopReason};
 use doyen_core::time::Time;
@@ -194,7 +194,7 @@ impl<S: Sink> Simulation<S> {
             self.count_wake(node);
         }
         self.route_sees_input(node, input);
-        self.observe(&Seen::Input { node, clock, input });
+        self.observe(&Observation::Input { node, clock, input });
     }
 
     fn note_output(&mut self, id: NodeId, output: Output, reached: &mut Reached) {
@@ -202,7 +202,7 @@ impl<S: Sink> Simulation<S> {
             recording.output(id, &output);
         }
         self.route_sees_output(id, &output);
-        self.observe(&Seen::Output {
+        self.observe(&Observation::Output {
             node: id,
             output: &output,
         });

@@ -24,7 +24,7 @@ pub use recording::{Conformance, Mismatch, Recording};
 use super::{Backend, HarnessFault, Ran};
 use crate::env::process::MakeMember;
 use crate::schedule::model::Schedule;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use std::sync::Arc;
 
 /// The madsim backend.

@@ -2,7 +2,7 @@
 //! the same outputs; and each output was carried out once, or lost with its process.
 
 use crate::env::lifecycle::ProcessSpec;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::Identity;
 use doyen_core::input::{Input, RequestId};
 use doyen_core::output::{Answer, Output};

@@ -6,7 +6,7 @@ use super::main_task::simulate;
 use super::recording::Mismatch;
 use crate::env::lifecycle::ProcessSpec;
 use crate::schedule::format;
-use crate::trace::seen::{NodeId, Seen, Sink};
+use crate::trace::observation::{NodeId, Observation, Sink};
 use async_trait::async_trait;
 use doyen_core::identity::Identity;
 use doyen_core::store::key::Key;
@@ -27,7 +27,7 @@ const SECOND: u64 = 1_000_000_000;
 struct NoSink;
 
 impl Sink for NoSink {
-    fn seen(&mut self, _: Time, _: &Seen<'_>) {}
+    fn seen(&mut self, _: Time, _: &Observation<'_>) {}
 
     fn is_settled(&self) -> bool {
         false
@@ -187,10 +187,10 @@ fn a_paused_process_forgets_nothing() {
 struct Lags(Vec<Duration>);
 
 impl Sink for Lags {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        if let Seen::Input {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        if let Observation::Input {
             node: NODE, clock, ..
-        } = seen
+        } = observation
         {
             self.0.push(clock.since(at));
         }

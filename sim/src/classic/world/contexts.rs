@@ -7,7 +7,7 @@ use crate::classic::log::StopReason;
 use crate::classic::process::Process;
 use crate::env::paths::Side;
 use crate::schedule::model::{Request, Target};
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::Role;
 use doyen_core::time::Time;
 use std::time::Duration;

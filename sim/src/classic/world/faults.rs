@@ -10,7 +10,7 @@ use crate::env::topology::Network;
 use crate::schedule::model::{FaultKind, Target, Topology};
 use crate::schedule::names::FAULTS;
 use crate::schedule::properties::Classic;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::time::Time;
 use std::time::Duration;
 

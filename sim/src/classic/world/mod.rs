@@ -17,7 +17,7 @@ use crate::env::paths::Paths;
 use crate::env::random::{Purpose, Random, Streams};
 use crate::schedule::model::{At, Schedule};
 use crate::schedule::settings::config_of;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use contexts::Operation;
 use doyen_core::identity::Role;
 use doyen_core::time::Time;

@@ -9,7 +9,7 @@ use crate::env::clock::Clock;
 use crate::env::lifecycle::RESTART_DELAY;
 use crate::env::paths::{Path, Side};
 use crate::env::random::Purpose;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::Role;
 use doyen_core::time::Time;
 use std::mem::take;

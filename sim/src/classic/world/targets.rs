@@ -4,7 +4,7 @@ use super::World;
 use crate::classic::process::Process;
 use crate::env::paths::Side;
 use crate::schedule::model::Target;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::Role;
 use std::collections::BTreeSet;
 

@@ -11,7 +11,7 @@ use crate::run::trial::alone;
 use crate::schedule::generate::generate;
 use crate::schedule::generate::profile::ValidProfile;
 use crate::schedule::model::Schedule;
-use crate::trace::seen::{Seen, Sink};
+use crate::trace::observation::{Observation, Sink};
 use anyhow::bail;
 use doyen_core::time::Time;
 use serde_json::json;
@@ -24,7 +24,7 @@ const PRINTED_MAX: u64 = 10;
 struct NullSink;
 
 impl Sink for NullSink {
-    fn seen(&mut self, _: Time, _: &Seen<'_>) {}
+    fn seen(&mut self, _: Time, _: &Observation<'_>) {}
 
     fn is_settled(&self) -> bool {
         true

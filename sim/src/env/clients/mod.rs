@@ -13,7 +13,7 @@ use super::tasks::TaskEvent;
 use crate::fnv::fnv;
 use crate::schedule::model::{Ask, Request};
 use crate::schedule::options::AskOptions;
-use crate::trace::seen::{LoadOutcome, NodeId, Seen, Sink};
+use crate::trace::observation::{LoadOutcome, NodeId, Observation, Sink};
 use doyen_core::identity::{CallId, ContextId, JobId};
 use doyen_core::input::{Command, Input, NewAdhoc, NewCall, NewJob, RequestId, RequestKey};
 use doyen_core::output::Answer;
@@ -364,7 +364,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let bound = self.nodes[node].config.times().client_deadline;
         let deadline = self.now.after(bound);
         self.queue.push(deadline, Event::Deadline(request));
-        let seen = Seen::Asked {
+        let observation = Observation::Asked {
             node,
             request,
             what,
@@ -372,7 +372,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             job,
             deadline,
         };
-        self.observe(&seen);
+        self.observe(&observation);
         request
     }
 
@@ -407,12 +407,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
             let name = name.clone();
             self.clients.contexts.insert(context.clone(), name);
         }
-        let seen = Seen::Answered {
+        let observation = Observation::Answered {
             node: life.node,
             request,
             answer,
         };
-        self.observe(&seen);
+        self.observe(&observation);
         self.load_answered(request, LoadOutcome::of(answer));
         self.request_ended(life, request, answer);
     }

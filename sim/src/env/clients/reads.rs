@@ -8,7 +8,7 @@ use crate::env::outputs::Response;
 use crate::env::store::Call;
 use crate::env::store::calls::READ_DEADLINE;
 use crate::schedule::model::Request;
-use crate::trace::seen::{LoadOutcome, NodeId, Seen, Sink};
+use crate::trace::observation::{LoadOutcome, NodeId, Observation, Sink};
 use doyen_core::identity::{ClusterId, ContextId, JobId};
 use doyen_core::input::{Command, Input, RequestId};
 use doyen_core::output::Answer;
@@ -255,13 +255,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         {
             return;
         }
-        let seen = Seen::Read {
+        let observation = Observation::Read {
             node,
             request,
             key,
             found,
         };
-        self.observe(&seen);
+        self.observe(&observation);
         self.load_answered(
             request,
             found.map_or(LoadOutcome::Failed, |_| LoadOutcome::Served),

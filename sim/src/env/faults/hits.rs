@@ -5,7 +5,7 @@ use crate::env::Env;
 use crate::env::executor::Executor;
 use crate::schedule::model::{FaultKind, Target, Topology};
 use crate::schedule::properties::Targets;
-use crate::trace::seen::{NodeId, Sink};
+use crate::trace::observation::{NodeId, Sink};
 use doyen_core::identity::Role;
 use std::collections::BTreeSet;
 

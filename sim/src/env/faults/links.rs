@@ -5,7 +5,7 @@ use crate::env::Env;
 use crate::env::executor::{Executor, PathChange};
 use crate::env::paths::{Path, Quality, Side};
 use crate::schedule::model::Target;
-use crate::trace::seen::{NodeId, Sink};
+use crate::trace::observation::{NodeId, Sink};
 use std::collections::BTreeSet;
 
 impl<X: Executor, S: Sink> Env<X, S> {

@@ -14,7 +14,7 @@ use super::paths::{Quality, Side};
 use super::store::{Call, CallOwner, StoreCall, StoreFault};
 use super::tasks::{TaskEvent, TaskOperation};
 use crate::schedule::model::{Fault, FaultKind, Target};
-use crate::trace::seen::{NodeId, Phase, Seen, Sink};
+use crate::trace::observation::{NodeId, Observation, Phase, Sink};
 use doyen_core::cluster::Watermark;
 use doyen_core::identity::Role;
 use doyen_core::input::Command;
@@ -68,7 +68,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let schedule = self.schedule.clone();
         let fault = &schedule.faults[number];
         let hits = self.hits_of(&fault.kind);
-        self.observe(&Seen::Fault {
+        self.observe(&Observation::Fault {
             index: number,
             begins: true,
             hits: &hits,
@@ -308,7 +308,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 points.0.retain(|point| point.fault != number);
             }
         }
-        self.observe(&Seen::Fault {
+        self.observe(&Observation::Fault {
             index: number,
             begins: false,
             hits: &hits,

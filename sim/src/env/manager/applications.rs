@@ -6,7 +6,7 @@ use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::env::hosts::{AttemptId, HostId, NewAttempt};
 use crate::schedule::model::ManagerFault;
-use crate::trace::seen::{Sink, TaskSeen};
+use crate::trace::observation::{Sink, TaskObservation};
 use doyen_core::identity::{Address, ClusterId};
 use doyen_core::jobs::application::{Application, State, SubmitError, Tag};
 use doyen_core::records::context::{ContextRecord, IntentNumber};
@@ -106,12 +106,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let event = ManagerEvent::Place(applications.len() - 1);
         self.plan_manager((20, 1_500), event);
         if !is_copy {
-            let seen = TaskSeen::ApplicationAccepted {
+            let observation = TaskObservation::ApplicationAccepted {
                 context: &submission.context.id,
                 intent: submission.intent,
                 driver: tag.driver(),
             };
-            self.sink.task_seen(self.now, &seen);
+            self.sink.task_seen(self.now, &observation);
         }
     }
 
@@ -195,7 +195,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
         if !is_copy {
             self.sink
-                .task_seen(self.now, &TaskSeen::ApplicationEnded { driver });
+                .task_seen(self.now, &TaskObservation::ApplicationEnded { driver });
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::env::Env;
 use crate::env::executor::Executor;
 use crate::env::hosts::{AttemptId, HostId};
 use crate::schedule::model::ManagerFault;
-use crate::trace::seen::{Sink, TaskSeen};
+use crate::trace::observation::{Sink, TaskObservation};
 use doyen_core::jobs::application::Tag;
 use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};
 use doyen_core::time::Time;
@@ -67,13 +67,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         });
         let attempt = &self.hosts[id];
         let application = id_of(tag);
-        let seen = TaskSeen::ExecutorsStarted {
+        let observation = TaskObservation::ExecutorsStarted {
             context: &attempt.context,
             driver: attempt.driver,
             application: &application,
             is_warned: attempt.is_warned,
         };
-        self.sink.task_seen(now, &seen);
+        self.sink.task_seen(now, &observation);
         Some(application)
     }
 
@@ -97,7 +97,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             if one.is_alive && !listed.iter().any(|shown| shown.tag == Some(one.tag)) {
                 let driver = one.tag.driver();
                 self.sink
-                    .task_seen(now, &TaskSeen::ExecutorsHidden { driver });
+                    .task_seen(now, &TaskObservation::ExecutorsHidden { driver });
             }
         }
         listed.extend(earlier.missing_from(listed.iter().map(|one| one.id.as_str())));
@@ -129,7 +129,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if std::mem::take(&mut executors.is_alive) {
             let driver = executors.tag.driver();
             self.sink
-                .task_seen(self.now, &TaskSeen::ExecutorsEnded { driver });
+                .task_seen(self.now, &TaskObservation::ExecutorsEnded { driver });
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::env::Env;
 use crate::env::executor::Executor;
 use crate::env::hosts::HostId;
 use crate::schedule::model::ManagerFault;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use std::time::Duration;
 
 /// A new master lists what runs on a worker only when that worker has registered again.

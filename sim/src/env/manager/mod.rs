@@ -15,7 +15,7 @@ use super::executor::Executor;
 use super::hosts::{AttemptId, HostId, Hosts};
 use super::random::Random;
 use crate::schedule::model::ManagerFault;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use applications::ManagedApplication;
 use doyen_core::jobs::application::executors::Executors;
 use doyen_core::jobs::application::{Application, Tag};

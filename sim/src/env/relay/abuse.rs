@@ -9,7 +9,7 @@ use crate::env::executor::Executor;
 use crate::env::hosts;
 use crate::env::random::Random;
 use crate::schedule::options::Abuse;
-use crate::trace::seen::{Phase, Sink, TaskSeen};
+use crate::trace::observation::{Phase, Sink, TaskObservation};
 use doyen_core::identity::ContextId;
 use doyen_core::jobs::relay::{AttemptId, ObjectAccess, Request};
 use doyen_core::records::context::{LifeRecord, Owner, OwnerRecord, ProcessId};
@@ -67,7 +67,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Abuse::Trespass => forger.trespass().into_iter().collect(),
             Abuse::Flood => {
                 self.sink
-                    .task_seen(self.now, &TaskSeen::RelayFlooded { node });
+                    .task_seen(self.now, &TaskObservation::RelayFlooded { node });
                 vec![forger.listing(&attempt.context); FLOOD_READS]
             }
         };

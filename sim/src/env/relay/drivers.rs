@@ -8,7 +8,7 @@ use crate::env::executor::Executor;
 use crate::env::outputs::Response as Fate;
 use crate::env::paths::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, Side};
 use crate::env::store::{Call, CallId};
-use crate::trace::seen::{NodeId, Sink, TaskSeen};
+use crate::trace::observation::{NodeId, Sink, TaskObservation};
 use doyen_core::identity::{Address, ClusterId};
 use doyen_core::input::{Input, Ticket};
 use doyen_core::jobs::driver::DriverLaunch;
@@ -58,7 +58,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             calls: BTreeMap::new(),
         }));
         self.sink
-            .task_seen(self.now, &TaskSeen::RouteStarted { node: id });
+            .task_seen(self.now, &TaskObservation::RouteStarted { node: id });
         self.plan_relay(self.now, RelayEvent::Step(life));
         self.plan_abuse(attempt);
     }
@@ -163,7 +163,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 let last = std::mem::replace(&mut host.server, host.route.server().cloned());
                 if last.is_some() && last != host.server {
                     self.sink
-                        .task_seen(self.now, &TaskSeen::RouteMoved { node: life.node });
+                        .task_seen(self.now, &TaskObservation::RouteMoved { node: life.node });
                 }
                 self.give_input(life, Input::StoreChanged(Change::Everything));
             }

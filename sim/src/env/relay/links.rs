@@ -8,7 +8,7 @@ use crate::env::executor::Executor;
 use crate::env::outputs::Response as Fate;
 use crate::env::paths::{Path, RETRANSMIT, Side, USER_TIMEOUT};
 use crate::env::store::CallId;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use doyen_core::identity::ClusterId;
 use doyen_core::input::Ticket;
 use doyen_core::jobs::relay::{AttemptId, Request, Response};

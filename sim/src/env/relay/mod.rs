@@ -24,7 +24,7 @@ use super::events::{Event, Life};
 use super::executor::Executor;
 use super::hosts::AttemptId;
 use crate::schedule::options::Abuse;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use doyen_core::identity::Address;
 use doyen_core::time::Time;
 use links::{End, Frame, LinkIndex};

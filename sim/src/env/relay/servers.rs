@@ -7,7 +7,7 @@ use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::env::outputs::Response as Fate;
 use crate::env::store::{Call, CallId, CallOwner};
-use crate::trace::seen::{Sink, TaskSeen};
+use crate::trace::observation::{Sink, TaskObservation};
 use doyen_core::identity::ClusterId;
 use doyen_core::input::{Input, Ticket};
 use doyen_core::jobs::relay::{AttemptId, Relay, RelayOutput, Request, Response};
@@ -166,22 +166,24 @@ impl<X: Executor, S: Sink> Env<X, S> {
     fn respond_to(&mut self, life: Life, ticket: Ticket, response: Response) {
         let open = self.relay_host(life).requests.remove(&ticket);
         let open = open.expect("a request has one response");
-        let seen = TaskSeen::RelayResponded {
+        let observation = TaskObservation::RelayResponded {
             attempt: &open.attempt,
             request: &open.request,
             received: open.received,
             is_abuse: open.sender.is_none(),
             response: &response,
         };
-        self.sink.task_seen(self.now, &seen);
+        self.sink.task_seen(self.now, &observation);
         if let Some((link, ticket, _)) = open.sender {
             self.send_frame(link, End::Driver, Frame::Response(ticket, response));
         }
     }
 
     fn notify_driver(&mut self, life: Life, attempt: &AttemptId, change: &Change) {
-        self.sink
-            .task_seen(self.now, &TaskSeen::RelayNotified { attempt, change });
+        self.sink.task_seen(
+            self.now,
+            &TaskObservation::RelayNotified { attempt, change },
+        );
         let links = self.relay_host(life).links.iter();
         let links = links.filter_map(|(link, of)| (of == attempt).then_some(*link));
         for link in links.collect::<Vec<_>>() {

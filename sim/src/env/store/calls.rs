@@ -10,7 +10,7 @@ use crate::env::paths::{Path, Side};
 use crate::env::tasks::{TaskOperation, is_of_livy};
 use crate::schedule::crash_point::LEAP;
 use crate::schedule::model::StoreProfile;
-use crate::trace::seen::{NodeId, Seen, Sink, TaskSeen, Written};
+use crate::trace::observation::{NodeId, Observation, Sink, TaskObservation, Written};
 use doyen_core::identity::Identity;
 use doyen_core::input::Input;
 use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
@@ -235,8 +235,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     stamp,
                 };
                 match id.owner.is_background() && !is_of_livy(transaction) {
-                    true => self.sink.task_seen(self.now, &TaskSeen::Store(written)),
-                    false => self.sink.seen(self.now, &Seen::Store(written)),
+                    true => self
+                        .sink
+                        .task_seen(self.now, &TaskObservation::Store(written)),
+                    false => self.sink.seen(self.now, &Observation::Store(written)),
                 }
                 if !changed.is_empty() {
                     self.notify_watchers(changed);

@@ -5,7 +5,7 @@ use crate::env::Env;
 use crate::env::events::Event;
 use crate::env::executor::Executor;
 use crate::schedule::load::Capacity;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use doyen_core::records::drain::is_drains;
 use doyen_core::store::model::StoreModel;
 use doyen_core::time::{Stamp, Time};

@@ -9,7 +9,7 @@ use crate::env::events::{Event, Life};
 use crate::env::executor::Executor;
 use crate::env::lifecycle::SECRET;
 use crate::schedule::model::Family;
-use crate::trace::seen::{Sink, TaskSeen};
+use crate::trace::observation::{Sink, TaskObservation};
 use doyen_core::cluster::{Founding, Secret};
 use doyen_core::identity::ClusterId;
 use doyen_core::jobs::recovery::{Guard, Repair, RepairOptions, Request, Response, StoreHistory};
@@ -76,7 +76,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.nodes.ids().for_each(|id| self.lose_session(id));
         self.report_damage(cluster.id);
         if is_detected {
-            self.sink.task_seen(self.now, &TaskSeen::LossDetected);
+            self.sink
+                .task_seen(self.now, &TaskObservation::LossDetected);
         }
     }
 
@@ -117,11 +118,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     fn report_damage(&mut self, id: ClusterId) {
-        let seen = TaskSeen::StoreDamaged {
+        let observation = TaskObservation::StoreDamaged {
             cluster: &id,
             store: &self.store.model,
         };
-        self.sink.task_seen(self.now, &seen);
+        self.sink.task_seen(self.now, &observation);
         self.damage.cluster = Some(id);
     }
 
@@ -205,8 +206,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     fn report_repair(&mut self, is_complete: bool) {
         let store = &self.store.model;
-        let seen = TaskSeen::StoreRepaired { store, is_complete };
-        self.sink.task_seen(self.now, &seen);
+        let observation = TaskObservation::StoreRepaired { store, is_complete };
+        self.sink.task_seen(self.now, &observation);
     }
 
     fn delete_record(&mut self, key: Key) {

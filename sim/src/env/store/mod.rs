@@ -8,7 +8,7 @@ mod watches;
 
 use super::events::Life;
 use crate::schedule::model::StoreProfile;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::Identity;
 use doyen_core::input::{RequestId, Ticket};
 use doyen_core::records::drain::is_drains;

@@ -6,7 +6,7 @@ use crate::env::events::{Event, Life};
 use crate::env::executor::Executor;
 use crate::env::paths::{Path, Side};
 use crate::schedule::model::StoreProfile;
-use crate::trace::seen::{NodeId, Sink};
+use crate::trace::observation::{NodeId, Sink};
 use doyen_core::input::Input;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Change;

@@ -8,7 +8,7 @@ use crate::env::executor::Executor;
 use crate::env::hosts::AttemptId;
 use crate::env::manager::Submission;
 use crate::env::outputs::Response;
-use crate::trace::seen::{Sink, TaskSeen};
+use crate::trace::observation::{Sink, TaskObservation};
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::input::{EffectReport, Verdict};
 use doyen_core::jobs::application::executors::{Clearance, Earlier, Executors, Step};
@@ -237,7 +237,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             let node = life.node;
             let driver = tag.driver();
             self.sink
-                .task_seen(self.now, &TaskSeen::Reaped { node, driver });
+                .task_seen(self.now, &TaskObservation::Reaped { node, driver });
         }
         self.request_of_manager(life, request, None);
     }
@@ -329,11 +329,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
             .offers
             .retain(|tag| Some(*tag) != launch.offer);
         if outcome.is_err() {
-            let seen = TaskSeen::LaunchFailed {
+            let observation = TaskObservation::LaunchFailed {
                 context: &context,
                 intent,
             };
-            self.sink.task_seen(self.now, &seen);
+            self.sink.task_seen(self.now, &observation);
         }
         if launch.response == Response::Delivered {
             let error = outcome

@@ -5,7 +5,7 @@ use crate::env::Env;
 use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::trace::moved::move_result;
-use crate::trace::seen::{Sink, TaskSeen};
+use crate::trace::observation::{Sink, TaskObservation};
 use doyen_core::jobs::budget::{Accountant, Budget, BudgetRequest, BudgetResponse, Changes};
 use doyen_core::records::job::Payload;
 use doyen_core::records::layout::Layout;
@@ -87,7 +87,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             .get_or_insert_with(new)
             .notify(changes.unwrap_or_default());
         self.tasks(life).unmeasured = Some(Changes::default());
-        let round = TaskSeen::AccountingRound {
+        let round = TaskObservation::AccountingRound {
             node: life.node,
             budget: task.budget,
             store: &self.store.model,

@@ -6,7 +6,7 @@ use crate::env::clients::command;
 use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::schedule::model::{Ask, At, Request, Target};
-use crate::trace::seen::{NodeId, Sink, TaskSeen};
+use crate::trace::observation::{NodeId, Sink, TaskObservation};
 use doyen_core::jobs::configured::{ConfiguredStart, CreateResponse};
 use doyen_core::output::Answer;
 use std::time::Duration;
@@ -34,8 +34,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let node = life.node;
         let names = &self.configured_contexts(node);
         if !names.is_empty() {
-            self.sink
-                .task_seen(self.now, &TaskSeen::ContextsConfigured { node, names });
+            self.sink.task_seen(
+                self.now,
+                &TaskObservation::ContextsConfigured { node, names },
+            );
             self.start_configured(life);
         }
     }
@@ -64,12 +66,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Progress::Waits => self.suspend(life, Running::Configured(task)),
             Progress::Requests(_) => self.create_configured(life, task),
             Progress::Done(outcome) => {
-                let seen = TaskSeen::ConfiguredStartEnded {
+                let observation = TaskObservation::ConfiguredStartEnded {
                     node: life.node,
                     name: &task.name,
                     outcome: &outcome,
                 };
-                self.sink.task_seen(self.now, &seen);
+                self.sink.task_seen(self.now, &observation);
             }
         }
     }

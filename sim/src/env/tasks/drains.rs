@@ -6,7 +6,7 @@ use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::schedule::model::{Ask, At, Request};
 use crate::schedule::settings::address_of;
-use crate::trace::seen::{NodeId, Sink};
+use crate::trace::observation::{NodeId, Sink};
 use doyen_core::jobs::drain::{DrainChange, DrainRequest, DrainTimeout};
 use doyen_core::store::transaction::TransactionId;
 use std::time::Duration;

@@ -4,7 +4,7 @@ use super::{StepResult, TaskEvent};
 use crate::env::Env;
 use crate::env::events::{Event, Life};
 use crate::env::executor::Executor;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use doyen_core::input::{Command, RequestId};
 use doyen_core::output::Answer;
 

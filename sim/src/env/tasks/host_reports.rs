@@ -5,7 +5,7 @@ use crate::env::Env;
 use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::schedule::model::{FaultKind, LaunchFault};
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use doyen_core::jobs::host_report::HostReport;
 use doyen_core::records::host_fault::HostFault;
 use std::time::Duration;

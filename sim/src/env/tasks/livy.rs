@@ -6,7 +6,7 @@ use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::env::job_processes::main_class;
 use crate::schedule::model::{At, Request};
-use crate::trace::seen::{NodeId, Sink, TaskSeen};
+use crate::trace::observation::{NodeId, Sink, TaskObservation};
 use doyen_core::identity::JobId;
 use doyen_core::jobs::livy::{
     Action, NewContext, NewObject, Notifications, Operation, OperationError, Policy, Reconciler,
@@ -159,12 +159,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 )
             }
         };
-        let seen = TaskSeen::LivyRequested {
+        let observation = TaskObservation::LivyRequested {
             id: &id,
             what,
             object,
         };
-        self.sink.task_seen(self.now, &seen);
+        self.sink.task_seen(self.now, &observation);
         let operation = self.charged(self.nodes[node].life, operation, layout, account);
         let task = LivyTask::Operation(operation, id, what.clone());
         let way = self.nodes[node].random.client.micros(80, 500);
@@ -275,12 +275,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     fn livy_answered(&mut self, id: &str, what: Request, outcome: &Result<Report, OperationError>) {
-        let seen = TaskSeen::LivyAnswered {
+        let observation = TaskObservation::LivyAnswered {
             id,
             what: &what,
             outcome,
         };
-        self.sink.task_seen(self.now, &seen);
+        self.sink.task_seen(self.now, &observation);
         let (Some(clients), Ok(report)) = (&mut self.livy, outcome) else {
             return;
         };

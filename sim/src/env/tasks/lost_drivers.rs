@@ -6,7 +6,7 @@ use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::env::launcher::KILL_POLL;
 use crate::env::outputs::Response;
-use crate::trace::seen::{Sink, TaskSeen};
+use crate::trace::observation::{Sink, TaskObservation};
 use doyen_core::identity::ContextId;
 use doyen_core::jobs::lost_drivers::{LostDriverSearch, Verdicts};
 use doyen_core::output::Effect;
@@ -83,14 +83,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     .filter(|attempt| attempt.host == host)
                     .map(|attempt| attempt.driver)
                     .collect();
-                let seen = TaskSeen::DriverSearchEnded {
+                let observation = TaskObservation::DriverSearchEnded {
                     node: life.node,
                     began: search.began,
                     has_store_errors: search.has_store_errors,
                     survivors: &survivors,
                     verdicts: &verdicts,
                 };
-                self.sink.task_seen(self.now, &seen);
+                self.sink.task_seen(self.now, &observation);
                 self.plan_search(life);
             }
         }
@@ -100,11 +100,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let Effect::Kill { context, owner, .. } = kill.clone() else {
             unreachable!("{kill:?} is no kill");
         };
-        let seen = TaskSeen::DriverSearchKills {
+        let observation = TaskObservation::DriverSearchKills {
             node: life.node,
             driver: owner.driver,
         };
-        self.sink.task_seen(self.now, &seen);
+        self.sink.task_seen(self.now, &observation);
         // The report is not for the server's core process.
         self.begin_effect(life.node, kill, Response::Lost);
         (context, owner)

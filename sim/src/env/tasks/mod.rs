@@ -22,7 +22,7 @@ use super::events::{Event, Life};
 use super::executor::Executor;
 use super::outputs::{CrashPoint, Response};
 use super::store::{Call, CallId, CallOwner};
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use applications::ApplicationTask;
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::{Command, Input, RequestId, Ticket};

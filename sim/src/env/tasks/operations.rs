@@ -8,7 +8,7 @@ use crate::env::executor::Executor;
 use crate::env::outputs::{CrashPoint, Response};
 use crate::env::store::{Call, StoreFault};
 use crate::schedule::crash_point::{Accident, Doing};
-use crate::trace::seen::{Sink, TaskSeen};
+use crate::trace::observation::{Sink, TaskObservation};
 use doyen_core::identity::JobId;
 use doyen_core::jobs::application::executors::Executors;
 use doyen_core::jobs::callback::Subject;
@@ -70,7 +70,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return self.perform(life, operation, Response::Delivered);
         }
         self.sink
-            .task_seen(self.now, &TaskSeen::CrashPointReached { node });
+            .task_seen(self.now, &TaskObservation::CrashPointReached { node });
         match point.what {
             Accident::StoreLost => {
                 self.break_store(

@@ -4,7 +4,7 @@ use super::{Progress, Running, StepResult, SystemResponse};
 use crate::env::Env;
 use crate::env::events::Life;
 use crate::env::executor::Executor;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use doyen_core::jobs::recovery::{Evidence, Guard, Report, Request, Response};
 use std::time::Duration;
 

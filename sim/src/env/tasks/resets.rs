@@ -7,7 +7,7 @@ use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::schedule::model::Request;
 use crate::schedule::users::Login;
-use crate::trace::seen::{NodeId, Sink, TaskSeen};
+use crate::trace::observation::{NodeId, Sink, TaskObservation};
 use doyen_core::identity::CallId;
 use doyen_core::input::{Command, NewCall};
 use doyen_core::jobs::reset::{
@@ -72,13 +72,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         let id = self.new_id();
         let contexts = self.contexts_with_owners(&layout);
-        let seen = TaskSeen::ResetRequested {
+        let observation = TaskObservation::ResetRequested {
             node,
             id: &id,
             user: &user,
             contexts: &contexts,
         };
-        self.sink.task_seen(self.now, &seen);
+        self.sink.task_seen(self.now, &observation);
         let mode = match background {
             true => ResetMode::Background,
             false => ResetMode::Sync,
@@ -120,13 +120,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 self.resume_reset(life, id, open, StepResult::Reset(ResetResponse::Starting));
             }
             Progress::Done(remaining) => {
-                let seen = TaskSeen::ResetEnded {
+                let observation = TaskObservation::ResetEnded {
                     node: life.node,
                     id: &id,
                     mode: open.mode,
                     remaining: &remaining,
                 };
-                self.sink.task_seen(self.now, &seen);
+                self.sink.task_seen(self.now, &observation);
             }
             Progress::Waits | Progress::Requests(_) => unreachable!("an unknown step of a reset"),
         }

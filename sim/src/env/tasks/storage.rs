@@ -7,7 +7,7 @@ use crate::env::executor::Executor;
 use crate::env::outputs::Response;
 use crate::env::store::Call;
 use crate::schedule::model::Request;
-use crate::trace::seen::{NodeId, Sink, TaskSeen};
+use crate::trace::observation::{NodeId, Sink, TaskObservation};
 use doyen_core::jobs::catalog::{Change, ChangeError, Changed, Edit};
 use doyen_core::jobs::quota::Charged;
 use doyen_core::jobs::retention::{
@@ -70,7 +70,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let node = life.node;
         self.sink.task_seen(
             self.now,
-            &TaskSeen::ChangeRequested {
+            &TaskObservation::ChangeRequested {
                 node,
                 id: &id,
                 what,
@@ -206,7 +206,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     fn change_ended(&mut self, life: Life, id: &str, outcome: &Result<Changed, ChangeError>) {
         self.sink
-            .task_seen(self.now, &TaskSeen::ChangeAnswered { id, outcome });
+            .task_seen(self.now, &TaskObservation::ChangeAnswered { id, outcome });
         if let Ok(changed) = outcome
             && !changed.released.is_empty()
         {

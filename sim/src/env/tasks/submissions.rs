@@ -7,7 +7,7 @@ use super::{Progress, Running, StepResult, SystemResponse};
 use crate::env::Env;
 use crate::env::events::Life;
 use crate::env::executor::Executor;
-use crate::trace::seen::{Sink, TaskSeen};
+use crate::trace::observation::{Sink, TaskObservation};
 use doyen_core::identity::JobId;
 use doyen_core::input::{Command, RequestId};
 use doyen_core::jobs::callback::CallbackWriter;
@@ -50,8 +50,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 return self.refuse_submission(*request);
             };
             self.receivers.insert(job.id.clone(), errors);
-            self.sink
-                .task_seen(self.now, &TaskSeen::CallbackRequested { job: &job.id });
+            self.sink.task_seen(
+                self.now,
+                &TaskObservation::CallbackRequested { job: &job.id },
+            );
             callback = Some(CallbackWriter::new(
                 &layout,
                 &job.id,
@@ -102,12 +104,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     fn submission_ended(&mut self, life: Life, task: &SubmissionTask, answered: &Answered) {
         self.delete_objects(life.node, answered.released.as_slice());
-        let seen = TaskSeen::SubmissionEnded {
+        let observation = TaskObservation::SubmissionEnded {
             job: &task.job,
             answer: &answered.answer,
             has_store_errors: task.has_store_errors || !self.store_is_open(life.node),
         };
-        self.sink.task_seen(self.now, &seen);
+        self.sink.task_seen(self.now, &observation);
     }
 
     fn refuse_submission(&mut self, request: RequestId) {

@@ -9,7 +9,7 @@ use crate::oracle::Violation;
 use crate::recording::track::{End, Track};
 use crate::recording::{Event, words};
 use crate::trace::describe;
-use crate::trace::seen::{NodeId, Written};
+use crate::trace::observation::{NodeId, Written};
 use doyen_core::identity::{Address, Identity, Role};
 use doyen_core::input::{Input, RequestId, Ticket};
 use doyen_core::output::Output;

@@ -11,7 +11,9 @@ use crate::schedule::format;
 use crate::schedule::model::{Fault, Request, Schedule};
 use crate::story;
 use crate::trace::describe;
-use crate::trace::seen::{Deed, Ended, NodeId, Phase, Seen, Sink, Written};
+use crate::trace::observation::{
+    Ended, NodeId, Observation, PerformedEffect, Phase, Sink, Written,
+};
 use doyen_core::identity::{Identity, Role};
 use doyen_core::input::{Input, RequestId, Ticket};
 use doyen_core::output::{Answer, Output};
@@ -456,13 +458,13 @@ impl Recorder {
         });
     }
 
-    fn deed(&mut self, node: NodeId, deed: &Deed) {
+    fn performed_effect(&mut self, node: NodeId, effect: &PerformedEffect) {
         if let Some(lane) = self.lane(node) {
             let id = self.act(
                 lane,
                 ItemKind::Deed,
-                describe::deed(deed),
-                describe::detail(deed),
+                describe::performed_effect(effect),
+                describe::detail(effect),
             );
             self.states[lane].deed = Some(id);
         }
@@ -521,10 +523,10 @@ impl Recorder {
 }
 
 impl Sink for Recorder {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
         self.now = at.as_nanos() / 1_000;
-        match seen {
-            Seen::Phase(phase) => {
+        match observation {
+            Observation::Phase(phase) => {
                 let name = match phase {
                     Phase::WarmUp => "warm-up",
                     Phase::Faults => "faults",
@@ -533,56 +535,58 @@ impl Sink for Recorder {
                 };
                 self.picture.phases.push((self.now, name.to_owned()));
             }
-            Seen::Began {
+            Observation::Began {
                 node,
                 name,
                 identity,
                 role,
             } => self.began(*node, name, identity, *role),
-            Seen::Ended { node, how, .. } => self.ended(*node, how),
-            Seen::Paused { node, paused } => self.paused(*node, *paused),
-            Seen::Input { node, input, .. } => self.input(*node, input),
-            Seen::Output { node, output } => self.output(*node, output),
-            Seen::Lost { node, output } => {
+            Observation::Ended { node, how, .. } => self.ended(*node, how),
+            Observation::Paused { node, paused } => self.paused(*node, *paused),
+            Observation::Input { node, input, .. } => self.input(*node, input),
+            Observation::Output { node, output } => self.output(*node, output),
+            Observation::Lost { node, output } => {
                 if let Some(lane) = self.lane(*node) {
                     let text =
                         format!("dies before it can carry out: {}", describe::output(output));
                     self.act(lane, ItemKind::Lost, text, describe::detail(output));
                 }
             }
-            Seen::Store(written) => self.stored(written),
-            Seen::Deed { node, deed } => self.deed(*node, deed),
-            Seen::Asked {
+            Observation::Store(written) => self.stored(written),
+            Observation::Deed { node, deed: effect } => self.performed_effect(*node, effect),
+            Observation::Asked {
                 node,
                 request,
                 what,
                 key,
                 ..
             } => self.asks(*node, *request, what, *key),
-            Seen::Answered {
+            Observation::Answered {
                 node,
                 request,
                 answer,
             } => self.answers(*node, *request, *answer),
-            Seen::Read {
+            Observation::Read {
                 node,
                 request,
                 found,
                 ..
             } => self.reads(*node, *request, found.is_some()),
-            Seen::Fault {
+            Observation::Fault {
                 index,
                 begins,
                 hits,
             } => self.fault(*index, *begins, hits),
-            Seen::Views { views } => self.views(views),
-            Seen::Spins { node } => {
+            Observation::Views { views } => self.views(views),
+            Observation::Spins { node } => {
                 self.broken(
                     *node,
                     "spins: its timer keeps firing without progress".to_owned(),
                 );
             }
-            Seen::Panicked { node, message } => self.broken(*node, format!("panics: {message}")),
+            Observation::Panicked { node, message } => {
+                self.broken(*node, format!("panics: {message}"))
+            }
         }
     }
 

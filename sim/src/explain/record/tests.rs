@@ -4,7 +4,7 @@ use super::Recorder;
 use crate::explain::picture::{ItemKind, Picture};
 use crate::oracle::support::history::{schedule, server};
 use crate::schedule::model::{Fault, FaultKind, Target};
-use crate::trace::seen::{NodeId, Seen, Sink, Written};
+use crate::trace::observation::{NodeId, Observation, Sink, Written};
 use doyen_core::identity::Role;
 use doyen_core::input::{Input, Ticket};
 use doyen_core::output::{ClusterEvent, Output};
@@ -32,38 +32,39 @@ impl Run {
         }
     }
 
-    fn sees(&mut self, seconds: u64, seen: &Seen<'_>) {
-        self.recorder.seen(Time::from_millis(seconds * 1_000), seen);
+    fn sees(&mut self, seconds: u64, observation: &Observation<'_>) {
+        self.recorder
+            .seen(Time::from_millis(seconds * 1_000), observation);
     }
 
     fn begins(&mut self, seconds: u64, number: u16) {
-        let seen = Seen::Began {
+        let observation = Observation::Began {
             node: NodeId(number),
             name: &format!("s{number}"),
             identity: &server(number, 1),
             role: Role::Server,
         };
-        self.sees(seconds, &seen);
+        self.sees(seconds, &observation);
     }
 
     fn fault(&mut self, seconds: u64, index: usize, begins: bool, hits: &[NodeId]) {
-        let seen = Seen::Fault {
+        let observation = Observation::Fault {
             index,
             begins,
             hits,
         };
-        self.sees(seconds, &seen);
+        self.sees(seconds, &observation);
     }
 
     fn output(&mut self, seconds: u64, number: u16, output: &Output) {
         let node = NodeId(number);
-        self.sees(seconds, &Seen::Output { node, output });
+        self.sees(seconds, &Observation::Output { node, output });
     }
 
     fn input(&mut self, seconds: u64, number: u16, input: &Input) {
         let node = NodeId(number);
         let clock = Time::ZERO;
-        self.sees(seconds, &Seen::Input { node, clock, input });
+        self.sees(seconds, &Observation::Input { node, clock, input });
     }
 
     fn picture(self) -> Picture {
@@ -155,7 +156,7 @@ fn a_write_that_the_store_carries_out_late_keeps_its_cause_and_when_it_was_sent(
         store: &store,
         stamp: Stamp(8),
     };
-    run.sees(8, &Seen::Store(written));
+    run.sees(8, &Observation::Store(written));
     let picture = run.picture();
     let write = picture.items.last().unwrap();
     assert_eq!(write.kind, ItemKind::Accepted);

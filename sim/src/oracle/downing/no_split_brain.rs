@@ -12,7 +12,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Transition};
 use crate::oracle::support::report::{ensure, ensure_unless, judged, list, or_none, writes};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::{Identity, Incarnation, Role};
 use doyen_core::records::cluster::{ClusterRecord, Generation, Roster};
 use doyen_core::time::Time;
@@ -39,9 +39,14 @@ impl Oracle for NoSplitBrain {
         kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Store(written) if !facts.changes.is_empty() => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Store(written) if !facts.changes.is_empty() => {
                 for change in &facts.changes {
                     if let Change::Cluster(step) = change {
                         self.succeeds(at, written.by, step, facts)?;
@@ -49,7 +54,7 @@ impl Oracle for NoSplitBrain {
                 }
                 Self::decides(at, written.by, facts)
             }
-            Seen::Views { .. } => self.ends(at, facts),
+            Observation::Views { .. } => self.ends(at, facts),
             _ => Ok(()),
         }
     }

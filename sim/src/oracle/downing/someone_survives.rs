@@ -12,7 +12,7 @@ use crate::oracle::support::report::{ensure_unless, excused, list};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::{FaultKind, Target, Topology};
 use crate::schedule::properties::{Tag, Targets, Timing};
-use crate::trace::seen::{Ended, Seen};
+use crate::trace::observation::{Ended, Observation};
 use doyen_core::identity::Role;
 use doyen_core::output::StopReason;
 use doyen_core::time::Time;
@@ -40,14 +40,19 @@ impl Oracle for SomeoneSurvives {
         kinds::STORE | kinds::FAULT | kinds::LIFE | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Fault {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Fault {
                 index,
                 begins: true,
                 hits,
             } => self.begun.push((*index, hits.len())),
-            Seen::Ended { identity, how, .. } => {
+            Observation::Ended { identity, how, .. } => {
                 let life = facts.life(identity.incarnation);
                 if life.is_some_and(|life| life.role == Role::Server)
                     && matches!(how, Ended::Stopped(StopReason::LeftOut { .. }))
@@ -55,8 +60,8 @@ impl Oracle for SomeoneSurvives {
                     self.left_out.insert(facts.name(identity));
                 }
             }
-            Seen::Views { .. } => self.ends(at, facts)?,
-            Seen::Store(written) => {
+            Observation::Views { .. } => self.ends(at, facts)?,
+            Observation::Store(written) => {
                 for change in &facts.changes {
                     if let Change::Cluster(step) = change
                         && let (Some(old), Some(new)) = (step.was(), step.now())

@@ -12,7 +12,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{Deed, Seen, TaskSeen};
+use crate::trace::observation::{Observation, PerformedEffect, TaskObservation};
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::jobs::application::{Standing, Tag};
 use doyen_core::records::context::IntentNumber;
@@ -61,12 +61,17 @@ impl Oracle for AbandonedApplications {
     }
 
     fn listens(&self) -> u32 {
-        kinds::DEED | kinds::STORE | kinds::VIEWS
+        kinds::PERFORMED | kinds::STORE | kinds::VIEWS
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match *seen {
-            TaskSeen::ApplicationAccepted {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match *observation {
+            TaskObservation::ApplicationAccepted {
                 context,
                 intent,
                 driver,
@@ -74,17 +79,19 @@ impl Oracle for AbandonedApplications {
                 self.managed.insert(driver, (context.clone(), intent));
                 self.alive.insert((driver, "application"));
             }
-            TaskSeen::ExecutorsStarted { driver, .. } => {
+            TaskObservation::ExecutorsStarted { driver, .. } => {
                 let launch = facts.launched.get(&driver);
                 self.managed
                     .extend(launch.map(|one| (driver, (one.context.clone(), one.intent))));
                 self.alive.insert((driver, "executors"));
             }
-            TaskSeen::ApplicationEnded { driver } => {
+            TaskObservation::ApplicationEnded { driver } => {
                 self.alive.remove(&(driver, "application"));
             }
-            TaskSeen::ExecutorsEnded { driver } => _ = self.alive.remove(&(driver, "executors")),
-            TaskSeen::Reaped { node, driver } => ensure!(
+            TaskObservation::ExecutorsEnded { driver } => {
+                _ = self.alive.remove(&(driver, "executors"))
+            }
+            TaskObservation::Reaped { node, driver } => ensure!(
                 NAME,
                 at,
                 !self.is_wanted(driver, facts),
@@ -108,18 +115,23 @@ impl Oracle for AbandonedApplications {
         ))
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        if let Seen::Views { .. } = seen {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        if let Observation::Views { .. } = observation {
             let mut alive = self.alive.iter().copied();
             self.left = alive.find(|(driver, _)| !self.is_wanted(*driver, facts));
             return Ok(());
         }
-        if let Seen::Deed { deed, .. } = seen
-            && let Deed::DriverStarted {
+        if let Observation::Deed { deed: effect, .. } = observation
+            && let PerformedEffect::DriverStarted {
                 context,
                 intent,
                 driver,
-            } = deed
+            } = effect
         {
             let application = Application {
                 context: context.clone(),

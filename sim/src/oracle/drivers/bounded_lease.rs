@@ -11,7 +11,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind};
 use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::{Incarnation, Role};
 use doyen_core::output::{Effect, Output};
 use doyen_core::store::transaction::TransactionId;
@@ -38,10 +38,15 @@ impl Oracle for BoundedLease {
         kinds::COMMIT | kinds::STORE | kinds::EFFECT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let (node, output) = match seen {
-            Seen::Output { node, output } => (*node, output),
-            Seen::Store(written) => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let (node, output) = match observation {
+            Observation::Output { node, output } => (*node, output),
+            Observation::Store(written) => {
                 self.renew(&written.transaction.id, facts);
                 return Ok(());
             }

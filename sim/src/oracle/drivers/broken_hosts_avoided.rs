@@ -16,7 +16,7 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::{FaultKind, LaunchFault, Target};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::input::{EffectReport, Input};
 use doyen_core::output::{ClusterEvent, Effect, Output};
 use doyen_core::records::context::{ContextRecord, IntentKind};
@@ -72,10 +72,15 @@ impl Oracle for BrokenHostsAvoided {
         kinds::STORE | kinds::EFFECT | kinds::REPORT | kinds::EVENT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output { node, output } => self.output(at, *node, output, facts)?,
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output { node, output } => self.output(at, *node, output, facts)?,
+            Observation::Input {
                 node,
                 input: Input::EffectReport(report),
                 ..
@@ -94,7 +99,7 @@ impl Oracle for BrokenHostsAvoided {
                     self.failed.entry(server).or_insert(at);
                 }
             }
-            Seen::Store(_) => {
+            Observation::Store(_) => {
                 for change in &facts.changes {
                     if let Change::Context(_, step) = change
                         && let Some(context) = step.now()

@@ -20,7 +20,7 @@ use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::{NodeId, Seen, TaskSeen, Written};
+use crate::trace::observation::{NodeId, Observation, TaskObservation, Written};
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_core::output::{ClusterEvent, Effect, Output};
@@ -60,20 +60,25 @@ impl Oracle for DrainedServers {
         kinds::STORE | kinds::EFFECT | kinds::EVENT | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 node,
                 output: Output::Event(event),
             } => self.event(at, *node, event),
             _ if self.record.is_none() => {}
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 self.note_drains(written);
                 for change in &facts.changes {
                     self.check(at, change, written.stamp, facts)?;
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Effect(Effect::StopEngine),
             } => {
@@ -81,7 +86,7 @@ impl Oracle for DrainedServers {
                 let runs_job = |driver: &Incarnation| facts.runs.values().any(|by| by == driver);
                 self.interrupters.extend(driver.filter(runs_job));
             }
-            Seen::Output {
+            Observation::Output {
                 output: Output::Effect(Effect::Kill { context, owner, .. }),
                 ..
             } if facts.is_current(owner.driver) => {
@@ -96,14 +101,19 @@ impl Oracle for DrainedServers {
                     "the driver of context {context} is killed, though it has had no store since the deadline"
                 );
             }
-            Seen::Views { .. } => self.awaited = self.unfinished(facts),
+            Observation::Views { .. } => self.awaited = self.unfinished(facts),
             _ => {}
         }
         Ok(())
     }
 
-    fn task_seen(&mut self, _: Time, seen: &TaskSeen<'_>, _: &Facts) -> Result<(), Violation> {
-        if let TaskSeen::Store(written) = seen {
+    fn task_seen(
+        &mut self,
+        _: Time,
+        observation: &TaskObservation<'_>,
+        _: &Facts,
+    ) -> Result<(), Violation> {
+        if let TaskObservation::Store(written) = observation {
             self.note_drains(written);
         }
         Ok(())

@@ -15,7 +15,7 @@ use crate::oracle::support::report::{ago, ensure};
 use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::{Identity, Incarnation, Role};
 use doyen_core::input::Input;
 use doyen_core::output::{ClusterEvent, Effect, Output};
@@ -76,9 +76,14 @@ impl Oracle for DriverSelfFencing {
         kinds::INPUTS | kinds::LIFE | outputs | kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Began {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Began {
                 node,
                 identity,
                 role: Role::Driver,
@@ -87,11 +92,11 @@ impl Oracle for DriverSelfFencing {
                 let driver = Driver::new(identity.incarnation);
                 self.drivers.insert(*node, driver);
             }
-            Seen::Ended { node, .. } => {
+            Observation::Ended { node, .. } => {
                 self.drivers.remove(node);
                 self.servers.remove(node);
             }
-            Seen::Input { node, clock, input } => {
+            Observation::Input { node, clock, input } => {
                 if let (Input::Beat(beat), Some(way)) = (input, self.servers.get_mut(node)) {
                     way.missed.remove(&beat.from);
                 }
@@ -99,14 +104,14 @@ impl Oracle for DriverSelfFencing {
                     return driver.told(at, *node, *clock, input, facts);
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Event(event),
             } => {
                 let clock = clock_of(*node, facts);
                 self.servers.entry(*node).or_default().says(clock, event);
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output:
                     Output::Send {
@@ -130,12 +135,12 @@ impl Oracle for DriverSelfFencing {
                     facts.name_at(*node)
                 );
             }
-            Seen::Output { node, output } => {
+            Observation::Output { node, output } => {
                 if let Some(driver) = self.drivers.get_mut(node) {
                     driver.does(clock_of(*node, facts), output, facts);
                 }
             }
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 let life = |change: &Change| matches!(change, Change::Life(..));
                 if facts.changes.iter().any(life) {
                     let by = written.by.incarnation;

@@ -12,7 +12,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::JobId;
 use doyen_core::input::{EffectReport, Input};
 use doyen_core::output::{Effect, Output};
@@ -59,13 +59,18 @@ impl Oracle for EngineContract {
         kinds::EFFECT | kinds::REPORT | kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 node,
                 output: Output::Effect(effect),
             } => self.engines.entry(*node).or_default().ordered(at, effect),
-            Seen::Input {
+            Observation::Input {
                 node,
                 input: Input::EffectReport(report),
                 ..
@@ -73,7 +78,7 @@ impl Oracle for EngineContract {
                 self.engines.entry(*node).or_default().reported(report);
                 Ok(())
             }
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 let writer = facts.life(written.by.incarnation);
                 let engine = writer.and_then(|writer| self.engines.get(&writer.node));
                 engine.map_or(Ok(()), |engine| engine.check_commit(at, facts))

@@ -1,7 +1,7 @@
 //! The part of `no_double_run` that is about executors (rule E14).
 
 use crate::oracle::support::facts::Facts;
-use crate::trace::seen::TaskSeen;
+use crate::trace::observation::TaskObservation;
 use doyen_core::identity::{ContextId, Incarnation};
 use std::collections::BTreeMap;
 
@@ -22,11 +22,11 @@ impl LiveExecutors {
     /// that the manager hides are excused, unless the context's record has their application's id.
     pub(super) fn overlap(
         &mut self,
-        seen: &TaskSeen<'_>,
+        observation: &TaskObservation<'_>,
         facts: &Facts,
     ) -> Option<(ContextId, [Incarnation; 2])> {
-        match *seen {
-            TaskSeen::ExecutorsStarted {
+        match *observation {
+            TaskObservation::ExecutorsStarted {
                 context,
                 driver,
                 application,
@@ -52,8 +52,10 @@ impl LiveExecutors {
                 self.0.insert(driver, executors);
                 return Some((context.clone(), [earlier?, driver]));
             }
-            TaskSeen::ExecutorsHidden { driver } => self.0.get_mut(&driver)?.was_hidden = true,
-            TaskSeen::ExecutorsEnded { driver } => _ = self.0.remove(&driver),
+            TaskObservation::ExecutorsHidden { driver } => {
+                self.0.get_mut(&driver)?.was_hidden = true
+            }
+            TaskObservation::ExecutorsEnded { driver } => _ = self.0.remove(&driver),
             _ => {}
         }
         None

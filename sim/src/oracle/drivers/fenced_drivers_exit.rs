@@ -9,7 +9,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{Deed, Seen};
+use crate::trace::observation::{Observation, PerformedEffect};
 use doyen_core::identity::{ContextId, Incarnation, Role};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
@@ -37,21 +37,26 @@ impl Oracle for FencedDriversExit {
     }
 
     fn listens(&self) -> u32 {
-        kinds::DEED | kinds::VIEWS
+        kinds::PERFORMED | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Deed { deed, .. } => match deed {
-                Deed::EngineStarted { context, driver } => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Deed { deed: effect, .. } => match effect {
+                PerformedEffect::EngineStarted { context, driver } => {
                     self.engines.insert(*driver, context.clone());
                 }
-                Deed::EngineEnded { driver, .. } => {
+                PerformedEffect::EngineEnded { driver, .. } => {
                     self.engines.remove(driver);
                 }
                 _ => {}
             },
-            Seen::Views { .. } => {
+            Observation::Views { .. } => {
                 self.drivers(at, facts)?;
                 self.orphans(at, facts)?;
             }
@@ -155,25 +160,25 @@ mod tests {
 
     #[test]
     fn an_engine_ends_with_its_driver() {
-        let engine = || Deed::EngineStarted {
+        let engine = || PerformedEffect::EngineStarted {
             context: ContextId::new("a"),
             driver: driver(1).incarnation,
         };
-        let ended = Deed::EngineEnded {
+        let ended = PerformedEffect::EngineEnded {
             context: ContextId::new("a"),
             driver: driver(1).incarnation,
         };
         let mut history = owned();
         history
-            .deed(101, &engine())
+            .performed_effect(101, &engine())
             .dies(&driver(1))
             .wait(5_000)
             .looks();
-        history.deed(101, &ended).wait(10_000).looks();
+        history.performed_effect(101, &ended).wait(10_000).looks();
         assert_eq!(history.verdict(), Ok(()));
         let mut history = owned();
         history
-            .deed(101, &engine())
+            .performed_effect(101, &engine())
             .dies(&driver(1))
             .wait(10_000)
             .looks();

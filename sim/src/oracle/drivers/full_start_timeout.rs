@@ -14,7 +14,7 @@ use crate::oracle::support::report::ensure;
 use crate::oracle::support::shape::Shape;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::options::compile_time;
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::ContextId;
 use doyen_core::jobs::compilation;
 use doyen_core::output::{ClusterEvent, Output};
@@ -46,13 +46,18 @@ impl Oracle for FullStartTimeout {
         kinds::LIFE | kinds::EVENT | kinds::COMMIT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Began { node, .. } => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Began { node, .. } => {
                 self.back.remove(node);
                 self.graces.remove(node);
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Event(ClusterEvent::StoreReachable { reachable }),
             } => {
@@ -67,7 +72,7 @@ impl Oracle for FullStartTimeout {
                     *part = now.since(back).min(MOMENT);
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Commit { transaction, .. },
             } => {

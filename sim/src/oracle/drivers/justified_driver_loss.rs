@@ -18,7 +18,7 @@ use crate::oracle::support::records::{Change, Kind, Transition, kind};
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{Deed, NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation, PerformedEffect};
 use doyen_core::identity::{ContextId, Identity, Incarnation, Role};
 use doyen_core::input::{EffectReport, Input, Verdict};
 use doyen_core::output::{ClusterEvent, Output};
@@ -68,12 +68,17 @@ impl Oracle for JustifiedDriverLoss {
 
     fn listens(&self) -> u32 {
         let told = kinds::REPORT | kinds::MESSAGE | kinds::EVENT | kinds::COMMIT;
-        told | kinds::STORE | kinds::DEED | kinds::VIEWS
+        told | kinds::STORE | kinds::PERFORMED | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input {
                 node,
                 input: Input::Message { from, message },
                 ..
@@ -92,12 +97,12 @@ impl Oracle for JustifiedDriverLoss {
                 };
                 self.heard.insert((*node, driver), at);
             }
-            Seen::Input {
+            Observation::Input {
                 node,
                 input: Input::EffectReport(report),
                 ..
             } => self.reported(*node, report),
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Event(ClusterEvent::RosterChanged { listed, .. }),
             } => {
@@ -106,22 +111,22 @@ impl Oracle for JustifiedDriverLoss {
                         .insert(life.identity.incarnation, listed.clone());
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Commit { transaction, .. },
             } => self.sends(at, *node, transaction, facts),
-            Seen::Deed { deed, .. } => match deed {
-                Deed::EngineStarted { driver, .. } => {
+            Observation::Deed { deed: effect, .. } => match effect {
+                PerformedEffect::EngineStarted { driver, .. } => {
                     self.engines.insert(*driver);
                 }
-                Deed::EngineEnded { driver, .. } => {
+                PerformedEffect::EngineEnded { driver, .. } => {
                     self.engines.remove(driver);
                     self.lost.remove(driver);
                 }
                 _ => {}
             },
-            Seen::Views { views } => self.zombies(at, views, facts)?,
-            Seen::Store(written) => {
+            Observation::Views { views } => self.zombies(at, views, facts)?,
+            Observation::Store(written) => {
                 let silent = self.silent.remove(&written.transaction.id);
                 for change in &facts.changes {
                     if let Change::Owner(id, step) = change {
@@ -516,18 +521,21 @@ mod tests {
         for ends_in_time in [true, false] {
             let mut history = owned();
             let incarnation = driver.incarnation;
-            let engine = Deed::EngineStarted {
+            let engine = PerformedEffect::EngineStarted {
                 context: context.clone(),
                 driver: incarnation,
             };
-            history.deed(101, &engine).dies(&driver).wait(300_000);
+            history
+                .performed_effect(101, &engine)
+                .dies(&driver)
+                .wait(300_000);
             ends(&mut history);
             if ends_in_time {
-                let engine = Deed::EngineEnded {
+                let engine = PerformedEffect::EngineEnded {
                     context: context.clone(),
                     driver: incarnation,
                 };
-                history.wait(5_000).deed(101, &engine);
+                history.wait(5_000).performed_effect(101, &engine);
             }
             history.wait(60_000).looks();
             assert_eq!(history.verdict().is_ok(), ends_in_time);

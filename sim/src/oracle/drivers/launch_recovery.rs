@@ -7,7 +7,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::{ContextId, Identity};
 use doyen_core::output::{Effect, Output};
 use doyen_core::records::context::{ContextRecord, IntentKind, IntentNumber};
@@ -35,8 +35,13 @@ impl Oracle for LaunchRecovery {
         kinds::EFFECT | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        if let Seen::Output { output, .. } = seen {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        if let Observation::Output { output, .. } = observation {
             if let Output::Effect(Effect::Launch { context, intent }) = output {
                 self.launched.insert((context.id.clone(), *intent));
             }

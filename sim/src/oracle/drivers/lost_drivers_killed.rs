@@ -16,7 +16,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{Seen, TaskSeen};
+use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::Verdict;
 use doyen_core::records::context::Owner;
@@ -42,7 +42,7 @@ impl Oracle for LostDriversKilled {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
         for change in &facts.changes {
             if let Change::Owner(context, step) = change
                 && let Some(lost) = step.now().and_then(|record| record.given_up.as_ref())
@@ -54,9 +54,14 @@ impl Oracle for LostDriversKilled {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match *seen {
-            TaskSeen::DriverSearchKills { node, driver } => ensure!(
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match *observation {
+            TaskObservation::DriverSearchKills { node, driver } => ensure!(
                 NAME,
                 at,
                 self.lost.contains(&driver),
@@ -64,7 +69,7 @@ impl Oracle for LostDriversKilled {
                 "{} kills {driver}, which was not declared lost",
                 facts.name_at(node)
             ),
-            TaskSeen::DriverSearchEnded {
+            TaskObservation::DriverSearchEnded {
                 node,
                 began,
                 has_store_errors: false,
@@ -121,7 +126,7 @@ fn has_successor_on_host(context: &ContextId, lost: &Owner, since: Time, facts: 
 mod tests {
     use super::*;
     use crate::oracle::support::history::{History, driver, layout, owner_of, server};
-    use crate::trace::seen::NodeId;
+    use crate::trace::observation::NodeId;
     use doyen_core::records::context::{GivenUp, IntentNumber, OwnerRecord};
     use doyen_core::store::encode;
 
@@ -150,18 +155,20 @@ mod tests {
 
     fn search(history: &mut History, survivors: &[Incarnation], verdicts: &[(ContextId, Verdict)]) {
         let began = history.now();
-        history.wait(100).sees_task(&TaskSeen::DriverSearchEnded {
-            node: NodeId(1),
-            began,
-            has_store_errors: false,
-            survivors,
-            verdicts,
-        });
+        history
+            .wait(100)
+            .sees_task(&TaskObservation::DriverSearchEnded {
+                node: NodeId(1),
+                began,
+                has_store_errors: false,
+                survivors,
+                verdicts,
+            });
     }
 
     #[test]
     fn a_search_kills_only_lost_drivers() {
-        let kills = |number| TaskSeen::DriverSearchKills {
+        let kills = |number| TaskObservation::DriverSearchKills {
             node: NodeId(1),
             driver: driver(number).incarnation,
         };

@@ -10,7 +10,7 @@ use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::{Seen, TaskSeen};
+use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_core::output::{Effect, Output};
@@ -48,8 +48,13 @@ impl Oracle for ManagedLaunch {
         kinds::EFFECT | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        if let Seen::Output { node, output } = seen {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        if let Observation::Output { node, output } = observation {
             if let (Output::Effect(Effect::Launch { context, intent }), Some(server)) =
                 (output, facts.at_node(*node))
                 && is_cluster_mode(&context.settings)
@@ -84,9 +89,14 @@ impl Oracle for ManagedLaunch {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            TaskSeen::ApplicationAccepted {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            TaskObservation::ApplicationAccepted {
                 context,
                 intent,
                 driver,
@@ -95,7 +105,7 @@ impl Oracle for ManagedLaunch {
                     launch.application = Some(*driver);
                 }
             }
-            TaskSeen::ApplicationEnded { driver } => {
+            TaskObservation::ApplicationEnded { driver } => {
                 for launch in self
                     .launches
                     .values_mut()
@@ -104,7 +114,7 @@ impl Oracle for ManagedLaunch {
                     (launch.application, launch.since) = (None, at);
                 }
             }
-            TaskSeen::LaunchFailed { context, intent } => {
+            TaskObservation::LaunchFailed { context, intent } => {
                 let launch = self.launches.remove(&((*context).clone(), *intent));
                 let loses_worker = |fault: &FaultKind| matches!(fault, FaultKind::Manager { how } if how.loses_worker());
                 ensure!(

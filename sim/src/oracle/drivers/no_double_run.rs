@@ -21,7 +21,7 @@ use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::{Deed, NodeId, Seen, TaskSeen};
+use crate::trace::observation::{NodeId, Observation, PerformedEffect, TaskObservation};
 use doyen_core::identity::{ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{EffectReport, Input};
 use doyen_core::output::{Effect, Output};
@@ -69,27 +69,34 @@ impl Oracle for NoDoubleRun {
     }
 
     fn listens(&self) -> u32 {
-        kinds::DEED | kinds::REPORT | kinds::STORE | kinds::EFFECT | kinds::VIEWS
+        kinds::PERFORMED | kinds::REPORT | kinds::STORE | kinds::EFFECT | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let deed = match seen {
-            Seen::Deed { deed, .. } => deed,
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let performed = match observation {
+            Observation::Deed {
+                deed: performed, ..
+            } => performed,
+            Observation::Input {
                 input: Input::EffectReport(EffectReport::JobRunning { job }),
                 ..
             } => {
                 self.ran.insert(job.clone());
                 return Ok(());
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Effect(effect),
             } => {
                 self.ordered(*node, effect, facts);
                 return Ok(());
             }
-            Seen::Input {
+            Observation::Input {
                 node,
                 input: Input::EffectReport(report @ EffectReport::JobRefused { .. }),
                 ..
@@ -99,26 +106,33 @@ impl Oracle for NoDoubleRun {
                     .extend(life.map(|life| life.identity.incarnation));
                 return Ok(());
             }
-            Seen::Views { .. } => return self.one_engine_each(at, facts),
-            Seen::Store(written) => return self.ended(at, written.by, facts),
+            Observation::Views { .. } => return self.one_engine_each(at, facts),
+            Observation::Store(written) => return self.ended(at, written.by, facts),
             _ => return Ok(()),
         };
-        match deed {
-            Deed::EngineStarted { context, driver } => self.engine(at, context, *driver, facts),
-            Deed::JobStarted { job, driver } => self.job(at, job, *driver, facts),
-            Deed::EngineEnded { driver, .. } => {
+        match performed {
+            PerformedEffect::EngineStarted { context, driver } => {
+                self.engine(at, context, *driver, facts)
+            }
+            PerformedEffect::JobStarted { job, driver } => self.job(at, job, *driver, facts),
+            PerformedEffect::EngineEnded { driver, .. } => {
                 self.running.remove(driver);
                 Ok(())
             }
-            Deed::DriverStarted { .. }
-            | Deed::JobEnded { .. }
-            | Deed::Killed { .. }
-            | Deed::Verified { .. } => Ok(()),
+            PerformedEffect::DriverStarted { .. }
+            | PerformedEffect::JobEnded { .. }
+            | PerformedEffect::Killed { .. }
+            | PerformedEffect::Verified { .. } => Ok(()),
         }
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        if let Some((context, [earlier, later])) = self.executors.overlap(seen, facts) {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        if let Some((context, [earlier, later])) = self.executors.overlap(observation, facts) {
             ensure!(
                 NAME,
                 at,
@@ -285,7 +299,7 @@ mod tests {
             if begins {
                 let job = JobId::new("j");
                 let driver = driver(1).incarnation;
-                history.deed(101, &Deed::JobStarted { job, driver });
+                history.performed_effect(101, &PerformedEffect::JobStarted { job, driver });
             }
             history.moves_job(1, "a", "j", JobState::Error);
             assert_eq!(history.verdict().is_ok(), begins);
@@ -297,15 +311,15 @@ mod tests {
         let context = ContextId::new("a");
         let job = JobId::new("j");
         let [one, two] = [1, 2].map(|number| driver(number).incarnation);
-        let engine = |context: &ContextId, driver| Deed::EngineStarted {
+        let engine = |context: &ContextId, driver| PerformedEffect::EngineStarted {
             context: context.clone(),
             driver,
         };
-        let job = |driver| Deed::JobStarted {
+        let job = |driver| PerformedEffect::JobStarted {
             job: job.clone(),
             driver,
         };
-        for (deeds, rule) in [
+        for (effects, rule) in [
             (
                 vec![
                     engine(&context, one),
@@ -321,8 +335,8 @@ mod tests {
             (vec![job(one), job(one)], Some("job")),
         ] {
             let mut history = History::cluster(NoDoubleRun::default(), vec![]);
-            for deed in &deeds {
-                history.deed(1, deed);
+            for effect in &effects {
+                history.performed_effect(1, effect);
             }
             let found = history.verdict().err().map(|one| one.fingerprint);
             assert_eq!(found, rule.map(|rule| format!("no_double_run/{rule}")));

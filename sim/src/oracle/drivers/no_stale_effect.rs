@@ -11,7 +11,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ago, ensure, or_none};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{Deed, Seen};
+use crate::trace::observation::{Observation, PerformedEffect};
 use doyen_core::identity::{ContextId, Incarnation, JobId};
 use doyen_core::input::Verdict;
 use doyen_core::output::{Effect, Output};
@@ -36,23 +36,30 @@ impl Oracle for NoStaleEffect {
     }
 
     fn listens(&self) -> u32 {
-        kinds::STORE | kinds::DEED | kinds::EFFECT
+        kinds::STORE | kinds::PERFORMED | kinds::EFFECT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Store(_) => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Store(_) => {
                 self.store(at, facts);
                 Ok(())
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Effect(effect),
             } => match facts.last_at_node(*node) {
                 Some(life) => self.wanted(at, life, effect, facts),
                 None => Ok(()),
             },
-            Seen::Deed { deed, .. } => self.done(at, deed),
+            Observation::Deed {
+                deed: performed, ..
+            } => self.done(at, performed),
             _ => Ok(()),
         }
     }
@@ -223,9 +230,9 @@ impl NoStaleEffect {
         Ok(())
     }
 
-    fn done(&self, at: Time, deed: &Deed) -> Result<(), Violation> {
-        match deed {
-            Deed::DriverStarted {
+    fn done(&self, at: Time, effect: &PerformedEffect) -> Result<(), Violation> {
+        match effect {
+            PerformedEffect::DriverStarted {
                 context, intent, ..
             } => {
                 let recorded = self.intents.contains_key(&(context.clone(), *intent));
@@ -239,7 +246,7 @@ impl NoStaleEffect {
                     intent.0
                 );
             }
-            Deed::EngineStarted { context, driver } => {
+            PerformedEffect::EngineStarted { context, driver } => {
                 let owned = self.owners.contains(&(context.clone(), *driver));
                 ensure!(
                     NAME,
@@ -249,7 +256,7 @@ impl NoStaleEffect {
                     "{driver} started the engine of context {context}, which it never owned"
                 );
             }
-            Deed::Killed {
+            PerformedEffect::Killed {
                 context,
                 owner,
                 hit: Some(hit),
@@ -264,7 +271,7 @@ impl NoStaleEffect {
                     owner.driver
                 );
             }
-            Deed::Verified {
+            PerformedEffect::Verified {
                 context,
                 driver,
                 verdict: Verdict::Dead,
@@ -281,11 +288,11 @@ impl NoStaleEffect {
                     or_none(*driver)
                 );
             }
-            Deed::JobStarted { .. }
-            | Deed::EngineEnded { .. }
-            | Deed::JobEnded { .. }
-            | Deed::Killed { .. }
-            | Deed::Verified { .. } => {}
+            PerformedEffect::JobStarted { .. }
+            | PerformedEffect::EngineEnded { .. }
+            | PerformedEffect::JobEnded { .. }
+            | PerformedEffect::Killed { .. }
+            | PerformedEffect::Verified { .. } => {}
         }
         Ok(())
     }
@@ -334,11 +341,11 @@ mod tests {
         let mut history = cluster();
         history.output(1, &launches(1)).launches(1, "a", 1, 1);
         history.takes_context(1, "a");
-        let engine = Deed::EngineStarted {
+        let engine = PerformedEffect::EngineStarted {
             context: ContextId::new("a"),
             driver: driver(1).incarnation,
         };
-        history.deed(101, &engine);
+        history.performed_effect(101, &engine);
         assert_eq!(history.verdict(), Ok(()));
     }
 
@@ -355,11 +362,11 @@ mod tests {
     fn only_the_owner_of_a_context_starts_its_engine_and_jobs() {
         let mut history = cluster();
         history.launches(1, "a", 1, 1);
-        let engine = Deed::EngineStarted {
+        let engine = PerformedEffect::EngineStarted {
             context: ContextId::new("a"),
             driver: driver(1).incarnation,
         };
-        history.deed(101, &engine);
+        history.performed_effect(101, &engine);
         assert_eq!(history.fails(), "no_stale_effect/engine");
         let mut history = cluster();
         history.launches(1, "a", 1, 1);
@@ -370,21 +377,21 @@ mod tests {
 
     #[test]
     fn a_kill_that_hits_another_and_a_wrong_verdict_are_violations() {
-        let killed = Deed::Killed {
+        let killed = PerformedEffect::Killed {
             context: ContextId::new("a"),
             intent: IntentNumber(1),
             owner: owner_of(1),
             hit: Some(driver(2).incarnation),
         };
-        let verified = Deed::Verified {
+        let verified = PerformedEffect::Verified {
             context: ContextId::new("a"),
             driver: Some(driver(1).incarnation),
             verdict: Verdict::Dead,
             lives: true,
         };
-        for (deed, rule) in [(killed, "kill"), (verified, "verdict")] {
+        for (effect, rule) in [(killed, "kill"), (verified, "verdict")] {
             let mut history = cluster();
-            history.deed(1, &deed);
+            history.performed_effect(1, &effect);
             assert_eq!(history.fails(), format!("no_stale_effect/{rule}"));
         }
     }

@@ -21,7 +21,7 @@ use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::FaultKind;
 use crate::schedule::properties::Tag;
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::{ContextId, JobId, Role};
 use doyen_core::input::{EffectReport, Input};
 use doyen_core::output::{Effect, Output};
@@ -56,10 +56,15 @@ impl Oracle for PolicyCompliance {
         kinds::STORE | kinds::EFFECT | kinds::REPORT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let written = match seen {
-            Seen::Store(written) => written,
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let written = match observation {
+            Observation::Store(written) => written,
+            Observation::Input {
                 node,
                 input: Input::EffectReport(EffectReport::JobFailed { job, .. }),
                 ..
@@ -68,7 +73,7 @@ impl Oracle for PolicyCompliance {
                 *failures = (failures.0 + 1, at);
                 return Ok(());
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Effect(Effect::StartJob { job }),
             } => return self.job_starts(at, *node, job, facts),

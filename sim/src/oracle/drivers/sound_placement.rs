@@ -12,7 +12,7 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::{ContextId, Identity, Incarnation};
 use doyen_core::input::{Command, Input};
 use doyen_core::output::{ClusterEvent, Effect, Output};
@@ -49,9 +49,14 @@ impl Oracle for SoundPlacement {
         kinds::COMMAND | kinds::STORE | kinds::EFFECT | kinds::EVENT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input {
                 node,
                 input: Input::Command(Command::Leave),
                 ..
@@ -60,7 +65,7 @@ impl Oracle for SoundPlacement {
                     self.leaving.entry(life.identity.incarnation).or_insert(at);
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Effect(Effect::Launch { context, intent }),
             } => {
@@ -81,7 +86,7 @@ impl Oracle for SoundPlacement {
                     context.id
                 );
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Event(ClusterEvent::SteppedDown { .. }),
             } => {
@@ -89,7 +94,7 @@ impl Oracle for SoundPlacement {
                     self.acting_holders.remove(&life.identity.incarnation);
                 }
             }
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 for change in &facts.changes {
                     if let Change::Singleton(step) = change {
                         let holder = step.now().map(|record| record.holder.incarnation);

@@ -12,7 +12,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::{FaultKind, Target};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::{EffectReport, Input};
 use doyen_core::output::{Effect, Output};
@@ -44,9 +44,14 @@ impl Oracle for TimelyEndings {
         kinds::EFFECT | kinds::REPORT | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input {
                 node,
                 input:
                     Input::EffectReport(EffectReport::Launched {
@@ -58,7 +63,7 @@ impl Oracle for TimelyEndings {
             } if facts.is_holder(*node) => {
                 self.failed.insert((context.clone(), *intent), at);
             }
-            Seen::Output {
+            Observation::Output {
                 output: Output::Effect(Effect::Kill { context, owner, .. }),
                 ..
             } => {
@@ -74,7 +79,9 @@ impl Oracle for TimelyEndings {
                     "the driver of context {context} is killed, though the context is not stopping"
                 );
             }
-            Seen::Views { .. } if facts.load.is_absent() => self.check_attempts(at, facts)?,
+            Observation::Views { .. } if facts.load.is_absent() => {
+                self.check_attempts(at, facts)?
+            }
             _ => {}
         }
         Ok(())

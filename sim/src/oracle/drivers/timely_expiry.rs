@@ -14,7 +14,7 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen, Written};
+use crate::trace::observation::{NodeId, Observation, Written};
 use doyen_core::config::duration;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::{EffectReport, Input};
@@ -66,13 +66,18 @@ impl Oracle for TimelyExpiry {
         kinds::EFFECT | kinds::REPORT | kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 node,
                 output: Output::Effect(effect),
             } => self.ordered(at, *node, effect, facts),
-            Seen::Input {
+            Observation::Input {
                 node,
                 clock,
                 input: Input::EffectReport(report),
@@ -81,8 +86,8 @@ impl Oracle for TimelyExpiry {
                     attempt.reported(at, *clock, report);
                 }
             }
-            Seen::Store(written) => self.stored(at, written, facts)?,
-            Seen::Views { .. } => {
+            Observation::Store(written) => self.stored(at, written, facts)?,
+            Observation::Views { .. } => {
                 for (node, attempt) in &self.attempts {
                     if let Some(driver) = facts.at_node(*node) {
                         attempt.check_overdue(at, driver, facts)?;

@@ -17,7 +17,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Transition};
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::{ContextId, Identity};
 use doyen_core::input::{Command, EffectReport, Input};
 use doyen_core::output::{Effect, Output};
@@ -57,14 +57,19 @@ impl Oracle for TruthfulEndings {
         kinds::STORE | kinds::REPORT | kinds::COMMAND | kinds::EFFECT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input { node, input, .. } => self.input(*node, input),
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input { node, input, .. } => self.input(*node, input),
+            Observation::Output {
                 node,
                 output: Output::Effect(Effect::StopEngine),
             } => self.note_end(*node, Engine::Stopped),
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 for change in &facts.changes {
                     match change {
                         Change::Context(_, step) => check_context(at, step, facts)?,

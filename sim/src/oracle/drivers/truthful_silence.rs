@@ -11,7 +11,7 @@ use crate::oracle::support::facts::{Facts, percent};
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen, TaskSeen};
+use crate::trace::observation::{NodeId, Observation, TaskObservation};
 use doyen_core::identity::{ContextId, Identity, Incarnation};
 use doyen_core::input::Input;
 use doyen_core::output::{ClusterEvent, Output};
@@ -51,17 +51,22 @@ impl Oracle for TruthfulSilence {
         kinds::LIFE | kinds::MESSAGE | kinds::EVENT | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Began { node, .. } => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Began { node, .. } => {
                 self.heartbeats.retain(|(server, _), _| server != node);
                 self.rosters.remove(node);
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Event(ClusterEvent::RosterChanged { listed, .. }),
             } => _ = self.rosters.insert(*node, listed.clone()),
-            Seen::Input {
+            Observation::Input {
                 node,
                 input: Input::Message { from, message },
                 ..
@@ -78,7 +83,7 @@ impl Oracle for TruthfulSilence {
                 }
                 series.end = at;
             }
-            Seen::Views { .. } => {
+            Observation::Views { .. } => {
                 let list = self.list.take();
                 for (id, context) in &facts.records.contexts {
                     let is_listed = list
@@ -106,8 +111,13 @@ impl Oracle for TruthfulSilence {
         Ok(())
     }
 
-    fn task_seen(&mut self, _: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        if let TaskSeen::DriversSilent { node, list } = *seen
+    fn task_seen(
+        &mut self,
+        _: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        if let TaskObservation::DriversSilent { node, list } = *observation
             && facts.is_holder(node)
         {
             self.list = Some(list.clone());

@@ -14,7 +14,7 @@ use crate::oracle::support::records::StoredRecord;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::options::has_executors;
-use crate::trace::seen::{Deed, Seen};
+use crate::trace::observation::{Observation, PerformedEffect};
 use doyen_core::identity::JobId;
 use doyen_core::input::{Input, RequestId};
 use doyen_core::output::Answer;
@@ -41,38 +41,43 @@ impl Oracle for LowLatency {
     }
 
     fn listens(&self) -> u32 {
-        kinds::VIEWS | kinds::COMMAND | kinds::CLIENT | kinds::DEED
+        kinds::VIEWS | kinds::COMMAND | kinds::CLIENT | kinds::PERFORMED
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
             _ if !is_healthy(facts) => {}
-            Seen::Input {
+            Observation::Input {
                 input: Input::Command(command),
                 ..
             } => self
                 .requests
                 .extend(command.request().map(|request| (request, at))),
-            Seen::Answered {
+            Observation::Answered {
                 request, answer, ..
             } => {
                 if let (Some(sent), Some(answer)) = (self.requests.remove(request), answer) {
                     check_answer(at, sent, answer, facts)?;
                 }
             }
-            Seen::Deed { deed, .. } => match deed {
-                Deed::JobStarted { job, .. } => _ = self.returned.remove(job),
+            Observation::Deed { deed: effect, .. } => match effect {
+                PerformedEffect::JobStarted { job, .. } => _ = self.returned.remove(job),
                 // The end of an attempt need not be that of a supervised application (J8).
-                Deed::JobEnded { job, .. }
+                PerformedEffect::JobEnded { job, .. }
                     if facts
                         .records
                         .jobs
                         .get(job)
                         .is_some_and(|job| job.value.supervision().is_some()) => {}
-                Deed::JobEnded { job, .. } => _ = self.returned.insert(job.clone(), at),
+                PerformedEffect::JobEnded { job, .. } => _ = self.returned.insert(job.clone(), at),
                 _ => {}
             },
-            Seen::Views { .. } => {
+            Observation::Views { .. } => {
                 let records = &facts.records;
                 for (id, call) in &records.calls {
                     let waited = at.since(call.at);

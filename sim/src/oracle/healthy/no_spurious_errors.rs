@@ -14,7 +14,7 @@ use crate::oracle::support::records::Kind;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
-use crate::trace::seen::{NodeId, Seen, TaskSeen};
+use crate::trace::observation::{NodeId, Observation, TaskObservation};
 use doyen_core::identity::Role;
 use doyen_core::jobs::catalog::ChangeError;
 use doyen_core::jobs::livy::OperationError;
@@ -38,9 +38,14 @@ impl Oracle for NoSpuriousErrors {
         kinds::EVENT | kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 node,
                 output: Output::Event(event),
             } => ensure!(
@@ -52,7 +57,7 @@ impl Oracle for NoSpuriousErrors {
                 facts.name_at(*node),
                 describe::event(event)
             ),
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 let is_conflict = matches!(written.outcome, CommitOutcome::Refused { operation } if facts.kinds.get(*operation) == Some(&Kind::Life));
                 ensure!(
                     NAME,
@@ -68,15 +73,20 @@ impl Oracle for NoSpuriousErrors {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
         use ChangeError::{Damaged, Uncommitted, Unreadable};
         use OperationError::{TooLarge, Unavailable, Unknown};
-        let error: &dyn std::fmt::Debug = match seen {
-            TaskSeen::ChangeAnswered {
+        let error: &dyn std::fmt::Debug = match observation {
+            TaskObservation::ChangeAnswered {
                 outcome: Err(error @ (Damaged(_) | Uncommitted(_) | Unreadable(_))),
                 ..
             } => error,
-            TaskSeen::LivyAnswered {
+            TaskObservation::LivyAnswered {
                 outcome:
                     Err(error @ (OperationError::Damaged(_) | TooLarge | Unavailable(_) | Unknown)),
                 ..

@@ -13,7 +13,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::Role;
 use doyen_core::input::Input;
 use doyen_core::time::Time;
@@ -42,9 +42,14 @@ impl Oracle for PromptFormation {
         kinds::VIEWS | kinds::MESSAGE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input {
                 node,
                 input:
                     Input::Message {
@@ -53,7 +58,7 @@ impl Oracle for PromptFormation {
                     },
                 ..
             } => _ = self.confirmed.insert(*node),
-            Seen::Views { views } if is_healthy(facts) => {
+            Observation::Views { views } if is_healthy(facts) => {
                 check_servers(at, views, facts)?;
                 let limit = STEP_MAX + REDIAL_MAX + facts.times.driver_heartbeat_interval();
                 for driver in facts

@@ -8,7 +8,7 @@ use crate::oracle::support::history::{
     History, context_record, driver, layout, life, server, view,
 };
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::{Deed, NodeId, Seen, TaskSeen};
+use crate::trace::observation::{NodeId, Observation, PerformedEffect, TaskObservation};
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::{Command, Input, RequestId};
 use doyen_core::jobs::catalog::ChangeError;
@@ -65,11 +65,11 @@ fn no_step_of_a_context_or_a_job_waits_for_a_poll() {
     check::<LowLatency>("job", |history| {
         submit_job(history);
         history.moves_job(1, "a", "j", JobState::Running);
-        let returns = Deed::JobEnded {
+        let returns = PerformedEffect::JobEnded {
             job: JobId::new("j"),
             driver: driver(1).incarnation,
         };
-        stall(history.wait(9_000).looks().deed(101, &returns));
+        stall(history.wait(9_000).looks().performed_effect(101, &returns));
     });
 }
 
@@ -88,7 +88,7 @@ fn an_answer_follows_its_outcome_at_once() {
         );
         history.moves_job(1, "a", "j", JobState::Killed);
         let answer = Answer::JobDone(Box::new(history.facts.records.done[&job].value.clone()));
-        history.wait(2_000).sees(&Seen::Answered {
+        history.wait(2_000).sees(&Observation::Answered {
             node: NodeId(1),
             request,
             answer: Some(&answer),
@@ -106,7 +106,7 @@ fn servers_join_and_converge_within_a_few_heartbeats() {
     check::<PromptFormation>("convergence", |history| {
         let mut view = view(2, 3, Vec::new());
         view.converged = false;
-        history.wait(4_000).sees(&Seen::Views {
+        history.wait(4_000).sees(&Observation::Views {
             views: &[(NodeId(2), view)],
         });
     });
@@ -128,7 +128,7 @@ fn nothing_fails_without_a_cause() {
     });
     check::<NoSpuriousErrors>("request", |history| {
         let outcome = &Err(ChangeError::Uncommitted(String::new()));
-        history.sees_task(&TaskSeen::ChangeAnswered { id: "u", outcome });
+        history.sees_task(&TaskObservation::ChangeAnswered { id: "u", outcome });
     });
     check::<NoSpuriousErrors>("conflict", |history| {
         submit_job(history);

@@ -16,7 +16,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
-use crate::trace::seen::{Seen, TaskSeen};
+use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::identity::CallId;
 use doyen_core::jobs::livy::State;
 use doyen_core::records::livy::{Kind, ObjectId, ObjectRecord, Outcome, Timeouts};
@@ -48,8 +48,13 @@ impl Oracle for CleanLivyEnds {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let Seen::Store(written) = seen else {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let Observation::Store(written) = observation else {
             return Ok(());
         };
         let change = self.objects.apply(written);
@@ -61,10 +66,17 @@ impl Oracle for CleanLivyEnds {
         change.map_or(Ok(()), |change| self.changed(at, &change, facts))
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, _: &Facts) -> Result<(), Violation> {
-        match *seen {
-            TaskSeen::LivyRequested { id, .. } => _ = self.requested.insert(id.to_owned(), at),
-            TaskSeen::LivyAnswered {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        _: &Facts,
+    ) -> Result<(), Violation> {
+        match *observation {
+            TaskObservation::LivyRequested { id, .. } => {
+                _ = self.requested.insert(id.to_owned(), at)
+            }
+            TaskObservation::LivyAnswered {
                 what: Request::DeleteLivy { .. },
                 outcome: Ok(report),
                 ..
@@ -76,7 +88,7 @@ impl Oracle for CleanLivyEnds {
                 "the deletion of {} was acknowledged, but it exists",
                 report.object.id
             ),
-            TaskSeen::LivyAnswered {
+            TaskObservation::LivyAnswered {
                 id,
                 what: Request::ReadLivy { .. } | Request::PostStatement { .. },
                 outcome: Ok(report),

@@ -2,7 +2,7 @@
 
 use crate::oracle::support::facts::Facts;
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::Written;
+use crate::trace::observation::Written;
 use doyen_core::identity::JobId;
 use doyen_core::records::livy::{Kind, ObjectId, ObjectRecord, PlannedJob};
 use doyen_core::store::key::Key;

@@ -18,7 +18,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
-use crate::trace::seen::{Deed, Seen, TaskSeen};
+use crate::trace::observation::{Observation, PerformedEffect, TaskObservation};
 use doyen_core::identity::{CallId, Incarnation, JobId};
 use doyen_core::records::call::{CallOutcome, CallState};
 use doyen_core::records::job::JobState;
@@ -50,12 +50,17 @@ impl Oracle for OrderedLivyRuns {
     }
 
     fn listens(&self) -> u32 {
-        kinds::STORE | kinds::DEED
+        kinds::STORE | kinds::PERFORMED
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Store(written) => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Store(written) => {
                 let Some(change) = self.objects.apply(written) else {
                     return Ok(());
                 };
@@ -64,15 +69,20 @@ impl Oracle for OrderedLivyRuns {
                     .extend(added.map(|(number, job)| ((change.id, number), job)));
                 self.changed(at, &change, facts)
             }
-            Seen::Deed {
-                deed: Deed::JobStarted { job, driver },
+            Observation::Deed {
+                deed: PerformedEffect::JobStarted { job, driver },
                 ..
             } => self.starts(at, job, *driver, facts),
             _ => Ok(()),
         }
     }
 
-    fn task_seen(&mut self, _: Time, seen: &TaskSeen<'_>, _: &Facts) -> Result<(), Violation> {
+    fn task_seen(
+        &mut self,
+        _: Time,
+        observation: &TaskObservation<'_>,
+        _: &Facts,
+    ) -> Result<(), Violation> {
         let job_of = |what: &Request| match what {
             Request::CancelStatement { session, statement } => self
                 .posted
@@ -80,14 +90,14 @@ impl Oracle for OrderedLivyRuns {
                 .cloned(),
             _ => None,
         };
-        match *seen {
-            TaskSeen::LivyRequested {
+        match *observation {
+            TaskObservation::LivyRequested {
                 what: Request::DeleteLivy { .. },
                 object,
                 ..
             } => self.deleting.extend(object),
-            TaskSeen::LivyRequested { what, .. } => self.cancelling.extend(job_of(what)),
-            TaskSeen::LivyAnswered {
+            TaskObservation::LivyRequested { what, .. } => self.cancelling.extend(job_of(what)),
+            TaskObservation::LivyAnswered {
                 id,
                 what:
                     Request::PostStatement {
@@ -98,7 +108,7 @@ impl Oracle for OrderedLivyRuns {
                 self.posted
                     .insert((session.clone(), statement.clone()), JobId::new(id));
             }
-            TaskSeen::LivyAnswered {
+            TaskObservation::LivyAnswered {
                 what,
                 outcome: Ok(_),
                 ..

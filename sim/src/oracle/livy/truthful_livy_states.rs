@@ -16,7 +16,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
-use crate::trace::seen::{Seen, TaskSeen};
+use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::identity::JobId;
 use doyen_core::jobs::livy::{OperationError, Report, State, StatementState};
 use doyen_core::records::context::ContextState;
@@ -44,8 +44,13 @@ impl Oracle for TruthfulLivyStates {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        if let Seen::Store(written) = seen
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        if let Observation::Store(written) = observation
             && let Some(change) = self.objects.apply(written)
             && let Some(object) = &change.after
         {
@@ -66,14 +71,19 @@ impl Oracle for TruthfulLivyStates {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match *seen {
-            TaskSeen::LivyRequested {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match *observation {
+            TaskObservation::LivyRequested {
                 id,
                 object: Some(object),
                 ..
             } => _ = self.requests.insert(id.to_owned(), (object, at)),
-            TaskSeen::LivyAnswered { id, what, outcome } => {
+            TaskObservation::LivyAnswered { id, what, outcome } => {
                 match (self.requests.remove(id), outcome) {
                     (Some((object, _)), Err(OperationError::NotFound)) => ensure!(
                         NAME,
@@ -243,7 +253,7 @@ mod tests {
 
     fn request(history: &mut History) -> &mut History {
         let what = &Request::ReadLivy { object: "s".into() };
-        history.wait(1).sees_task(&TaskSeen::LivyRequested {
+        history.wait(1).sees_task(&TaskObservation::LivyRequested {
             id: "r",
             what,
             object: Some(SESSION),
@@ -253,7 +263,7 @@ mod tests {
 
     fn answer(history: &mut History, outcome: &Result<Report, OperationError>) {
         let what = &Request::ReadLivy { object: "s".into() };
-        history.wait(1).sees_task(&TaskSeen::LivyAnswered {
+        history.wait(1).sees_task(&TaskObservation::LivyAnswered {
             id: "r",
             what,
             outcome,

@@ -17,7 +17,7 @@ use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
 use crate::trace::describe;
-use crate::trace::seen::{Seen, TaskSeen, Written};
+use crate::trace::observation::{Observation, TaskObservation, Written};
 use doyen_core::jobs::livy::OperationError;
 use doyen_core::records::layout::Layout;
 use doyen_core::records::livy::{CounterRecord, Kind, ObjectId};
@@ -48,8 +48,13 @@ impl Oracle for UniqueLivyIds {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let Seen::Store(written) = seen else {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let Observation::Store(written) = observation else {
             return Ok(());
         };
         let Some(change) = self.objects.apply(written) else {
@@ -64,8 +69,13 @@ impl Oracle for UniqueLivyIds {
         self.check_totals(at, change.id.kind, written, facts)
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, _: &Facts) -> Result<(), Violation> {
-        let TaskSeen::LivyAnswered { id, what, outcome } = seen else {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        _: &Facts,
+    ) -> Result<(), Violation> {
+        let TaskObservation::LivyAnswered { id, what, outcome } = observation else {
             return Ok(());
         };
         let creates = matches!(

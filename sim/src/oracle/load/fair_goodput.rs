@@ -13,7 +13,7 @@ use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::load::{Load, LoadRequest};
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::{LoadOutcome, Seen, TaskSeen};
+use crate::trace::observation::{LoadOutcome, Observation, TaskObservation};
 use doyen_core::time::Time;
 use std::time::Duration;
 
@@ -34,16 +34,21 @@ impl Oracle for FairGoodput {
         0
     }
 
-    fn seen(&mut self, _: Time, _: &Seen<'_>, _: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> Result<(), Violation> {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let TaskSeen::LoadAnswered {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let TaskObservation::LoadAnswered {
             load,
             sent,
             outcome,
-        } = *seen
+        } = *observation
         else {
             return Ok(());
         };

@@ -8,7 +8,7 @@ use crate::oracle::support::load::has_had_fault;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::violation;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::records::context::{ContextRecord, ContextState};
 use doyen_core::records::job::JobError;
 use doyen_core::time::Time;
@@ -29,7 +29,7 @@ impl Oracle for HarmlessLoad {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
         if facts.load.loads.is_empty() || has_had_fault(facts) {
             return Ok(());
         }

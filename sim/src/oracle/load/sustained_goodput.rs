@@ -10,7 +10,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::load::has_had_fault;
 use crate::oracle::support::report::violation;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::time::Time;
 
 const NAME: &str = "sustained_goodput";
@@ -28,7 +28,7 @@ impl Oracle for SustainedGoodput {
         kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
         match facts
             .load
             .shortfall(facts.limits.jobs_per_context, Time::ZERO, at)

@@ -9,7 +9,7 @@ use crate::oracle::Oracle;
 use crate::oracle::support::history::{History, server};
 use crate::schedule::load::{Load, LoadRequest};
 use crate::schedule::model::{At, FaultKind};
-use crate::trace::seen::{LoadOutcome, TaskSeen};
+use crate::trace::observation::{LoadOutcome, TaskObservation};
 use std::time::Duration;
 
 /// One user submits at this rate to a site that must serve 20 a second. Fault 0 is a store outage.
@@ -35,7 +35,7 @@ fn loaded(oracle: impl Oracle + 'static, rate: u32) -> History {
 
 fn answer(history: &mut History, outcome: LoadOutcome) {
     let sent = history.now();
-    history.sees_task(&TaskSeen::LoadAnswered {
+    history.sees_task(&TaskObservation::LoadAnswered {
         load: 0,
         sent,
         outcome,

@@ -9,7 +9,7 @@ use crate::oracle::support::report::{ensure_unless, excused, list, or_none};
 use crate::oracle::support::{kinds, liveness};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
-use crate::trace::seen::{NodeId, Phase, Seen};
+use crate::trace::observation::{NodeId, Observation, Phase};
 use doyen_core::gossip::Status;
 use doyen_core::identity::{Identity, Incarnation, Role};
 use doyen_core::output::{ClusterEvent, Output};
@@ -52,9 +52,14 @@ impl Oracle for Convergence {
         kinds::VIEWS | kinds::EVENT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 node,
                 output: Output::Event(ClusterEvent::OfficeReady { epoch }),
             } => {
@@ -63,7 +68,7 @@ impl Oracle for Convergence {
                 }
                 Ok(())
             }
-            Seen::Views { views } => self.looks(at, views, facts),
+            Observation::Views { views } => self.looks(at, views, facts),
             _ => Ok(()),
         }
     }
@@ -342,7 +347,7 @@ mod tests {
 
     fn looks(history: &mut History, reachable: bool) {
         let views: Vec<_> = (1..=3).map(|number| view(number, reachable)).collect();
-        history.sees(&Seen::Views { views: &views });
+        history.sees(&Observation::Views { views: &views });
     }
 
     #[test]
@@ -411,7 +416,7 @@ mod tests {
             let mut history = History::new(Convergence::default(), vec![]);
             history.facts.seeds = [("s1".into(), vec![seed.into()])].into();
             history.begins(1, 1).phase(Phase::Converge).wait(20_000);
-            history.sees(&Seen::Views { views: &[] });
+            history.sees(&Observation::Views { views: &[] });
             assert_eq!(history.is_settled(), rests, "{seed}");
         }
     }

@@ -14,7 +14,7 @@ use crate::oracle::support::facts::{Facts, Process, percent};
 use crate::oracle::support::report::{ago, ensure_unless, or_none};
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::cluster::reachability::detector::FOLLOWED_MAX;
 use doyen_core::identity::{Address, Identity, Incarnation};
 use doyen_core::input::{Input, LinkEvent};
@@ -70,10 +70,15 @@ impl Oracle for FailureDetection {
         kinds::LIFE | kinds::BEAT | kinds::LINK | kinds::EVENT | kinds::PLAN
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Began { node, .. } => *self.of(*node) = Observer::default(),
-            Seen::Paused { node, paused } => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Began { node, .. } => *self.of(*node) = Observer::default(),
+            Observation::Paused { node, paused } => {
                 let observer = self.of(*node);
                 if *paused {
                     observer.stopped = Some(at);
@@ -84,7 +89,7 @@ impl Oracle for FailureDetection {
                     observer.woke = Some((at, slept.unwrap_or_default()));
                 }
             }
-            Seen::Input { node, clock, input } => {
+            Observation::Input { node, clock, input } => {
                 let observer = self.of(*node);
                 match input {
                     Input::Beat(beat) => observer.hears(*clock, beat, facts),
@@ -97,7 +102,7 @@ impl Oracle for FailureDetection {
                     _ => {}
                 }
             }
-            Seen::Output { node, output } => {
+            Observation::Output { node, output } => {
                 let Some(life) = facts.last_at_node(*node) else {
                     return Ok(());
                 };

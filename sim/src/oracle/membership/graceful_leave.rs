@@ -10,7 +10,7 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, ensure_unless};
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{Ended, NodeId, Seen};
+use crate::trace::observation::{Ended, NodeId, Observation};
 use doyen_core::gossip::Status;
 use doyen_core::identity::{Identity, Incarnation, Role};
 use doyen_core::input::{Command, Input};
@@ -55,9 +55,14 @@ impl Oracle for GracefulLeave {
         kinds::COMMAND | kinds::LIFE | kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input {
                 node,
                 clock,
                 input: Input::Command(Command::Leave),
@@ -77,7 +82,7 @@ impl Oracle for GracefulLeave {
                     });
                 }
             }
-            Seen::Ended {
+            Observation::Ended {
                 node,
                 identity,
                 how,
@@ -88,7 +93,7 @@ impl Oracle for GracefulLeave {
                     return left_in_order(at, identity, told.at, facts);
                 }
             }
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 let by = written.by;
                 if facts.changes.iter().any(accompanies) {
                     self.accompanied = Some(at);
@@ -97,7 +102,7 @@ impl Oracle for GracefulLeave {
                     self.drained(at, by, facts)?;
                 }
             }
-            Seen::Views { views } => {
+            Observation::Views { views } => {
                 for (node, told) in &self.told {
                     let life = facts.at_node(*node);
                     let Some(life) =
@@ -278,7 +283,7 @@ mod tests {
                 ..view(3, 3, vec![own])
             };
             let views = [(NodeId(3), view)];
-            history.sees(&Seen::Views { views: &views });
+            history.sees(&Observation::Views { views: &views });
             assert_eq!(history.verdict().is_ok(), good, "{status:?} {ready}");
         }
     }

@@ -10,7 +10,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind, kind};
 use crate::oracle::support::report::{ensure_unless, or_none};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::{Identity, Incarnation};
 use doyen_core::input::Input;
 use doyen_core::output::{ClusterEvent, Output};
@@ -58,9 +58,14 @@ impl Oracle for JoinSafety {
         kinds::BEAT | kinds::MESSAGE | kinds::COMMIT | kinds::EVENT | kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input {
                 node,
                 clock,
                 input: Input::Beat(beat),
@@ -70,7 +75,7 @@ impl Oracle for JoinSafety {
                 }
                 Ok(())
             }
-            Seen::Input {
+            Observation::Input {
                 node,
                 input:
                     Input::Message {
@@ -85,7 +90,7 @@ impl Oracle for JoinSafety {
                 }
                 Ok(())
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Event(event),
             } => {
@@ -94,7 +99,7 @@ impl Oracle for JoinSafety {
                 told.into_iter().for_each(|told| forget(told, event));
                 Ok(())
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Commit { transaction, .. },
             } => {
@@ -105,7 +110,7 @@ impl Oracle for JoinSafety {
                 }
                 Ok(())
             }
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 let wrong = self.doubtful.remove(&written.transaction.id);
                 let wrong = wrong.filter(|_| !facts.changes.is_empty());
                 committed(at, written.by, wrong.as_deref(), facts)

@@ -8,7 +8,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Transition};
 use crate::oracle::support::report::{ensure, ensure_unless, or_none};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::Identity;
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::time::Time;
@@ -28,16 +28,21 @@ impl Oracle for OneCluster {
         kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Store(written) => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Store(written) => {
                 for change in &facts.changes {
                     if let Change::Cluster(step) = change {
                         self.written(at, written.by, step, facts)?;
                     }
                 }
             }
-            Seen::Views { views } => {
+            Observation::Views { views } => {
                 let known = facts.records.cluster.as_ref().map(|one| &one.value.id);
                 for (_, view) in *views {
                     ensure!(

@@ -11,7 +11,7 @@ use crate::oracle::support::report::{ensure_unless, judged};
 use crate::oracle::support::{kinds, liveness};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::Role;
 use doyen_core::output::{ClusterEvent, Output, StopReason};
 use doyen_core::time::Time;
@@ -34,10 +34,15 @@ impl Oracle for Stability {
         kinds::EVENT | kinds::STORE | kinds::STOP
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
         let name = |node| facts.name_at(node);
-        match seen {
-            Seen::Output {
+        match observation {
+            Observation::Output {
                 node,
                 output: Output::Event(event),
             } => {
@@ -52,7 +57,7 @@ impl Oracle for Stability {
                     describe::event(event)
                 );
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Stop(reason),
             } => {
@@ -71,7 +76,7 @@ impl Oracle for Stability {
                     describe::stop_reason(reason)
                 );
             }
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 // The bootstrap waits for its seed node's turn, however quiet it is.
                 let founds = facts
                     .changes

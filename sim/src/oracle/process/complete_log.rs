@@ -11,7 +11,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::{Identity, Role};
 use doyen_core::input::{Input, LinkEvent};
 use doyen_core::output::{ClusterEvent, Output};
@@ -73,14 +73,19 @@ impl Oracle for CompleteLog {
         kinds::LIFE | kinds::LINK | kinds::SNAPSHOT | kinds::EVENT | kinds::SEND | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Began {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Began {
                 node,
                 role: Role::Server,
                 ..
             } => _ = self.servers.insert(*node, Log::default()),
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Event(event),
             } => {
@@ -88,7 +93,7 @@ impl Oracle for CompleteLog {
                     log.add(event);
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output:
                     Output::Send {
@@ -110,7 +115,7 @@ impl Oracle for CompleteLog {
                     );
                 }
             }
-            Seen::Input { node, input, .. } => {
+            Observation::Input { node, input, .. } => {
                 let log = self.servers.get_mut(node);
                 ensure!(
                     NAME,
@@ -121,7 +126,7 @@ impl Oracle for CompleteLog {
                     facts.name_at(*node)
                 );
             }
-            Seen::Views { views } => self.check_views(at, views, facts)?,
+            Observation::Views { views } => self.check_views(at, views, facts)?,
             _ => {}
         }
         Ok(())
@@ -234,7 +239,7 @@ mod tests {
                 holder: server(1, 1),
             },
         );
-        let sample = Seen::Views {
+        let sample = Observation::Views {
             views: &[(NodeId(2), view(2, 3, Vec::new()))],
         };
         assert_eq!(history.sees(&sample).verdict(), Ok(()));

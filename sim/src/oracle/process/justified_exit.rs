@@ -19,7 +19,7 @@ use crate::oracle::support::report::{ensure, ensure_unless, judged, list, or_non
 use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::Incarnation;
 use doyen_core::input::{Input, Ticket};
 use doyen_core::output::{ClusterEvent, Effect, Output, StopReason};
@@ -75,17 +75,22 @@ impl Oracle for JustifiedExit {
             | kinds::STOP
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input { node, clock, input } => self.told(*node, *clock, input, facts),
-            Seen::Store(_) => self.store(facts),
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input { node, clock, input } => self.told(*node, *clock, input, facts),
+            Observation::Store(_) => self.store(facts),
+            Observation::Output {
                 node,
                 output: Output::Effect(Effect::Lease { until }),
             } => {
                 self.leases.insert(*node, *until);
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Event(ClusterEvent::Listed { .. }),
             } => {
@@ -93,7 +98,7 @@ impl Oracle for JustifiedExit {
                 self.knows
                     .extend(life.map(|life| life.identity.incarnation));
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Effect(Effect::StopEngine),
             } => {
@@ -102,7 +107,7 @@ impl Oracle for JustifiedExit {
                     self.ending.insert(life.identity.incarnation, alone);
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output:
                     Output::Commit {
@@ -112,7 +117,7 @@ impl Oracle for JustifiedExit {
             } if Shape::new(transaction, facts).puts(Kind::Life) => {
                 self.stamps.insert((*node, *ticket));
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Stop(reason),
             } => {

@@ -7,7 +7,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::violation;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::time::Time;
 
 const NAME: &str = "no_panic";
@@ -33,20 +33,25 @@ impl Oracle for NoPanic {
         kinds::BROKEN
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
         let name = |node: &NodeId| {
             let life = facts.last_at_node(*node);
             life.map_or_else(|| format!("node {}", node.0), |life| life.name.clone())
         };
-        match seen {
-            Seen::Spins { node } => {
+        match observation {
+            Observation::Spins { node } => {
                 let what = format!(
                     "{} spins: its timer keeps firing without progress",
                     name(node)
                 );
                 Err(violation(NAME, at, "spins", what))
             }
-            Seen::Panicked { node, message } => Err(panicked(at, &name(node), message)),
+            Observation::Panicked { node, message } => Err(panicked(at, &name(node), message)),
             _ => Ok(()),
         }
     }
@@ -60,13 +65,13 @@ mod tests {
     #[test]
     fn a_spinning_or_panicking_process_is_named() {
         let mut history = History::cluster(NoPanic, vec![]);
-        history.sees(&Seen::Spins { node: NodeId(2) });
+        history.sees(&Observation::Spins { node: NodeId(2) });
         assert_eq!(
             history.verdict().unwrap_err().what.split(' ').next(),
             Some("s2")
         );
         let mut history = History::cluster(NoPanic, vec![]);
-        history.sees(&Seen::Panicked {
+        history.sees(&Observation::Panicked {
             node: NodeId(2),
             message: "R1: forward at core/src/gossip/mod.rs:10",
         });

@@ -12,7 +12,7 @@ use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::{FaultKind, Target};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::input::{EffectReport, Input};
 use doyen_core::output::Output;
 use doyen_core::process::ClusterView;
@@ -52,9 +52,14 @@ impl Oracle for StatusReporting {
         kinds::REPORT | kinds::VIEWS | kinds::SEND
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input {
                 node,
                 input: Input::EffectReport(report),
                 ..
@@ -66,14 +71,14 @@ impl Oracle for StatusReporting {
                 };
                 self.engines.insert(*node, (engine, at));
             }
-            Seen::Output { node, output } => {
+            Observation::Output { node, output } => {
                 if let Output::Send { message, .. } = output
                     && matches!(message, Message::ContactAck { .. })
                 {
                     lists(at, *node, facts)?;
                 }
             }
-            Seen::Views { views } if !facts.mixed => {
+            Observation::Views { views } if !facts.mixed => {
                 self.engines
                     .retain(|node, _| facts.at_node(*node).is_some());
                 self.silent = None;
@@ -276,7 +281,7 @@ mod tests {
             let mut shown = view(2, 3, vec![]);
             (shown.ready, shown.store_age_ms) = (ready, Some(30_000));
             let views = [(NodeId(2), shown)];
-            history.sees(&Seen::Views { views: &views });
+            history.sees(&Observation::Views { views: &views });
             assert_eq!(history.verdict().is_ok(), good, "{without:?} {ready}");
         }
     }

@@ -11,7 +11,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::relay::time_to_move;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen, TaskSeen};
+use crate::trace::observation::{NodeId, Observation, TaskObservation};
 use doyen_core::input::Input;
 use doyen_core::output::{Effect, Output};
 use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
@@ -45,14 +45,20 @@ impl Oracle for ContinuousStoreAccess {
         kinds::COMMITTED | kinds::SNAPSHOT | kinds::TIMEOUT | kinds::REPORT | kinds::EFFECT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let (Seen::Input { node, .. } | Seen::Output { node, .. }) = seen else {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let (Observation::Input { node, .. } | Observation::Output { node, .. }) = observation
+        else {
             return Ok(());
         };
         let Some((driver, process)) = self.drivers.get_mut(node).zip(facts.at_node(*node)) else {
             return Ok(());
         };
-        let has_failed = driver.observe(at, seen);
+        let has_failed = driver.observe(at, observation);
         let id = process.identity.incarnation;
         if !facts.is_current(id) {
             return Ok(());
@@ -86,8 +92,13 @@ impl Oracle for ContinuousStoreAccess {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, _: &Facts) -> Result<(), Violation> {
-        if let TaskSeen::RouteStarted { node } = seen {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        _: &Facts,
+    ) -> Result<(), Violation> {
+        if let TaskObservation::RouteStarted { node } = observation {
             let driver = Driver {
                 served: at,
                 failing: None,
@@ -101,9 +112,9 @@ impl Oracle for ContinuousStoreAccess {
 
 impl Driver {
     /// Returns whether a store operation has just failed.
-    fn observe(&mut self, at: Time, seen: &Seen<'_>) -> bool {
-        let has_failed = match seen {
-            Seen::Input { input, .. } => match input {
+    fn observe(&mut self, at: Time, observation: &Observation<'_>) -> bool {
+        let has_failed = match observation {
+            Observation::Input { input, .. } => match input {
                 Input::Read { outcome, .. } => matches!(outcome, ReadOutcome::Failed { .. }),
                 Input::Committed { outcome, .. } => {
                     matches!(
@@ -113,7 +124,7 @@ impl Driver {
                 }
                 _ => return false,
             },
-            Seen::Output {
+            Observation::Output {
                 output: Output::Effect(effect),
                 ..
             } => {

@@ -10,7 +10,7 @@ use crate::oracle::support::records::{Change, Kind, kind};
 use crate::oracle::support::report::{ensure, list};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::options::Abuse;
-use crate::trace::seen::{Seen, TaskSeen};
+use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::identity::Incarnation;
 use doyen_core::jobs::relay::{AttemptId, Request, Response};
 use doyen_core::records::cluster::ClusterRecord;
@@ -40,7 +40,7 @@ impl Oracle for DriverConfinement {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
         for change in &facts.changes {
             match change {
                 Change::Owner(..) => {
@@ -60,9 +60,14 @@ impl Oracle for DriverConfinement {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            TaskSeen::Store(written) => ensure!(
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            TaskObservation::Store(written) => ensure!(
                 NAME,
                 at,
                 written.changed.is_empty()
@@ -72,13 +77,13 @@ impl Oracle for DriverConfinement {
                 facts.name(written.by),
                 list(written.changed)
             ),
-            TaskSeen::RelayResponded {
+            TaskObservation::RelayResponded {
                 attempt,
                 received,
                 response: Response::Snapshot(found),
                 ..
             } => return self.check_read(attempt, *received, found, facts),
-            TaskSeen::RelayResponded {
+            TaskObservation::RelayResponded {
                 attempt,
                 request: Request::Object(_, name),
                 is_abuse: true,
@@ -92,7 +97,7 @@ impl Oracle for DriverConfinement {
                 "{} may use the object {name} of another context",
                 facts.name(&attempt.identity())
             ),
-            TaskSeen::RelayNotified {
+            TaskObservation::RelayNotified {
                 attempt,
                 change: transaction::Change::Record(key),
             } => ensure!(

@@ -8,7 +8,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen, TaskSeen};
+use crate::trace::observation::{NodeId, Observation, TaskObservation};
 use doyen_core::input::{Input, Ticket};
 use doyen_core::jobs::relay::Response;
 use doyen_core::output::Output;
@@ -36,9 +36,14 @@ impl Oracle for TransparentRelay {
         kinds::COMMIT | kinds::COMMITTED | kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 node,
                 output:
                     Output::Commit {
@@ -49,7 +54,7 @@ impl Oracle for TransparentRelay {
                 self.open
                     .insert((*node, *ticket), (transaction.id.clone(), false));
             }
-            Seen::Store(written) if !written.changed.is_empty() => {
+            Observation::Store(written) if !written.changed.is_empty() => {
                 for (id, is_committed) in self.open.values_mut() {
                     *is_committed |= *id == written.transaction.id;
                 }
@@ -62,7 +67,7 @@ impl Oracle for TransparentRelay {
                     facts.name(written.by)
                 );
             }
-            Seen::Input {
+            Observation::Input {
                 node,
                 input: Input::Committed { ticket, outcome },
                 ..
@@ -91,13 +96,18 @@ impl Oracle for TransparentRelay {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        if let TaskSeen::RelayResponded {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        if let TaskObservation::RelayResponded {
             attempt,
             is_abuse: false,
             response: Response::Denied(why),
             ..
-        } = seen
+        } = observation
         {
             ensure!(
                 NAME,

@@ -18,7 +18,7 @@ use crate::oracle::{Oracle, Violation};
 use crate::schedule::options::CALLBACK_ATTEMPTS;
 use crate::schedule::properties::Tag;
 use crate::trace::moved::move_result;
-use crate::trace::seen::{Seen, TaskSeen, Written};
+use crate::trace::observation::{Observation, TaskObservation, Written};
 use doyen_core::identity::JobId;
 use doyen_core::jobs::callback::Subject;
 use doyen_core::records::callback::{CallbackRecord, CallbackStatus};
@@ -57,7 +57,7 @@ impl Oracle for CallbackDelivery {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
         for change in &facts.changes {
             let (jobs, job, waits) = match change {
                 Change::Job(job, step) => {
@@ -78,14 +78,19 @@ impl Oracle for CallbackDelivery {
         self.check_stored(at)
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            TaskSeen::Store(written) => self.written(at, written, facts),
-            TaskSeen::CallbackRequested { job } => {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            TaskObservation::Store(written) => self.written(at, written, facts),
+            TaskObservation::CallbackRequested { job } => {
                 self.received.insert((*job).clone(), Received::default());
                 Ok(())
             }
-            TaskSeen::CallbackPosted {
+            TaskObservation::CallbackPosted {
                 job,
                 subject,
                 is_accepted,

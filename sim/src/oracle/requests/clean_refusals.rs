@@ -15,7 +15,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
-use crate::trace::seen::{Seen, TaskSeen};
+use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::identity::JobId;
 use doyen_core::output::Answer;
 use doyen_core::records::job::JobRefusal;
@@ -46,22 +46,27 @@ impl Oracle for CleanRefusals {
         0
     }
 
-    fn seen(&mut self, _: Time, _: &Seen<'_>, _: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> Result<(), Violation> {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match *seen {
-            TaskSeen::ObjectStored { name, by } => {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match *observation {
+            TaskObservation::ObjectStored { name, by } => {
                 self.objects.insert(name.to_owned(), by.to_owned());
             }
-            TaskSeen::ObjectDeleted { name, .. } => _ = self.objects.remove(name),
-            TaskSeen::CallbackRequested { job } => _ = self.unposted.insert(job.clone()),
-            TaskSeen::CallbackPosted { job, .. } => {
+            TaskObservation::ObjectDeleted { name, .. } => _ = self.objects.remove(name),
+            TaskObservation::CallbackRequested { job } => _ = self.unposted.insert(job.clone()),
+            TaskObservation::CallbackPosted { job, .. } => {
                 self.unposted.remove(job);
                 self.due.remove(job);
             }
-            TaskSeen::Store(ref written) => {
+            TaskObservation::Store(ref written) => {
                 for (job, record) in changed_callbacks(written) {
                     match record.is_some_and(|record| record.report.attempts == 0) {
                         true => self.waiting.insert(job),
@@ -69,7 +74,7 @@ impl Oracle for CleanRefusals {
                     };
                 }
             }
-            TaskSeen::SubmissionEnded {
+            TaskObservation::SubmissionEnded {
                 job,
                 answer,
                 has_store_errors: false,
@@ -133,7 +138,7 @@ impl CleanRefusals {
 mod tests {
     use super::*;
     use crate::oracle::support::history::{History, layout};
-    use crate::trace::seen::NodeId;
+    use crate::trace::observation::NodeId;
     use doyen_core::jobs::callback::Subject;
     use doyen_core::records::callback::CallbackRecord;
     use doyen_core::records::job::JobError;
@@ -147,7 +152,7 @@ mod tests {
 
     fn with_callback() -> History {
         let mut history = History::cluster(CleanRefusals::default(), Vec::new());
-        history.sees_task(&TaskSeen::CallbackRequested { job: &job() });
+        history.sees_task(&TaskObservation::CallbackRequested { job: &job() });
         let callback = encode(&CallbackRecord::new("url", "url"));
         let creation = history
             .transaction()
@@ -157,7 +162,7 @@ mod tests {
     }
 
     fn end(history: &mut History, answer: &Answer) {
-        history.sees_task(&TaskSeen::SubmissionEnded {
+        history.sees_task(&TaskObservation::SubmissionEnded {
             job: &job(),
             answer,
             has_store_errors: false,
@@ -168,7 +173,7 @@ mod tests {
     fn a_configuration_stays_only_if_its_job_may_have_been_taken() {
         let mut history = History::cluster(CleanRefusals::default(), Vec::new());
         let name = "0-config-j";
-        history.sees_task(&TaskSeen::ObjectStored { name, by: "j" });
+        history.sees_task(&TaskObservation::ObjectStored { name, by: "j" });
         end(&mut history, &Answer::Unknown);
         end(&mut history, &Answer::JobWaiting { job: job() });
         assert_eq!(history.verdict(), Ok(()));
@@ -181,7 +186,7 @@ mod tests {
             end(&mut history, &answer);
             assert_eq!(history.fails(), "clean_refusals/left behind");
         }
-        history.sees_task(&TaskSeen::ObjectDeleted {
+        history.sees_task(&TaskObservation::ObjectDeleted {
             node: NodeId(1),
             name,
         });
@@ -210,7 +215,7 @@ mod tests {
             &Answer::JobRefused(JobRefusal::ValidationFailed { error }),
         );
         assert!(!history.is_settled());
-        history.sees_task(&TaskSeen::CallbackPosted {
+        history.sees_task(&TaskObservation::CallbackPosted {
             node: NodeId(1),
             job: &job(),
             subject,

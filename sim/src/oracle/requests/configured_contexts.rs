@@ -13,7 +13,7 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{kinds, liveness};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Phase, Seen, TaskSeen};
+use crate::trace::observation::{NodeId, Observation, Phase, TaskObservation};
 use doyen_core::jobs::configured::StartOutcome;
 use doyen_core::jobs::reset::ResetMode;
 use doyen_core::records::call::{CallOutcome, CallState};
@@ -49,10 +49,15 @@ impl Oracle for ConfiguredContexts {
         kinds::STORE | kinds::LIFE
     }
 
-    fn seen(&mut self, _: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Ended { node, .. } => self.due.retain(|start| start.node != *node),
-            Seen::Store(_) => {
+    fn seen(
+        &mut self,
+        _: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Ended { node, .. } => self.due.retain(|start| start.node != *node),
+            Observation::Store(_) => {
                 for start in &mut self.due {
                     start.has_existed |= facts.records.names.contains_key(&start.name);
                     start.has_hit_limit |= facts
@@ -66,18 +71,25 @@ impl Oracle for ConfiguredContexts {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match *seen {
-            TaskSeen::ContextsConfigured { node, names } if !liveness::is_never_founded(facts) => {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match *observation {
+            TaskObservation::ContextsConfigured { node, names }
+                if !liveness::is_never_founded(facts) =>
+            {
                 self.configured.insert(node, names.to_vec());
                 self.expect_starts(node, facts);
             }
-            TaskSeen::ResetEnded {
+            TaskObservation::ResetEnded {
                 node,
                 mode: ResetMode::Sync,
                 ..
             } => self.expect_starts(node, facts),
-            TaskSeen::ConfiguredStartEnded {
+            TaskObservation::ConfiguredStartEnded {
                 node,
                 name,
                 outcome,
@@ -149,7 +161,7 @@ mod tests {
 
     fn configured() -> History {
         let mut history = History::cluster(ConfiguredContexts::default(), Vec::new());
-        history.sees_task(&TaskSeen::ContextsConfigured {
+        history.sees_task(&TaskObservation::ContextsConfigured {
             node: NODE,
             names: &["a".into()],
         });
@@ -157,7 +169,7 @@ mod tests {
     }
 
     fn end<'a>(history: &'a mut History, outcome: &StartOutcome) -> &'a mut History {
-        history.sees_task(&TaskSeen::ConfiguredStartEnded {
+        history.sees_task(&TaskObservation::ConfiguredStartEnded {
             node: NODE,
             name: "a",
             outcome,
@@ -213,7 +225,7 @@ mod tests {
         assert!(!history.creates_context(&server(1, 1), "a").is_settled());
         end(&mut history, &StartOutcome::Started);
         for (mode, is_settled) in [(ResetMode::Background, true), (ResetMode::Sync, false)] {
-            history.sees_task(&TaskSeen::ResetEnded {
+            history.sees_task(&TaskObservation::ResetEnded {
                 node: NODE,
                 id: "r",
                 mode,

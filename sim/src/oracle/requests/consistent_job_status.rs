@@ -18,7 +18,7 @@ use crate::oracle::support::report::{ensure, list};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
 use crate::trace::moved::is_moved;
-use crate::trace::seen::{Deed, Seen};
+use crate::trace::observation::{Observation, PerformedEffect};
 use doyen_core::identity::JobId;
 use doyen_core::input::RequestId;
 use doyen_core::output::Answer;
@@ -48,12 +48,17 @@ impl Oracle for ConsistentJobStatus {
     }
 
     fn listens(&self) -> u32 {
-        kinds::CLIENT | kinds::DEED
+        kinds::CLIENT | kinds::PERFORMED
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match *seen {
-            Seen::Asked {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match *observation {
+            Observation::Asked {
                 request,
                 what,
                 key,
@@ -69,7 +74,7 @@ impl Oracle for ConsistentJobStatus {
                         .insert(job.clone());
                 }
             }
-            Seen::Answered {
+            Observation::Answered {
                 request, answer, ..
             } => match answer {
                 Some(Answer::JobAccepted(job) | Answer::JobDone(job)) => {
@@ -78,7 +83,7 @@ impl Oracle for ConsistentJobStatus {
                 Some(Answer::JobNotFound) => return self.not_found(at, request, facts),
                 _ => _ = self.requests.remove(&request),
             },
-            Seen::Read {
+            Observation::Read {
                 request,
                 key,
                 found: Some(found),
@@ -90,8 +95,8 @@ impl Oracle for ConsistentJobStatus {
                     None => self.not_found(at, request, facts),
                 };
             }
-            Seen::Deed {
-                deed: Deed::JobStarted { job, .. },
+            Observation::Deed {
+                deed: PerformedEffect::JobStarted { job, .. },
                 ..
             } => *self.runs.entry(job.clone()).or_default() += 1,
             _ => {}
@@ -191,7 +196,7 @@ mod tests {
     use super::*;
     use crate::oracle::support::history::{History, driver, job_record};
     use crate::schedule::model::At;
-    use crate::trace::seen::NodeId;
+    use crate::trace::observation::NodeId;
     use doyen_core::records::job::{JobError, Payload};
 
     fn history() -> History {
@@ -199,7 +204,7 @@ mod tests {
     }
 
     fn send(history: &mut History, request: u64, what: &Request, key: Option<&str>, job: &str) {
-        history.wait(1).sees(&Seen::Asked {
+        history.wait(1).sees(&Observation::Asked {
             node: NodeId(1),
             request: RequestId(request),
             what,
@@ -234,7 +239,7 @@ mod tests {
     }
 
     fn answer(history: &mut History, request: u64, answer: &Answer) {
-        history.wait(1).sees(&Seen::Answered {
+        history.wait(1).sees(&Observation::Answered {
             node: NodeId(1),
             request: RequestId(request),
             answer: Some(answer),
@@ -252,7 +257,7 @@ mod tests {
     fn run(history: &mut History, job: &str) {
         let job = JobId::new(job);
         let driver = driver(9).incarnation;
-        history.deed(109, &Deed::JobStarted { job, driver });
+        history.performed_effect(109, &PerformedEffect::JobStarted { job, driver });
     }
 
     /// The rule that the history violates.

@@ -14,7 +14,7 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::quotas::ScheduledQuota;
-use crate::trace::seen::{Seen, TaskSeen, Written};
+use crate::trace::observation::{Observation, TaskObservation, Written};
 use doyen_core::identity::JobId;
 use doyen_core::input::{Command, Input, RequestId};
 use doyen_core::output::Answer;
@@ -58,21 +58,26 @@ impl Oracle for ExactQuotas {
         kinds::STORE | kinds::COMMAND | kinds::CLIENT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
             _ if facts.quotas.is_empty() => Ok(()),
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 self.note_closing_jobs(written, facts);
                 self.committed(at, written, facts)
             }
-            Seen::Input {
+            Observation::Input {
                 input: Input::Command(command),
                 ..
             } => {
                 self.begin(at, command);
                 Ok(())
             }
-            Seen::Answered {
+            Observation::Answered {
                 request, answer, ..
             } => match (self.requests.remove(request), answer) {
                 (Some(request), Some(Answer::QuotaExceeded(exceeded))) => {
@@ -84,9 +89,14 @@ impl Oracle for ExactQuotas {
         }
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            TaskSeen::Store(written) if !facts.quotas.is_empty() => {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            TaskObservation::Store(written) if !facts.quotas.is_empty() => {
                 self.committed(at, written, facts)
             }
             _ => Ok(()),

@@ -13,7 +13,7 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::users::ADMINISTRATOR;
-use crate::trace::seen::{NodeId, Seen, TaskSeen};
+use crate::trace::observation::{NodeId, Observation, TaskObservation};
 use doyen_core::identity::ContextId;
 use doyen_core::records::grants::Grantee;
 use doyen_core::records::history::StopCause;
@@ -40,10 +40,17 @@ impl Oracle for ExactResets {
         kinds::STORE | kinds::LIFE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match (seen, &self.covered) {
-            (Seen::Ended { node, .. }, _) => self.open.retain(|_, (server, _)| server != node),
-            (Seen::Store(_), Some(covered)) => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match (observation, &self.covered) {
+            (Observation::Ended { node, .. }, _) => {
+                self.open.retain(|_, (server, _)| server != node)
+            }
+            (Observation::Store(_), Some(covered)) => {
                 for change in &facts.changes {
                     if let Change::Context(id, step) = change
                         && let Some(stop) = step.now().and_then(|context| context.stop())
@@ -63,9 +70,14 @@ impl Oracle for ExactResets {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match *seen {
-            TaskSeen::ResetRequested {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match *observation {
+            TaskObservation::ResetRequested {
                 node,
                 id,
                 user,
@@ -81,7 +93,7 @@ impl Oracle for ExactResets {
                 self.covered.get_or_insert_default().extend(own.clone());
                 self.open.insert(id.to_owned(), (node, own));
             }
-            TaskSeen::ResetEnded { id, remaining, .. } => {
+            TaskObservation::ResetEnded { id, remaining, .. } => {
                 for context in self.open.remove(id).into_iter().flat_map(|(_, own)| own) {
                     let live = facts.records.contexts.get(&context);
                     ensure!(
@@ -127,7 +139,7 @@ mod tests {
                 Grantee::User(owner.into()),
             )
         });
-        history.sees_task(&TaskSeen::ResetRequested {
+        history.sees_task(&TaskObservation::ResetRequested {
             node: NodeId(2),
             id: "r",
             user,
@@ -147,7 +159,7 @@ mod tests {
     }
 
     fn end(mut history: History, remaining: &[String]) -> History {
-        history.sees_task(&TaskSeen::ResetEnded {
+        history.sees_task(&TaskObservation::ResetEnded {
             node: NodeId(2),
             id: "r",
             mode: ResetMode::Sync,

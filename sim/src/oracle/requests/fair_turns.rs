@@ -12,7 +12,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::{Incarnation, JobId, Role};
 use doyen_core::input::Input;
 use doyen_core::output::{Effect, Output};
@@ -46,8 +46,14 @@ impl Oracle for FairTurns {
         kinds::EFFECT | kinds::SNAPSHOT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let (Seen::Input { node, .. } | Seen::Output { node, .. }) = seen else {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let (Observation::Input { node, .. } | Observation::Output { node, .. }) = observation
+        else {
             return Ok(());
         };
         let Some(driver) = facts
@@ -58,8 +64,8 @@ impl Oracle for FairTurns {
         };
         let driver = driver.identity.incarnation;
         let queue = self.queues.entry(driver).or_default();
-        match seen {
-            Seen::Input {
+        match observation {
+            Observation::Input {
                 input:
                     Input::Read {
                         outcome: ReadOutcome::Snapshot(found),
@@ -80,7 +86,7 @@ impl Oracle for FairTurns {
                     .extend(jobs.map(|key| JobId::new(key.name())).filter(is_queued));
                 Ok(())
             }
-            Seen::Output {
+            Observation::Output {
                 output: Output::Effect(Effect::StartJob { job }),
                 ..
             } if job.attempt().is_none() => queue.start(at, driver, job, facts),

@@ -16,7 +16,7 @@ use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
 use crate::trace::describe;
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::CallId;
 use doyen_core::input::RequestId;
 use doyen_core::output::Answer;
@@ -43,14 +43,19 @@ impl Oracle for Idempotency {
         kinds::STORE | kinds::CLIENT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Store(_) => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Store(_) => {
                 for change in &facts.changes {
                     stored(at, change, facts)?;
                 }
             }
-            Seen::Asked {
+            Observation::Asked {
                 request,
                 what,
                 key: Some(key),
@@ -59,7 +64,7 @@ impl Oracle for Idempotency {
                 let slot = format!("{}/{key}", route(what));
                 self.asked.insert(*request, (slot, (*what).clone()));
             }
-            Seen::Answered {
+            Observation::Answered {
                 request, answer, ..
             } => {
                 if let Some((slot, what)) = self.asked.remove(request)
@@ -250,7 +255,7 @@ fn object(answer: &Answer) -> Option<String> {
 mod tests {
     use super::*;
     use crate::oracle::support::history::{History, call_record, context_record, layout, server};
-    use crate::trace::seen::NodeId;
+    use crate::trace::observation::NodeId;
     use doyen_core::identity::ContextId;
     use doyen_core::records::context::ContextState;
     use doyen_core::store::encode;
@@ -259,7 +264,7 @@ mod tests {
         let what = Request::CreateContext {
             context: name.into(),
         };
-        history.sees(&Seen::Asked {
+        history.sees(&Observation::Asked {
             node: NodeId(1),
             request: RequestId(request),
             what: &what,
@@ -270,7 +275,7 @@ mod tests {
         let answer = Answer::Call(CallOutcome::ContextCreated {
             context: ContextId::new(context),
         });
-        history.sees(&Seen::Answered {
+        history.sees(&Observation::Answered {
             node: NodeId(1),
             request: RequestId(request),
             answer: Some(&answer),

@@ -14,7 +14,7 @@ use crate::oracle::support::records::{Change, Kind, kind};
 use crate::oracle::support::report::{ensure, list, or_none};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
-use crate::trace::seen::{Deed, NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation, PerformedEffect};
 use doyen_core::identity::{Incarnation, JobId, Role};
 use doyen_core::input::{EffectReport, Input, RequestId, Ticket};
 use doyen_core::output::{Answer, Effect, Output};
@@ -58,13 +58,18 @@ impl Oracle for JobAdmission {
 
     fn listens(&self) -> u32 {
         let store = kinds::STORE | kinds::COMMIT | kinds::COMMITTED;
-        kinds::DEED | kinds::EFFECT | kinds::REPORT | kinds::CLIENT | store
+        kinds::PERFORMED | kinds::EFFECT | kinds::REPORT | kinds::CLIENT | store
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Deed { deed, .. } => self.done(at, deed, facts),
-            Seen::Output { node, output } => match output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Deed { deed: effect, .. } => self.done(at, effect, facts),
+            Observation::Output { node, output } => match output {
                 Output::Commit {
                     ticket,
                     transaction,
@@ -75,7 +80,7 @@ impl Oracle for JobAdmission {
                 Output::Effect(Effect::StartJob { job }) => self.starts(at, *node, job, facts),
                 _ => Ok(()),
             },
-            Seen::Input {
+            Observation::Input {
                 node,
                 input: Input::Committed { ticket, outcome },
                 ..
@@ -83,14 +88,14 @@ impl Oracle for JobAdmission {
                 self.answered(*node, *ticket, outcome);
                 Ok(())
             }
-            Seen::Input {
+            Observation::Input {
                 input: Input::EffectReport(EffectReport::JobRefused { job, .. }),
                 ..
             } => {
                 self.invalid.insert(job.clone());
                 Ok(())
             }
-            Seen::Asked {
+            Observation::Asked {
                 request,
                 what: Request::Kill { .. },
                 ..
@@ -98,12 +103,12 @@ impl Oracle for JobAdmission {
                 self.kills.insert(*request);
                 Ok(())
             }
-            Seen::Answered {
+            Observation::Answered {
                 request,
                 answer: Some(Answer::JobWaiting { job }),
                 ..
             } => self.waits(at, *request, job, facts),
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 let writer = facts.life(written.by.incarnation);
                 let is_server = writer.is_some_and(|life| life.role == Role::Server);
                 for change in &facts.changes {
@@ -202,9 +207,9 @@ impl JobAdmission {
         Ok(())
     }
 
-    fn done(&mut self, at: Time, deed: &Deed, facts: &Facts) -> Result<(), Violation> {
-        match deed {
-            Deed::JobStarted { job, driver } => {
+    fn done(&mut self, at: Time, effect: &PerformedEffect, facts: &Facts) -> Result<(), Violation> {
+        match effect {
+            PerformedEffect::JobStarted { job, driver } => {
                 let running = self.running.entry(*driver).or_default();
                 running.insert(job.clone());
                 let slots = usize::try_from(facts.limits.jobs_per_context).unwrap_or(usize::MAX);
@@ -217,16 +222,16 @@ impl JobAdmission {
                     list(running.iter())
                 );
             }
-            Deed::JobEnded { job, driver } => {
+            PerformedEffect::JobEnded { job, driver } => {
                 if let Some(running) = self.running.get_mut(driver) {
                     running.remove(job);
                 }
             }
-            Deed::DriverStarted { .. }
-            | Deed::EngineStarted { .. }
-            | Deed::EngineEnded { .. }
-            | Deed::Killed { .. }
-            | Deed::Verified { .. } => {}
+            PerformedEffect::DriverStarted { .. }
+            | PerformedEffect::EngineStarted { .. }
+            | PerformedEffect::EngineEnded { .. }
+            | PerformedEffect::Killed { .. }
+            | PerformedEffect::Verified { .. } => {}
         }
         Ok(())
     }
@@ -314,13 +319,13 @@ mod tests {
         history
     }
 
-    fn deed(job: &str, begins: bool) -> Deed {
+    fn performed_effect(job: &str, begins: bool) -> PerformedEffect {
         let job = JobId::new(job);
         let driver = driver(1).incarnation;
         if begins {
-            Deed::JobStarted { job, driver }
+            PerformedEffect::JobStarted { job, driver }
         } else {
-            Deed::JobEnded { job, driver }
+            PerformedEffect::JobEnded { job, driver }
         }
     }
 
@@ -328,13 +333,13 @@ mod tests {
     fn a_context_runs_as_many_jobs_as_it_has_slots() {
         let mut history = history();
         history
-            .deed(101, &deed("j", true))
-            .deed(101, &deed("k", true));
+            .performed_effect(101, &performed_effect("j", true))
+            .performed_effect(101, &performed_effect("k", true));
         history
-            .deed(101, &deed("j", false))
-            .deed(101, &deed("l", true));
+            .performed_effect(101, &performed_effect("j", false))
+            .performed_effect(101, &performed_effect("l", true));
         assert_eq!(history.verdict(), Ok(()));
-        history.deed(101, &deed("m", true));
+        history.performed_effect(101, &performed_effect("m", true));
         assert_eq!(history.fails(), "job_admission/too many");
     }
 
@@ -437,7 +442,7 @@ mod tests {
             };
             let node = NodeId(2);
             let request = RequestId(1);
-            history.sees(&Seen::Asked {
+            history.sees(&Observation::Asked {
                 node,
                 request,
                 what,
@@ -445,7 +450,7 @@ mod tests {
                 job: None,
                 deadline: Time::ZERO,
             });
-            history.sees(&Seen::Answered {
+            history.sees(&Observation::Answered {
                 node,
                 request,
                 answer: Some(&answer),

@@ -8,7 +8,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::ContextId;
 use doyen_core::input::{Command, Input};
 use doyen_core::records::call::CallState;
@@ -33,9 +33,14 @@ impl Oracle for NoForeignContext {
         kinds::COMMAND | kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input {
                 input: Input::Command(Command::Pinned { context, command }),
                 ..
             } => {
@@ -46,7 +51,7 @@ impl Oracle for NoForeignContext {
                 };
                 self.checked.insert(id, context.clone());
             }
-            Seen::Store(_) => {
+            Observation::Store(_) => {
                 for (what, id, reached) in facts.changes.iter().filter_map(reached) {
                     let checked = self.checked.get(id).unwrap_or(reached);
                     ensure!(

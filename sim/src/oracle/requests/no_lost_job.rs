@@ -17,7 +17,7 @@ use crate::oracle::support::records::{Change, Kind, Transition, kind};
 use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::support::{kinds, liveness};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Phase, Seen};
+use crate::trace::observation::{NodeId, Observation, Phase};
 use doyen_core::identity::{ContextId, Identity, JobId, Role};
 use doyen_core::input::{Command, EffectReport, Input};
 use doyen_core::output::{Answer, Effect, Output};
@@ -77,13 +77,18 @@ impl Oracle for NoLostJob {
         kinds::EFFECT | kinds::CLIENT | kinds::STORE | kinds::REPORT | kinds::COMMAND | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Answered {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Answered {
                 answer: Some(answer),
                 ..
             } => self.answered(at, answer, facts),
-            Seen::Input {
+            Observation::Input {
                 node,
                 input: Input::EffectReport(report),
                 ..
@@ -91,14 +96,14 @@ impl Oracle for NoLostJob {
                 self.reported(at, *node, report, facts);
                 Ok(())
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Effect(Effect::StopEngine),
             } => {
                 self.stopping.insert(*node);
                 Ok(())
             }
-            Seen::Input {
+            Observation::Input {
                 node,
                 input: Input::Command(Command::Leave),
                 ..
@@ -106,7 +111,7 @@ impl Oracle for NoLostJob {
                 self.ending.insert(*node);
                 Ok(())
             }
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 let writer = facts.life(written.by.incarnation);
                 let driver = writer.filter(|life| life.role == Role::Driver);
                 for change in &facts.changes {
@@ -126,12 +131,12 @@ impl Oracle for NoLostJob {
                 }
                 Ok(())
             }
-            Seen::Read {
+            Observation::Read {
                 node, key, found, ..
             } if kind(key) == Kind::Done && facts.phase.0 == Phase::Final => {
                 self.was_read(at, *node, &JobId::new(key.name()), *found, facts)
             }
-            Seen::Views { .. } => self.stored(at, facts),
+            Observation::Views { .. } => self.stored(at, facts),
             _ => Ok(()),
         }
     }
@@ -430,7 +435,7 @@ mod tests {
     }
 
     fn answers(history: &mut History, answer: &Answer) {
-        history.sees(&Seen::Answered {
+        history.sees(&Observation::Answered {
             node: NodeId(2),
             request: RequestId(1),
             answer: Some(answer),
@@ -498,7 +503,7 @@ mod tests {
             history.moves_job(1, "a", "j", JobState::Error);
             history.begins(3, 2).phase(Phase::Final).wait(calm);
             let key = layout().done(&JobId::new("j"));
-            let read = |found| Seen::Read {
+            let read = |found| Observation::Read {
                 node: NodeId(3),
                 request: RequestId(2),
                 key: &key,

@@ -8,7 +8,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::{ago, ensure, or_none};
 use crate::oracle::support::{kinds, liveness};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::Role;
 use doyen_core::records::call::CallState;
 use doyen_core::records::context::ContextState;
@@ -38,8 +38,13 @@ impl Oracle for TimelyWork {
         kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let Seen::Views { views } = seen else {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let Observation::Views { views } = observation else {
             return Ok(());
         };
         let Some(calm) = facts.envelope.calm_since().filter(|_| !facts.mixed) else {

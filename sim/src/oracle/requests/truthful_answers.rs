@@ -17,7 +17,7 @@ use crate::oracle::support::report::{ensure, violation};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
 use crate::trace::describe;
-use crate::trace::seen::{Deed, NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation, PerformedEffect};
 use doyen_core::identity::{CallId, JobId};
 use doyen_core::input::{Command, Input, RequestId};
 use doyen_core::output::{Answer, Output};
@@ -59,12 +59,22 @@ impl Oracle for TruthfulAnswers {
     }
 
     fn listens(&self) -> u32 {
-        kinds::CLIENT | kinds::COMMAND | kinds::ANSWER | kinds::DEED | kinds::LIFE | kinds::STORE
+        kinds::CLIENT
+            | kinds::COMMAND
+            | kinds::ANSWER
+            | kinds::PERFORMED
+            | kinds::LIFE
+            | kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Asked {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Asked {
                 request,
                 what,
                 key,
@@ -77,8 +87,8 @@ impl Oracle for TruthfulAnswers {
                 self.requests
                     .insert(*request, ClientRequest { what, key, job });
             }
-            Seen::Began { node, .. } => _ = self.held.remove(node),
-            Seen::Input {
+            Observation::Began { node, .. } => _ = self.held.remove(node),
+            Observation::Input {
                 node,
                 input: Input::Command(command),
                 ..
@@ -89,7 +99,7 @@ impl Oracle for TruthfulAnswers {
                     self.calls.insert(*request, call.id.clone());
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Answer { request, answer },
             } => {
@@ -103,14 +113,14 @@ impl Oracle for TruthfulAnswers {
                     self.check_never_runs(at, &job)?;
                 }
             }
-            Seen::Deed {
-                deed: Deed::JobStarted { job, .. },
+            Observation::Deed {
+                deed: PerformedEffect::JobStarted { job, .. },
                 ..
             } => {
                 self.started.insert(job.clone());
                 self.check_never_runs(at, job)?;
             }
-            Seen::Store(_) => self.check_never_succeeds(at, facts)?,
+            Observation::Store(_) => self.check_never_succeeds(at, facts)?,
             _ => {}
         }
         Ok(())
@@ -267,7 +277,7 @@ mod tests {
             invalid,
             adhoc: false,
         };
-        history.sees(&Seen::Asked {
+        history.sees(&Observation::Asked {
             node: NodeId(1),
             request: RequestId(number),
             what: &what,
@@ -291,7 +301,7 @@ mod tests {
 
     #[test]
     fn a_refused_job_runs_neither_before_nor_after_the_answer() {
-        let started = Deed::JobStarted {
+        let started = PerformedEffect::JobStarted {
             job: JobId::new("j1"),
             driver: driver(9).incarnation,
         };
@@ -311,11 +321,11 @@ mod tests {
                 let mut history = history();
                 submit(&mut history, 1, "x", None, false);
                 if runs_first {
-                    answer(history.deed(109, &started), given);
+                    answer(history.performed_effect(109, &started), given);
                 } else {
                     answer(&mut history, given);
                     assert_eq!(broken(&mut history), None);
-                    history.deed(109, &started);
+                    history.performed_effect(109, &started);
                 }
                 assert_eq!(broken(&mut history).as_deref(), rule);
             }

@@ -10,7 +10,7 @@ use crate::oracle::support::report::{ensure_unless, excused};
 use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::input::{Input, Ticket};
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::time::Time;
@@ -47,12 +47,17 @@ impl Oracle for FastTakeover {
         kinds::LIFE | kinds::EVENT | kinds::COMMIT | kinds::COMMITTED
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Began { node, .. } => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Began { node, .. } => {
                 self.nodes.remove(node);
             }
-            Seen::Input {
+            Observation::Input {
                 node,
                 input: Input::Committed { ticket, .. },
                 ..
@@ -61,7 +66,7 @@ impl Oracle for FastTakeover {
                     one.busy.take_if(|busy| busy == ticket);
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Event(event),
             } => {
@@ -83,7 +88,7 @@ impl Oracle for FastTakeover {
                     _ => {}
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output:
                     Output::Commit {

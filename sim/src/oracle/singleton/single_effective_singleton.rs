@@ -8,7 +8,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, or_none, writes};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::{Identity, Incarnation, Role};
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::records::call::{CallOutcome, CallState};
@@ -87,9 +87,14 @@ impl Oracle for SingleEffectiveSingleton {
         kinds::EVENT | kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 node,
                 output: Output::Event(ClusterEvent::OfficeReady { epoch }),
             } => {
@@ -98,7 +103,7 @@ impl Oracle for SingleEffectiveSingleton {
                 }
                 Ok(())
             }
-            Seen::Store(written) if !facts.changes.is_empty() => {
+            Observation::Store(written) if !facts.changes.is_empty() => {
                 self.written(at, written.by, facts)
             }
             _ => Ok(()),

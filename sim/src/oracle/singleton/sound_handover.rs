@@ -15,7 +15,7 @@ use crate::oracle::support::records::Kind;
 use crate::oracle::support::report::{ensure, ensure_unless, excused, or_none};
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::gossip::Status;
 use doyen_core::identity::{Identity, Incarnation};
 use doyen_core::input::Input;
@@ -71,17 +71,22 @@ impl Oracle for SoundHandover {
         kinds::LIFE | kinds::BEAT | kinds::EVENT | kinds::COMMIT | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Began { node, .. } => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Began { node, .. } => {
                 self.servers.remove(node);
             }
-            Seen::Input {
+            Observation::Input {
                 node,
                 clock,
                 input: Input::Beat(beat),
             } => self.of(*node).heard(*clock, beat, facts),
-            Seen::Views { views } => {
+            Observation::Views { views } => {
                 for (node, view) in views.iter().filter(|(_, view)| !view.ready) {
                     let members = view.members.iter();
                     let leaving = members.filter(|member| member.status == Status::Leaving);
@@ -89,7 +94,7 @@ impl Oracle for SoundHandover {
                     self.of(*node).leaving.extend(leaving);
                 }
             }
-            Seen::Output { node, output } => {
+            Observation::Output { node, output } => {
                 let Some(server) = facts.last_at_node(*node) else {
                     return Ok(());
                 };
@@ -310,7 +315,7 @@ mod tests {
             second.status = Status::Leaving;
             let mut view = view(1, 3, vec![second]);
             view.ready = false;
-            history.sees(&Seen::Views {
+            history.sees(&Observation::Views {
                 views: &[(NodeId(1), view)],
             });
             assert_eq!(hand_over(&mut history, successor).as_deref(), expected);

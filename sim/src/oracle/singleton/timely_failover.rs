@@ -12,7 +12,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure_unless, excused, or_none};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::Incarnation;
 use doyen_core::output::{ClusterEvent, Output, StopReason};
 use doyen_core::records::cluster::Generation;
@@ -42,9 +42,14 @@ impl Oracle for TimelyFailover {
         kinds::VIEWS | kinds::EVENT | kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 node,
                 output: Output::Event(ClusterEvent::OfficeReady { epoch }),
             } => {
@@ -53,8 +58,8 @@ impl Oracle for TimelyFailover {
                 }
                 Ok(())
             }
-            Seen::Store(_) => self.committed(at, facts),
-            Seen::Views { .. } => {
+            Observation::Store(_) => self.committed(at, facts),
+            Observation::Views { .. } => {
                 self.look(at, facts)?;
                 stands_still(at, facts)
             }

@@ -14,7 +14,7 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{kinds, liveness};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::Incarnation;
 use doyen_core::input::{Command, Input};
 use doyen_core::records::context::{ContextRecord, ContextState};
@@ -53,9 +53,14 @@ impl Oracle for KeptPools {
         kinds::COMMAND | kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input {
                 node,
                 input: Input::Command(Command::KeepPools { pools }),
                 ..
@@ -65,7 +70,7 @@ impl Oracle for KeptPools {
                     .extend(server.map(|server| (server, pools.clone())));
             }
             _ if self.pools.is_empty() => {}
-            Seen::Store(_) => {
+            Observation::Store(_) => {
                 for change in &facts.changes {
                     let Change::Context(_, step) = change else {
                         continue;
@@ -84,7 +89,7 @@ impl Oracle for KeptPools {
                     }
                 }
             }
-            Seen::Views { .. } => self.compare(at, facts)?,
+            Observation::Views { .. } => self.compare(at, facts)?,
             _ => {}
         }
         Ok(())

@@ -10,7 +10,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::records::call::{CallOperation, CallRecord, CallState};
 use doyen_core::records::context::{ContextRecord, ContextState};
 use doyen_core::records::spare::fit_of;
@@ -31,7 +31,7 @@ impl Oracle for SingleUseSpares {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
         for change in &facts.changes {
             let Change::Context(id, step) = change else {
                 continue;

@@ -14,7 +14,7 @@ use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
 use crate::trace::describe;
-use crate::trace::seen::{Seen, TaskSeen, Written};
+use crate::trace::observation::{Observation, TaskObservation, Written};
 use doyen_core::jobs::catalog::{ChangeError, Changed};
 use doyen_core::records::data::DataRecord;
 use doyen_core::records::job::{BINARY_VERSIONS_MAX, BinaryRecord, BinaryVersion};
@@ -50,13 +50,18 @@ impl Oracle for AtomicUploads {
         0
     }
 
-    fn seen(&mut self, _: Time, _: &Seen<'_>, _: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> Result<(), Violation> {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            TaskSeen::ChangeRequested { id, what, .. } => {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            TaskObservation::ChangeRequested { id, what, .. } => {
                 let request = ChangeRequest {
                     what: (*what).clone(),
                     began: at,
@@ -65,10 +70,10 @@ impl Oracle for AtomicUploads {
                 self.requests.insert((*id).to_owned(), request);
                 Ok(())
             }
-            TaskSeen::Store(written) if !written.changed.is_empty() => {
+            TaskObservation::Store(written) if !written.changed.is_empty() => {
                 self.committed(at, written, facts)
             }
-            TaskSeen::ChangeAnswered { id, outcome } => self.answered(at, id, outcome),
+            TaskObservation::ChangeAnswered { id, outcome } => self.answered(at, id, outcome),
             _ => Ok(()),
         }
     }

@@ -13,7 +13,7 @@ use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
 use crate::schedule::users::{ADMINISTRATOR, ANONYMOUS};
-use crate::trace::seen::{Seen, TaskSeen, Written};
+use crate::trace::observation::{Observation, TaskObservation, Written};
 use doyen_core::identity::ContextId;
 use doyen_core::store::key::Key;
 use doyen_core::time::Time;
@@ -93,18 +93,23 @@ impl Oracle for AuthorizedChanges {
         0
     }
 
-    fn seen(&mut self, _: Time, _: &Seen<'_>, _: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> Result<(), Violation> {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match *seen {
-            TaskSeen::ChangeAuthenticated { id, user, what } => {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match *observation {
+            TaskObservation::ChangeAuthenticated { id, user, what } => {
                 self.requests
                     .insert(id.to_owned(), (user.to_owned(), what.clone()));
                 Ok(())
             }
-            TaskSeen::Store(ref written) => self.committed(at, written, facts),
+            TaskObservation::Store(ref written) => self.committed(at, written, facts),
             _ => Ok(()),
         }
     }
@@ -181,7 +186,7 @@ mod tests {
         };
         for (user, transaction) in [("ann", first), (user, second)] {
             let id = &transaction.id.0;
-            history.sees_task(&TaskSeen::ChangeAuthenticated { id, user, what });
+            history.sees_task(&TaskObservation::ChangeAuthenticated { id, user, what });
             history.task_commits(&transaction);
         }
         history

@@ -14,7 +14,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::fairness::FIRST_CLEANUP;
-use crate::trace::seen::{Phase, Seen, TaskSeen};
+use crate::trace::observation::{Observation, Phase, TaskObservation};
 use doyen_core::identity::hour_of;
 use doyen_core::time::{Stamp, Time};
 use std::collections::BTreeMap;
@@ -49,9 +49,14 @@ impl Oracle for EventualDeletion {
         kinds::STORE | kinds::VIEWS | kinds::PHASE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Store(written) => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Store(written) => {
                 self.stamp = written.stamp;
                 self.inventory.written(written);
                 let calls = written
@@ -61,8 +66,8 @@ impl Oracle for EventualDeletion {
                 self.settled
                     .extend(calls.map(|key| (key.name().to_owned(), written.stamp)));
             }
-            Seen::Phase(Phase::Converge) => self.healed = Some(at),
-            Seen::Views { .. }
+            Observation::Phase(Phase::Converge) => self.healed = Some(at),
+            Observation::Views { .. }
                 if self.inventory.is_in_use() && facts.phase.0 == Phase::Converge =>
             {
                 self.left = self
@@ -75,9 +80,14 @@ impl Oracle for EventualDeletion {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, _: &Facts) -> Result<(), Violation> {
-        self.inventory.observe(at, seen);
-        if let TaskSeen::Store(written) = seen {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        _: &Facts,
+    ) -> Result<(), Violation> {
+        self.inventory.observe(at, observation);
+        if let TaskObservation::Store(written) = observation {
             let jobs = written.changed.iter().filter(|key| kind(key) == Kind::Done);
             self.amended
                 .extend(jobs.map(|key| (key.name().to_owned(), written.stamp)));

@@ -2,7 +2,7 @@
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::{Kind, kind};
-use crate::trace::seen::{TaskSeen, Written};
+use crate::trace::observation::{TaskObservation, Written};
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Stored;
@@ -79,17 +79,18 @@ impl Inventory {
         !self.chosen.is_empty()
     }
 
-    pub(super) fn observe(&mut self, at: Time, seen: &TaskSeen<'_>) {
-        match seen {
-            TaskSeen::ObjectStored { name, by } | TaskSeen::ObjectChosen { name, by } => {
+    pub(super) fn observe(&mut self, at: Time, observation: &TaskObservation<'_>) {
+        match observation {
+            TaskObservation::ObjectStored { name, by }
+            | TaskObservation::ObjectChosen { name, by } => {
                 let uses = self.chosen.entry((*name).to_owned()).or_default();
                 uses.push(((*by).to_owned(), at));
-                if matches!(seen, TaskSeen::ObjectStored { .. }) {
+                if matches!(observation, TaskObservation::ObjectStored { .. }) {
                     self.objects.insert((*name).to_owned());
                 }
             }
-            TaskSeen::ObjectDeleted { name, .. } => _ = self.objects.remove(*name),
-            TaskSeen::Store(written) => self.written(written),
+            TaskObservation::ObjectDeleted { name, .. } => _ = self.objects.remove(*name),
+            TaskObservation::Store(written) => self.written(written),
             _ => {}
         }
     }

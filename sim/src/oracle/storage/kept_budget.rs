@@ -12,7 +12,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Phase, Seen, TaskSeen};
+use crate::trace::observation::{NodeId, Observation, Phase, TaskObservation};
 use doyen_core::jobs::budget::{Budget, Usage};
 use doyen_core::records::job::{JobRecord, Payload};
 use doyen_core::store::model::StoreModel;
@@ -41,18 +41,23 @@ impl Oracle for KeptBudget {
         kinds::VIEWS
     }
 
-    fn seen(&mut self, _: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, _: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
         self.wrong.take_if(|(node, _)| !facts.is_holder(*node));
         Ok(())
     }
 
-    fn task_seen(&mut self, _: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn task_seen(
+        &mut self,
+        _: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
         // The run ends before the next round could show what one in the final phase has published.
-        if let TaskSeen::AccountingRound {
+        if let TaskObservation::AccountingRound {
             node,
             budget,
             store,
-        } = *seen
+        } = *observation
             && facts.phase.0 != Phase::Final
         {
             self.wrong = what_is_wrong(budget, store).map(|what| (node, what));

@@ -19,7 +19,7 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::crash_point::LEAP;
-use crate::trace::seen::{Seen, TaskSeen, Written};
+use crate::trace::observation::{Observation, TaskObservation, Written};
 use doyen_core::identity::ContextId;
 use doyen_core::time::{Stamp, Time};
 use std::collections::BTreeSet;
@@ -47,8 +47,13 @@ impl Oracle for NoLostObject {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let Seen::Store(written) = seen else {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let Observation::Store(written) = observation else {
             return Ok(());
         };
         self.stamp = self.stamp.max(written.stamp);
@@ -57,11 +62,16 @@ impl Oracle for NoLostObject {
         self.check_records(at, written, facts)
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        self.inventory.observe(at, seen);
-        match seen {
-            TaskSeen::Store(written) => self.check_records(at, written, facts)?,
-            TaskSeen::ObjectDeleted { node, name } if !self.excused.contains(*name) => {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        self.inventory.observe(at, observation);
+        match observation {
+            TaskObservation::Store(written) => self.check_records(at, written, facts)?,
+            TaskObservation::ObjectDeleted { node, name } if !self.excused.contains(*name) => {
                 let user = self.inventory.users(name, facts).next();
                 ensure!(
                     NAME,

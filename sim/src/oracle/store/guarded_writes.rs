@@ -11,7 +11,7 @@ use crate::oracle::support::report::ensure;
 use crate::oracle::support::shape::{Broken, Shape};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::{ContextId, Role};
 use doyen_core::records::call::{CallOperation, CallOutcome, CallRecord, CallState};
 use doyen_core::records::context::ContextRecord;
@@ -34,8 +34,13 @@ impl Oracle for GuardedWrites {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let Seen::Store(written) = seen else {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let Observation::Store(written) = observation else {
             return Ok(());
         };
         let Some(life) = facts.life(written.by.incarnation) else {

@@ -9,7 +9,7 @@ use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::trace::hash::Hash64;
-use crate::trace::seen::{Seen, TaskSeen, Written};
+use crate::trace::observation::{Observation, TaskObservation, Written};
 use doyen_core::input::RequestId;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{CommitOutcome, Operation};
@@ -35,13 +35,18 @@ impl Oracle for ReadYourWrites {
         kinds::STORE | kinds::CLIENT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Store(written) => self.written(at, written),
-            Seen::Asked { request, .. } => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Store(written) => self.written(at, written),
+            Observation::Asked { request, .. } => {
                 self.asked.insert(*request, at);
             }
-            Seen::Read {
+            Observation::Read {
                 node,
                 request,
                 key,
@@ -68,8 +73,13 @@ impl Oracle for ReadYourWrites {
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, _: &Facts) -> Result<(), Violation> {
-        if let TaskSeen::Store(written) = seen {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        _: &Facts,
+    ) -> Result<(), Violation> {
+        if let TaskObservation::Store(written) = observation {
             self.written(at, written);
         }
         Ok(())
@@ -132,7 +142,7 @@ mod tests {
     use super::*;
     use crate::oracle::support::history::{History, layout, server};
     use crate::schedule::model::Request;
-    use crate::trace::seen::NodeId;
+    use crate::trace::observation::NodeId;
     use doyen_core::identity::ContextId;
     use doyen_core::store::transaction::Stored;
     use doyen_core::time::Stamp;
@@ -141,7 +151,7 @@ mod tests {
         let what = Request::ReadContext {
             context: "a".into(),
         };
-        history.sees(&Seen::Asked {
+        history.sees(&Observation::Asked {
             node: NodeId(2),
             request: RequestId(7),
             what: &what,
@@ -149,7 +159,7 @@ mod tests {
             job: None,
             deadline: Time::from_millis(99_000),
         });
-        history.wait(waited).sees(&Seen::Read {
+        history.wait(waited).sees(&Observation::Read {
             node: NodeId(2),
             request: RequestId(7),
             key: &layout().context(&ContextId::new("a")),

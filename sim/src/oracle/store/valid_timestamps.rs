@@ -12,7 +12,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::Identity;
 use doyen_core::input::Input;
 use doyen_core::records::call::{CallOutcome, CallState};
@@ -98,10 +98,15 @@ impl Oracle for ValidTimestamps {
         kinds::LIFE | kinds::COMMITTED | kinds::SNAPSHOT | kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Began { node, .. } => *self.of(*node) = ClockEstimate::default(),
-            Seen::Input { node, clock, input } => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Began { node, .. } => *self.of(*node) = ClockEstimate::default(),
+            Observation::Input { node, clock, input } => {
                 let stamp = match input {
                     Input::Committed {
                         outcome: CommitOutcome::Committed { stamp },
@@ -115,7 +120,7 @@ impl Oracle for ValidTimestamps {
                 };
                 self.of(*node).told(*clock, stamp);
             }
-            Seen::Store(written) if !facts.changes.is_empty() => {
+            Observation::Store(written) if !facts.changes.is_empty() => {
                 return self.written(at, written.by, facts);
             }
             _ => {}

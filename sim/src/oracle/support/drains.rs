@@ -1,6 +1,6 @@
 //! The history of the record `drains`: drained servers, and those that report a broken host.
 
-use crate::trace::seen::Written;
+use crate::trace::observation::Written;
 use doyen_core::records::drain::{DrainsRecord, is_drains};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@
 
 use crate::schedule::model::{Fault, FaultKind, Schedule};
 use crate::schedule::properties::{Tag, Targets, Timing};
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::time::Time;
 use std::time::Duration;
 

@@ -10,7 +10,7 @@ use super::truth::{Failure, GroundTruth};
 use crate::schedule::model::{At, FaultKind, Schedule};
 use crate::schedule::quotas::ScheduledQuota;
 use crate::schedule::settings::{QUORUM_SIZE, STRATEGY};
-use crate::trace::seen::{Deed, Ended, NodeId, Phase, Seen, Written};
+use crate::trace::observation::{Ended, NodeId, Observation, PerformedEffect, Phase, Written};
 use doyen_core::config::{Config, Limits, Times};
 use doyen_core::identity::{ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{Command, Input};
@@ -215,10 +215,10 @@ impl Facts {
     }
 
     /// Applies an observation, before any oracle sees it.
-    pub fn observe(&mut self, at: Time, seen: &Seen<'_>) {
+    pub fn observe(&mut self, at: Time, observation: &Observation<'_>) {
         self.at = at;
-        match seen {
-            Seen::Input { node, clock, input } => {
+        match observation {
+            Observation::Input { node, clock, input } => {
                 if let Some(life) = self.last_at_node_mut(*node) {
                     life.clock = *clock;
                     life.began_clock.get_or_insert(*clock);
@@ -232,51 +232,51 @@ impl Facts {
                     self.found.find(found);
                 }
             }
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 self.look_at(written.transaction);
                 self.store(at, written);
             }
-            Seen::Output {
+            Observation::Output {
                 output: Output::Commit { transaction, .. },
                 ..
             } => self.look_at(transaction),
-            Seen::Phase(phase) => {
+            Observation::Phase(phase) => {
                 self.phase = (*phase, at);
                 if *phase == Phase::Converge {
                     self.envelope.heal(at);
                 }
             }
-            Seen::Began {
+            Observation::Began {
                 node,
                 name,
                 identity,
                 role,
             } => self.began(at, *node, name, identity, *role),
-            Seen::Ended {
+            Observation::Ended {
                 node,
                 identity,
                 how,
             } => self.ended(at, *node, identity, how),
-            Seen::Paused { node, paused } => self.paused(at, *node, *paused),
-            Seen::Fault {
+            Observation::Paused { node, paused } => self.paused(at, *node, *paused),
+            Observation::Fault {
                 index,
                 begins,
                 hits,
             } => self.envelope.fault(at, *index, *begins, hits),
-            Seen::Deed { node, deed } => self.deed(at, *node, deed),
-            Seen::Panicked { node, .. } => {
+            Observation::Deed { node, deed: effect } => self.performed_effect(at, *node, effect),
+            Observation::Panicked { node, .. } => {
                 if let Some(one) = self.last_at_node_mut(*node) {
                     one.ended = Some(at);
                 }
             }
-            Seen::Asked { .. } if self.phase.0 != Phase::Final => self.asked = at,
-            Seen::Output { .. }
-            | Seen::Asked { .. }
-            | Seen::Lost { .. }
-            | Seen::Answered { .. }
-            | Seen::Read { .. }
-            | Seen::Views { .. }
-            | Seen::Spins { .. } => {}
+            Observation::Asked { .. } if self.phase.0 != Phase::Final => self.asked = at,
+            Observation::Output { .. }
+            | Observation::Asked { .. }
+            | Observation::Lost { .. }
+            | Observation::Answered { .. }
+            | Observation::Read { .. }
+            | Observation::Views { .. }
+            | Observation::Spins { .. } => {}
         }
     }
 
@@ -471,9 +471,9 @@ impl Facts {
         self.truth.set(at, Failure::Stall(node), paused);
     }
 
-    fn deed(&mut self, at: Time, node: NodeId, deed: &Deed) {
-        match deed {
-            Deed::DriverStarted {
+    fn performed_effect(&mut self, at: Time, node: NodeId, effect: &PerformedEffect) {
+        match effect {
+            PerformedEffect::DriverStarted {
                 context,
                 intent,
                 driver,
@@ -487,16 +487,16 @@ impl Facts {
             }
             // A kill that hits nothing is no disruption. Repeated forever, it would excuse
             // everything.
-            Deed::Killed { hit: None, .. } => {}
-            Deed::Killed { .. } => self.envelope.moment(at, envelope::DEATH, node),
-            Deed::JobStarted { job, driver } => {
+            PerformedEffect::Killed { hit: None, .. } => {}
+            PerformedEffect::Killed { .. } => self.envelope.moment(at, envelope::DEATH, node),
+            PerformedEffect::JobStarted { job, driver } => {
                 self.runs.insert(job.clone(), *driver);
             }
-            Deed::JobEnded { job, driver } => {
+            PerformedEffect::JobEnded { job, driver } => {
                 self.runs.retain(|other, by| (other, &*by) != (job, driver));
             }
-            Deed::EngineEnded { driver, .. } => self.runs.retain(|_, by| by != driver),
-            Deed::EngineStarted { .. } | Deed::Verified { .. } => {}
+            PerformedEffect::EngineEnded { driver, .. } => self.runs.retain(|_, by| by != driver),
+            PerformedEffect::EngineStarted { .. } | PerformedEffect::Verified { .. } => {}
         }
     }
 

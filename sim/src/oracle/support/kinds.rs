@@ -1,6 +1,6 @@
 //! Kinds of observations, as bits by which an oracle subscribes.
 
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::input::Input;
 use doyen_core::output::Output;
 
@@ -47,7 +47,7 @@ pub const LOST: u32 = 1 << 19;
 /// The store handled a transaction.
 pub const STORE: u32 = 1 << 20;
 /// An effect took place: a launch, a kill, an engine or a job.
-pub const DEED: u32 = 1 << 21;
+pub const PERFORMED: u32 = 1 << 21;
 /// A client sent a request, got an answer, or read.
 pub const CLIENT: u32 = 1 << 22;
 /// A fault began or ended.
@@ -62,11 +62,11 @@ pub const INPUTS: u32 =
 
 /// The kind of an observation.
 #[must_use]
-pub const fn of(seen: &Seen<'_>) -> u32 {
-    match seen {
-        Seen::Phase(_) => PHASE,
-        Seen::Began { .. } | Seen::Ended { .. } | Seen::Paused { .. } => LIFE,
-        Seen::Input { input, .. } => match input {
+pub const fn of(observation: &Observation<'_>) -> u32 {
+    match observation {
+        Observation::Phase(_) => PHASE,
+        Observation::Began { .. } | Observation::Ended { .. } | Observation::Paused { .. } => LIFE,
+        Observation::Input { input, .. } => match input {
             Input::Beat(_) => BEAT,
             Input::Message { .. } => MESSAGE,
             Input::Link(_) => LINK,
@@ -77,7 +77,7 @@ pub const fn of(seen: &Seen<'_>) -> u32 {
             Input::StoreChanged(_) => CHANGED,
             Input::EffectReport(_) => REPORT,
         },
-        Seen::Output { output, .. } => match output {
+        Observation::Output { output, .. } => match output {
             Output::Send { .. } => SEND,
             Output::Commit { .. } => COMMIT,
             Output::Read { .. } => READ,
@@ -87,12 +87,17 @@ pub const fn of(seen: &Seen<'_>) -> u32 {
             Output::Stop(_) => STOP,
             Output::Dial { .. } | Output::Credentials(_) | Output::Beat(_) => PLAN,
         },
-        Seen::Lost { .. } => LOST,
-        Seen::Store(_) => STORE,
-        Seen::Deed { .. } => DEED,
-        Seen::Asked { .. } | Seen::Answered { .. } | Seen::Read { .. } => CLIENT,
-        Seen::Fault { .. } => FAULT,
-        Seen::Views { .. } => VIEWS,
-        Seen::Spins { .. } | Seen::Panicked { .. } => BROKEN,
+        Observation::Lost { .. } => LOST,
+        Observation::Store(_) => STORE,
+        Observation::Deed { .. } => PERFORMED,
+        Observation::Asked { .. } | Observation::Answered { .. } | Observation::Read { .. } => {
+            CLIENT
+        }
+        Observation::Fault { .. } => FAULT,
+        Observation::Views { .. } => VIEWS,
+        Observation::Spins { .. } | Observation::Panicked { .. } => BROKEN,
     }
 }
+
+#[doc(hidden)]
+pub use PERFORMED as DEED;

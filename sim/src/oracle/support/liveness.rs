@@ -9,7 +9,7 @@
 use super::facts::Facts;
 use crate::schedule::fairness::cleanup_bound;
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::Phase;
+use crate::trace::observation::Phase;
 use doyen_core::records::context::ContextState;
 use doyen_core::records::job::JobState;
 use doyen_core::records::restart::Lease;
@@ -175,7 +175,7 @@ mod tests {
         History, context_record, layout, owner, owner_of, server,
     };
     use crate::schedule::model::Request;
-    use crate::trace::seen::{Deed, NodeId, Seen};
+    use crate::trace::observation::{NodeId, Observation, PerformedEffect};
     use doyen_core::identity::ContextId;
     use doyen_core::input::RequestId;
     use doyen_core::records::context::IntentNumber;
@@ -204,7 +204,7 @@ mod tests {
             let mut history = History::cluster(NoPanic, vec![]);
             history.phase(Phase::Converge).wait(200_000).phase(phase);
             let context = "c".to_owned();
-            history.sees(&Seen::Asked {
+            history.sees(&Observation::Asked {
                 node: NodeId(1),
                 request: RequestId(1),
                 what: &Request::ReadContext { context },
@@ -222,13 +222,16 @@ mod tests {
         let owner = owner_of(1);
         for hit in [None, Some(owner.driver)] {
             let mut history = History::cluster(NoPanic, vec![]);
-            let kill = Deed::Killed {
+            let kill = PerformedEffect::Killed {
                 context: ContextId::new("c"),
                 intent: IntentNumber(2),
                 owner: owner.clone(),
                 hit,
             };
-            history.phase(Phase::Converge).wait(200_000).deed(1, &kill);
+            history
+                .phase(Phase::Converge)
+                .wait(200_000)
+                .performed_effect(1, &kill);
             let stuck = judge(history.now(), &history.facts);
             assert_eq!(stuck == Stuck::Wrongly, hit.is_none());
         }

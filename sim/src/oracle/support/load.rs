@@ -4,7 +4,7 @@ use crate::oracle::support::facts::Facts;
 use crate::schedule::distance;
 use crate::schedule::load::{Capacity, Load, LoadRequest};
 use crate::schedule::model::Schedule;
-use crate::trace::seen::{LoadOutcome, TaskSeen};
+use crate::trace::observation::{LoadOutcome, TaskObservation};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -55,8 +55,8 @@ impl LoadHistory {
         }
     }
 
-    pub(crate) fn observe(&mut self, at: Time, seen: &TaskSeen<'_>) {
-        if let TaskSeen::LoadAnswered { outcome, .. } = seen
+    pub(crate) fn observe(&mut self, at: Time, observation: &TaskObservation<'_>) {
+        if let TaskObservation::LoadAnswered { outcome, .. } = observation
             && *outcome == LoadOutcome::Served
         {
             *self.served.entry(at.as_millis() / 1_000).or_default() += 1;

@@ -5,7 +5,7 @@
 
 use super::facts::{Facts, Process};
 use crate::schedule::model::Request;
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::input::{Command, Input};
 use std::collections::BTreeMap;
 
@@ -17,14 +17,14 @@ pub(crate) struct Names {
 
 impl Names {
     /// Notes the id that a request was given.
-    pub(crate) fn observe(&mut self, seen: &Seen<'_>) {
-        let (id, name) = match seen {
-            Seen::Asked {
+    pub(crate) fn observe(&mut self, observation: &Observation<'_>) {
+        let (id, name) = match observation {
+            Observation::Asked {
                 what: Request::Submit { job, .. },
                 job: Some(id),
                 ..
             } => (id.as_str(), job.as_str()),
-            Seen::Input {
+            Observation::Input {
                 input: Input::Command(command),
                 ..
             } => match command.unpinned() {
@@ -87,7 +87,7 @@ mod tests {
     use crate::oracle::process::no_panic::NoPanic;
     use crate::oracle::support::history::{History, server};
     use crate::schedule::model::At;
-    use crate::trace::seen::NodeId;
+    use crate::trace::observation::NodeId;
     use doyen_core::identity::JobId;
     use doyen_core::input::RequestId;
 
@@ -120,7 +120,7 @@ mod tests {
             adhoc: false,
         };
         let mut names = Names::default();
-        names.observe(&Seen::Asked {
+        names.observe(&Observation::Asked {
             node: NodeId(1),
             request: RequestId(1),
             what: &submit,

@@ -8,7 +8,7 @@
 use super::envelope::{CLOCK, Classes, DEATH, NET, ORDERLY, STOPPED, STORE};
 use super::facts::Facts;
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::Role;
 use doyen_core::jobs::relay::Route;
 use std::collections::BTreeSet;

@@ -7,7 +7,7 @@ use crate::schedule::fairness;
 use crate::schedule::load::CAPACITY;
 use crate::schedule::model::{FaultKind, Schedule};
 use crate::schedule::properties::Tag;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::config::Times;
 use doyen_core::time::Time;
 use std::collections::{BTreeMap, BTreeSet};

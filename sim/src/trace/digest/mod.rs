@@ -14,7 +14,7 @@ mod wire;
 pub use wire::Content;
 
 use super::hash::Hash64;
-use super::seen::{Ended, NodeId, Seen, Written};
+use super::observation::{Ended, NodeId, Observation, Written};
 use crate::schedule::model::Request;
 use doyen_core::identity::{Address, Identity, JobId};
 use doyen_core::process::ClusterView;
@@ -115,7 +115,7 @@ impl Digest for ClusterView {
     }
 }
 
-impl Digest for Seen<'_> {
+impl Digest for Observation<'_> {
     fn digest(&self, hash: &mut Hash64) {
         match self {
             Self::Input { node, clock, input } => {
@@ -174,9 +174,9 @@ impl Digest for Seen<'_> {
 }
 
 /// Hashes a client's request or response.
-fn client(seen: &Seen<'_>, hash: &mut Hash64) {
-    match seen {
-        Seen::Asked {
+fn client(observation: &Observation<'_>, hash: &mut Hash64) {
+    match observation {
+        Observation::Asked {
             node,
             request,
             what,
@@ -190,7 +190,7 @@ fn client(seen: &Seen<'_>, hash: &mut Hash64) {
             key.digest(hash);
             job.map(JobId::as_str).digest(hash);
         }
-        Seen::Answered {
+        Observation::Answered {
             node,
             request,
             answer,
@@ -198,7 +198,7 @@ fn client(seen: &Seen<'_>, hash: &mut Hash64) {
             hash.pair(tag(10, *node), request.0);
             answer.digest(hash);
         }
-        Seen::Read {
+        Observation::Read {
             node,
             request,
             key,

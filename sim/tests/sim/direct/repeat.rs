@@ -9,7 +9,7 @@ use doyen_sim::schedule::generate::generate;
 use doyen_sim::schedule::generate::profile::Profile;
 use doyen_sim::schedule::model::{At, FaultKind, Setting};
 use doyen_sim::schedule::settings::config_of;
-use doyen_sim::trace::seen::{Phase, Seen, Sink};
+use doyen_sim::trace::observation::{Observation, Phase, Sink};
 use doyen_sim::trace::trail::Tracker;
 
 #[test]
@@ -51,8 +51,8 @@ fn the_same_schedule_runs_the_same_twice() {
 struct Order(Time);
 
 impl Sink for Order {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        assert!(at >= self.0, "{at} after {}: {seen:?}", self.0);
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        assert!(at >= self.0, "{at} after {}: {observation:?}", self.0);
         self.0 = at;
     }
 

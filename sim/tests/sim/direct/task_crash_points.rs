@@ -4,7 +4,7 @@ use doyen_core::time::Time;
 use doyen_sim::backend::direct::Direct;
 use doyen_sim::run::trial::recorded;
 use doyen_sim::schedule::format::read;
-use doyen_sim::trace::seen::{Ended, Seen, Sink, TaskSeen};
+use doyen_sim::trace::observation::{Ended, Observation, Sink, TaskObservation};
 
 const UPLOAD: &str = r#"request = "upload-binary", binary = "b1", content = 1"#;
 const CALLBACK: &str =
@@ -16,28 +16,30 @@ const LAUNCH: &str = r#"request = "create-context", context = "c", settings = { 
 struct Events(Vec<&'static str>);
 
 impl Sink for Events {
-    fn seen(&mut self, _: Time, seen: &Seen<'_>) {
-        self.0.push(match seen {
-            Seen::Ended {
+    fn seen(&mut self, _: Time, observation: &Observation<'_>) {
+        self.0.push(match observation {
+            Observation::Ended {
                 how: Ended::Killed, ..
             } => "killed",
-            Seen::Paused { paused: true, .. } => "paused",
-            Seen::Fault { begins: false, .. } => "healed",
+            Observation::Paused { paused: true, .. } => "paused",
+            Observation::Fault { begins: false, .. } => "healed",
             _ => return,
         });
     }
 
-    fn task_seen(&mut self, _: Time, seen: &TaskSeen<'_>) {
-        self.0.push(match seen {
-            TaskSeen::Store(written) if written.changed.iter().any(|key| key.name() == "b1") => {
+    fn task_seen(&mut self, _: Time, observation: &TaskObservation<'_>) {
+        self.0.push(match observation {
+            TaskObservation::Store(written)
+                if written.changed.iter().any(|key| key.name() == "b1") =>
+            {
                 if written.told {
                     "stored"
                 } else {
                     "unanswered"
                 }
             }
-            TaskSeen::CallbackPosted { .. } => "posted",
-            TaskSeen::ApplicationAccepted { .. } => "submitted",
+            TaskObservation::CallbackPosted { .. } => "posted",
+            TaskObservation::ApplicationAccepted { .. } => "submitted",
             _ => return,
         });
     }

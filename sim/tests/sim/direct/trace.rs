@@ -11,7 +11,7 @@ use doyen_sim::schedule::model::{
     Ask, At, Expect, FORMAT, Fault, FaultKind, Phases, RULES, Request, Rest, Schedule, Server,
     Setting, StoreProfile, Target,
 };
-use doyen_sim::trace::seen::{Deed, Ended, NodeId, Phase, Seen, Sink};
+use doyen_sim::trace::observation::{Ended, NodeId, Observation, PerformedEffect, Phase, Sink};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -188,24 +188,24 @@ impl Trace {
 }
 
 impl Sink for Trace {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        match seen {
-            Seen::Phase(phase) => self.phases.push(*phase),
-            Seen::Input { node, clock, input } => self.told(at, *node, *clock, input),
-            Seen::Output {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        match observation {
+            Observation::Phase(phase) => self.phases.push(*phase),
+            Observation::Input { node, clock, input } => self.told(at, *node, *clock, input),
+            Observation::Output {
                 node,
                 output: Output::Stop(_),
             } => self.note(at, *node, "stops"),
-            Seen::Lost { node, .. } => self.note(at, *node, "lost"),
-            Seen::Began { node, .. } => self.note(at, *node, "began"),
-            Seen::Ended { node, how, .. } => {
+            Observation::Lost { node, .. } => self.note(at, *node, "lost"),
+            Observation::Began { node, .. } => self.note(at, *node, "began"),
+            Observation::Ended { node, how, .. } => {
                 let killed = **how == Ended::Killed;
                 self.note(at, *node, if killed { "killed" } else { "ended" });
             }
-            Seen::Paused { node, paused } => {
+            Observation::Paused { node, paused } => {
                 self.note(at, *node, if *paused { "paused" } else { "resumed" });
             }
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 let node = NodeId(u16::MAX);
                 let committed = matches!(written.outcome, CommitOutcome::Committed { .. });
                 self.note(at, node, if written.told { "stored" } else { "untold" });
@@ -216,35 +216,35 @@ impl Sink for Trace {
                     self.note(at, node, "stamp-ahead");
                 }
             }
-            Seen::Deed { node, deed } => {
-                let word = match deed {
-                    Deed::DriverStarted { .. } => "driver-started",
-                    Deed::EngineStarted { .. } => "engine-started",
-                    Deed::EngineEnded { .. } => "engine-ended",
-                    Deed::JobStarted { .. } => "job-started",
-                    Deed::JobEnded { .. } => "job-ended",
-                    Deed::Killed { .. } => "kill",
-                    Deed::Verified {
+            Observation::Deed { node, deed: effect } => {
+                let word = match effect {
+                    PerformedEffect::DriverStarted { .. } => "driver-started",
+                    PerformedEffect::EngineStarted { .. } => "engine-started",
+                    PerformedEffect::EngineEnded { .. } => "engine-ended",
+                    PerformedEffect::JobStarted { .. } => "job-started",
+                    PerformedEffect::JobEnded { .. } => "job-ended",
+                    PerformedEffect::Killed { .. } => "kill",
+                    PerformedEffect::Verified {
                         verdict: Verdict::Dead,
                         ..
                     } => "proved-dead",
-                    Deed::Verified { .. } => "verified",
+                    PerformedEffect::Verified { .. } => "verified",
                 };
                 self.note(at, *node, word);
             }
-            Seen::Answered { node, answer, .. } => {
+            Observation::Answered { node, answer, .. } => {
                 let word = if answer.is_some() { "answered" } else { "gone" };
                 self.note(at, *node, word);
             }
-            Seen::Read { node, found, .. } => {
+            Observation::Read { node, found, .. } => {
                 let there = matches!(found, Some(Some(_)));
                 self.note(at, *node, if there { "read" } else { "not-read" });
             }
-            Seen::Fault { begins, hits, .. } => self.hits.push((*begins, hits.to_vec())),
-            Seen::Views { views } => self.views = views.to_vec(),
-            Seen::Spins { node } => panic!("node {} spins at {at}", node.0),
-            Seen::Panicked { node, message } => panic!("node {}: {message}", node.0),
-            Seen::Output { .. } | Seen::Asked { .. } => {}
+            Observation::Fault { begins, hits, .. } => self.hits.push((*begins, hits.to_vec())),
+            Observation::Views { views } => self.views = views.to_vec(),
+            Observation::Spins { node } => panic!("node {} spins at {at}", node.0),
+            Observation::Panicked { node, message } => panic!("node {}: {message}", node.0),
+            Observation::Output { .. } | Observation::Asked { .. } => {}
         }
     }
 

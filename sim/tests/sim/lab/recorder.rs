@@ -16,7 +16,7 @@ use doyen_sim::run::trial::recorded;
 use doyen_sim::schedule::generate::generate;
 use doyen_sim::schedule::model::Schedule;
 use doyen_sim::schedule::settings::config_of;
-use doyen_sim::trace::seen::{NodeId, Seen, Sink};
+use doyen_sim::trace::observation::{NodeId, Observation, Sink};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -49,9 +49,9 @@ struct Incarnations {
 }
 
 impl Sink for Incarnations {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        match *seen {
-            Seen::Began {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        match *observation {
+            Observation::Began {
                 node,
                 name,
                 identity,
@@ -67,14 +67,14 @@ impl Sink for Incarnations {
                     inputs: Vec::new(),
                 });
             }
-            Seen::Input { node, clock, input } if self.current.contains_key(&node) => {
+            Observation::Input { node, clock, input } if self.current.contains_key(&node) => {
                 let server = &mut self.all[self.current[&node]];
                 server
                     .start
                     .get_or_insert(clock.before(at.since(server.began)));
                 server.inputs.push((clock, input.clone()));
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Commit { transaction, .. },
             } if self.current.contains_key(&node) => {

@@ -12,7 +12,7 @@ use doyen_sim::schedule::generate::generate;
 use doyen_sim::schedule::generate::profile::Profile;
 use doyen_sim::schedule::model::{Schedule, Setting};
 use doyen_sim::schedule::settings::config_of;
-use doyen_sim::trace::seen::{Ended, Seen, Sink};
+use doyen_sim::trace::observation::{Ended, Observation, Sink};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -21,8 +21,8 @@ use std::path::Path;
 struct Downed(BTreeSet<String>);
 
 impl Sink for Downed {
-    fn seen(&mut self, _: Time, seen: &Seen<'_>) {
-        if let Seen::Ended { identity, how, .. } = seen
+    fn seen(&mut self, _: Time, observation: &Observation<'_>) {
+        if let Observation::Ended { identity, how, .. } = observation
             && matches!(how, Ended::Stopped(StopReason::LeftOut { .. }))
         {
             self.0.insert(identity.address.host().to_owned());

@@ -64,6 +64,10 @@ doyen_sim::sometimes::Thing doyen_sim::coverage::CoveragePoint
 doyen_sim::sometimes::Watch doyen_sim::coverage::Tracker
 doyen_sim::suite doyen_sim::run::suite
 doyen_sim::sweep doyen_sim::run::sweep
+doyen_sim::trace::seen doyen_sim::trace::observation
+doyen_sim::trace::seen::Deed doyen_sim::trace::observation::PerformedEffect
+doyen_sim::trace::seen::Seen doyen_sim::trace::observation::Observation
+doyen_sim::trace::seen::TaskSeen doyen_sim::trace::observation::TaskObservation
 doyen_sim::trial doyen_sim::run::trial
 doyen_sim::world doyen_sim::env
 doyen_sim::world::World doyen_sim::backend::direct::World

@@ -1,7 +1,7 @@
 //! Which servers were connected (rule R3), reconstructed from the heartbeats that each received.
 
 use crate::oracle::support::facts::Facts;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::{Identity, Incarnation};
 use doyen_core::input::LinkEvent;
 use doyen_core::records::cluster::Roster;

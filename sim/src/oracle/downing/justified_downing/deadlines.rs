@@ -8,7 +8,7 @@ use crate::oracle::support::envelope::{self, Disruption};
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::{ensure_unless, excused, list};
 use crate::schedule::model::{FaultKind, Target, Topology};
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::records::cluster::Roster;
 use doyen_core::time::Time;
 use std::time::Duration;

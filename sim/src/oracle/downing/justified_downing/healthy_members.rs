@@ -14,7 +14,7 @@ use crate::oracle::support::envelope::{self, Disruption};
 use crate::oracle::support::facts::{Facts, percent};
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure_unless, excused};
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::{Identity, Incarnation};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;

@@ -24,7 +24,7 @@ use crate::oracle::support::report::{ago, ensure, ensure_unless, excused, list, 
 use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use connectivity::{Connection, Connectivity, all_beat};
 use deadlines::{cuts_are_decided, dead_are_taken_off};
 use doyen_core::identity::{Identity, Incarnation};
@@ -75,18 +75,25 @@ impl Oracle for JustifiedDowning {
         told | kinds::STORE | kinds::COMMIT | kinds::VIEWS | kinds::EVENT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input { node, clock, input } => self.input(at, *node, *clock, input, facts),
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input { node, clock, input } => {
+                self.input(at, *node, *clock, input, facts)
+            }
+            Observation::Output {
                 node,
                 output: Output::Event(ClusterEvent::Unreachable { member }),
             } => self.connectivity.forget(*node, member, facts),
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Event(ClusterEvent::Listed { .. }),
             } => self.connectivity.admitted(*node, facts),
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Commit { transaction, .. },
             } => {
@@ -96,7 +103,7 @@ impl Oracle for JustifiedDowning {
                     self.doubtful.insert(transaction.id.clone(), wrong);
                 }
             }
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 let wrong = self.doubtful.remove(&written.transaction.id);
                 for change in &facts.changes {
                     self.listed.note(at, change);
@@ -116,7 +123,7 @@ impl Oracle for JustifiedDowning {
                     return Err(Violation { at, ..wrong });
                 }
             }
-            Seen::Views { .. } => {
+            Observation::Views { .. } => {
                 dead_are_taken_off(at, facts)?;
                 cuts_are_decided(at, facts)?;
             }

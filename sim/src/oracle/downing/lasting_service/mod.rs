@@ -32,7 +32,7 @@ use crate::oracle::support::report::{ensure, ensure_unless, excused, list};
 use crate::oracle::support::truth::{Failure, is_degraded};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::delays::{self, BRIEF_OUTAGE, BRIEF_OUTAGE_COST};
-use crate::trace::seen::{NodeId, Phase, Seen};
+use crate::trace::observation::{NodeId, Observation, Phase};
 use doyen_core::identity::{Identity, Role};
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::records::singleton::Epoch;
@@ -60,15 +60,20 @@ impl Oracle for LastingService {
         kinds::EVENT | kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 output: Output::Event(ClusterEvent::OfficeReady { epoch }),
                 ..
             } => {
                 self.ready = self.ready.max(Some(*epoch));
             }
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 for change in &facts.changes {
                     if let Change::Cluster(step) = change
                         && step.was().is_none_or(|old| !old.roster.lists(written.by))
@@ -77,7 +82,7 @@ impl Oracle for LastingService {
                     }
                 }
             }
-            Seen::Views { .. } => {
+            Observation::Views { .. } => {
                 let (phase, began) = facts.phase;
                 if phase == Phase::Faults
                     && at.since(began) >= delays::resolution(&facts.truth.slowest, 1)

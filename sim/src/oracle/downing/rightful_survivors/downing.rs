@@ -7,7 +7,7 @@ use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::report::{ensure, ensure_unless, excused, list};
 use crate::oracle::support::truth::{Failure, Period, is_degraded, pairs};
 use crate::schedule::delays::{extension, tolerated_stall};
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::records::cluster::Roster;
 use doyen_core::time::Time;
 use std::collections::BTreeSet;

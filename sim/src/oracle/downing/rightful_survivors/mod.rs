@@ -36,7 +36,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{Seen, Written};
+use crate::trace::observation::{Observation, Written};
 use downing::{Downing, Member};
 use doyen_core::identity::Incarnation;
 use doyen_core::output::Output;
@@ -69,15 +69,20 @@ impl Oracle for RightfulSurvivors {
         kinds::COMMIT | kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 output: Output::Commit { transaction, .. },
                 ..
             } if facts.kinds.contains(&Kind::Cluster) => {
                 self.sent.push((transaction.id.clone(), at));
             }
-            Seen::Store(written) => {
+            Observation::Store(written) => {
                 for change in &facts.changes {
                     if let Change::Cluster(step) = change {
                         if let (Some(old), Some(new)) = (step.was(), step.now()) {
@@ -94,7 +99,7 @@ impl Oracle for RightfulSurvivors {
                     }
                 }
             }
-            Seen::Views { .. } => {
+            Observation::Views { .. } => {
                 let is_due = |downing: &Downing| {
                     at.since(downing.committed) > facts.times.unreachable_after()
                 };

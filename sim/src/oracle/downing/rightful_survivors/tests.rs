@@ -4,7 +4,7 @@ use super::*;
 use crate::oracle::support::history::{History, server};
 use crate::oracle::support::truth::Failure;
 use crate::schedule::model::{At, FaultKind, Target};
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 
 const WRONG: &str = "rightful_survivors/wrong side";
 

@@ -10,7 +10,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, ensure_unless, judged};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::gossip::Status;
 use doyen_core::identity::{Identity, Incarnation, Role};
 use doyen_core::output::Output;
@@ -47,9 +47,14 @@ impl Oracle for NoResurrection {
         kinds::STORE | kinds::VIEWS | kinds::SEND
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 node,
                 output:
                     Output::Send {
@@ -61,7 +66,7 @@ impl Oracle for NoResurrection {
                     self.joins(at, life, *generation)?;
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output:
                     Output::Send {
@@ -73,8 +78,10 @@ impl Oracle for NoResurrection {
                     self.tombstones.told(at, life, gossip, facts.gossip)?;
                 }
             }
-            Seen::Store(written) => self.changed(at, written.by, facts)?,
-            Seen::Views { views } if !self.removed.is_empty() => self.looked(at, views, facts)?,
+            Observation::Store(written) => self.changed(at, written.by, facts)?,
+            Observation::Views { views } if !self.removed.is_empty() => {
+                self.looked(at, views, facts)?
+            }
             _ => {}
         }
         Ok(())
@@ -223,7 +230,7 @@ mod tests {
             let mut history = History::cluster(NoResurrection::default(), vec![]);
             history.rosters(&server(1, 1), 4, vec![server(1, 1), server(2, 1)]);
             let view = view(1, generation, vec![member(1, Some(0)), member(3, Some(2))]);
-            history.sees(&Seen::Views {
+            history.sees(&Observation::Views {
                 views: &[(NodeId(1), view)],
             });
             assert_eq!(history.verdict().is_ok(), good, "generation {generation}");
@@ -238,7 +245,7 @@ mod tests {
         joiner.status = Status::Joining;
         let view = view(1, 4, vec![member(1, Some(0)), joiner]);
         for (seconds, good) in [(0, true), (14, true), (2, false)] {
-            history.wait(seconds * 1_000).sees(&Seen::Views {
+            history.wait(seconds * 1_000).sees(&Observation::Views {
                 views: &[(NodeId(1), view.clone())],
             });
             assert_eq!(history.verdict().is_ok(), good);

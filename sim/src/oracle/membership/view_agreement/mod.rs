@@ -15,7 +15,7 @@ use crate::oracle::support::report::{ensure, excused, list, or_none};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::digest::{Content, Digest};
 use crate::trace::hash::Hash64;
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::gossip::Gossip;
 use doyen_core::identity::{Identity, Incarnation, Role};
 use doyen_core::output::Output;
@@ -53,9 +53,14 @@ impl Oracle for ViewAgreement {
         kinds::STORE | kinds::VIEWS | kinds::SEND | kinds::PLAN
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 node,
                 output:
                     Output::Send {
@@ -68,14 +73,14 @@ impl Oracle for ViewAgreement {
                 };
                 self.told(at, life, gossip, facts.gossip)
             }
-            Seen::Output {
+            Observation::Output {
                 output: Output::Beat(plan),
                 ..
             } => match &plan.beat {
                 Some(beat) => self.beats(at, beat, facts),
                 None => Ok(()),
             },
-            Seen::Store(_) => {
+            Observation::Store(_) => {
                 for change in &facts.changes {
                     match change {
                         Change::Cluster(step) => {
@@ -93,7 +98,7 @@ impl Oracle for ViewAgreement {
                 }
                 Ok(())
             }
-            Seen::Views { views } => {
+            Observation::Views { views } => {
                 for (_, view) in *views {
                     self.viewed(at, view, facts)?;
                 }
@@ -286,7 +291,7 @@ impl ViewAgreement {
 mod tests {
     use super::*;
     use crate::oracle::support::history::{History, member, server, view};
-    use crate::trace::seen::NodeId;
+    use crate::trace::observation::NodeId;
     use doyen_core::gossip::{Member, Status};
     use doyen_core::process::MemberView;
     use doyen_core::records::cluster::Roster;
@@ -294,7 +299,7 @@ mod tests {
     fn looks(views: Vec<ClusterView>) -> Result<(), Violation> {
         let mut history = History::cluster(ViewAgreement::default(), vec![]);
         for view in views {
-            history.sees(&Seen::Views {
+            history.sees(&Observation::Views {
                 views: &[(NodeId(1), view)],
             });
         }

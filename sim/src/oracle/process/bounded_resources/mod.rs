@@ -11,7 +11,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{kinds, liveness};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use doyen_core::gossip::{Gossip, MEMBERS_MAX, TOMBSTONES_MAX};
 use doyen_core::input::Input;
 use doyen_core::output::{ClusterEvent, Output};
@@ -104,9 +104,14 @@ impl Oracle for BoundedResources {
         outputs | kinds::MESSAGE | kinds::EVENT | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Output {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Output {
                 node,
                 output: Output::Event(event),
             } => {
@@ -117,7 +122,7 @@ impl Oracle for BoundedResources {
                 }
                 Ok(())
             }
-            Seen::Output { node, output } => {
+            Observation::Output { node, output } => {
                 let counts = self.nodes.entry(*node).or_default();
                 match output {
                     Output::Send { message, .. } => {
@@ -138,7 +143,7 @@ impl Oracle for BoundedResources {
                 }
                 Ok(())
             }
-            Seen::Input {
+            Observation::Input {
                 node,
                 input:
                     Input::Message {
@@ -152,7 +157,7 @@ impl Oracle for BoundedResources {
                 }
                 Ok(())
             }
-            Seen::Views { .. } => self.second(at, facts),
+            Observation::Views { .. } => self.second(at, facts),
             _ => Ok(()),
         }
     }

@@ -19,7 +19,7 @@ use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
-use crate::trace::seen::{NodeId, Seen, Written};
+use crate::trace::observation::{NodeId, Observation, Written};
 use doyen_core::input::{Input, Ticket};
 use doyen_core::output::Output;
 use doyen_core::store::transaction;
@@ -68,26 +68,31 @@ impl Oracle for RuntimeContract {
         if self.is_real { all } else { 0 }
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Began { node, .. } => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Began { node, .. } => {
                 self.processes.insert(*node, PendingInputs::default());
             }
-            Seen::Ended { node, .. }
-            | Seen::Output {
+            Observation::Ended { node, .. }
+            | Observation::Output {
                 node,
                 output: Output::Stop(_),
             } => {
                 self.processes.remove(node);
             }
-            Seen::Output { node, output } => {
+            Observation::Output { node, output } => {
                 if let Some(process) = self.processes.get_mut(node) {
                     process.wants(at, output);
                 }
             }
-            Seen::Input { node, input, .. } => self.told(at, *node, input, facts)?,
-            Seen::Store(written) => self.stored(at, written, facts)?,
-            Seen::Views { .. } => {
+            Observation::Input { node, input, .. } => self.told(at, *node, input, facts)?,
+            Observation::Store(written) => self.stored(at, written, facts)?,
+            Observation::Views { .. } => {
                 for (node, process) in &self.processes {
                     process.is_served(at, *node, facts)?;
                     process.peers.are_alive(at, *node, facts)?;

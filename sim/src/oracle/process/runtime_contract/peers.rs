@@ -10,7 +10,7 @@ use crate::oracle::Violation;
 use crate::oracle::support::envelope;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::Incarnation;
 use doyen_core::input::{Input, LinkEvent};
 use doyen_core::time::Time;

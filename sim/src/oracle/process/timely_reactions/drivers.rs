@@ -5,7 +5,7 @@ use super::NAME;
 use crate::oracle::Violation;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::{ensure, list};
-use crate::trace::seen::NodeId;
+use crate::trace::observation::NodeId;
 use doyen_core::identity::Address;
 use doyen_core::input::Input;
 use doyen_core::output::{Effect, Output};

@@ -26,7 +26,7 @@ use crate::oracle::support::report::{excused, judged, list, violation};
 use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen};
+use crate::trace::observation::{NodeId, Observation};
 use announcements::Announcements;
 use doyen_core::identity::{Identity, Role};
 use doyen_core::input::{Command, Input, LinkEvent, Ticket};
@@ -163,9 +163,14 @@ impl Oracle for TimelyReactions {
         kinds::INPUTS | kinds::LIFE | outputs | of_drivers
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Began { node, role, .. } => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Began { node, role, .. } => {
                 let place = usize::from(node.0);
                 if self.nodes.len() <= place {
                     self.nodes.resize_with(place + 1, || None);
@@ -177,7 +182,7 @@ impl Oracle for TimelyReactions {
                     self.drivers.insert(*node, Driver::default());
                 }
             }
-            Seen::Input { node, clock, input } => {
+            Observation::Input { node, clock, input } => {
                 let Some(Some(server)) = self.nodes.get_mut(usize::from(node.0)) else {
                     let driver = self.drivers.get_mut(node);
                     return driver.map_or(Ok(()), |driver| {
@@ -202,7 +207,7 @@ impl Oracle for TimelyReactions {
                 server.calls.told(input);
                 server.told(*clock, input, life, &self.cluster, facts);
             }
-            Seen::Output { node, output } => {
+            Observation::Output { node, output } => {
                 if let Some(Some(server)) = self.nodes.get_mut(usize::from(node.0)) {
                     if let Some(what) = server.calls.false_outage(output) {
                         let text = format!("{} {what}", facts.name_at(*node));

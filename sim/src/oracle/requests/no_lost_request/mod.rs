@@ -19,7 +19,7 @@ use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
-use crate::trace::seen::{Ended, NodeId, Seen};
+use crate::trace::observation::{Ended, NodeId, Observation};
 use doyen_core::config::Times;
 use doyen_core::identity::{CallId, ContextId, Incarnation, JobId};
 use doyen_core::input::{Command, Input, NewCall, RequestId};
@@ -114,9 +114,14 @@ impl Oracle for NoLostRequest {
         kinds::COMMAND | kinds::ANSWER | kinds::STOP | kinds::LIFE | kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input {
                 node,
                 clock,
                 input: Input::Command(command),
@@ -125,7 +130,7 @@ impl Oracle for NoLostRequest {
                 self.takes(at, *node, *clock, command, facts);
                 Ok(())
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Answer { request, answer },
             } => {
@@ -144,7 +149,7 @@ impl Oracle for NoLostRequest {
                     None => Ok(()),
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Stop(_),
             } => {
@@ -153,7 +158,7 @@ impl Oracle for NoLostRequest {
                     .extend(life.map(|life| life.identity.incarnation));
                 Ok(())
             }
-            Seen::Ended { identity, how, .. } => {
+            Observation::Ended { identity, how, .. } => {
                 let by = identity.incarnation;
                 let left = self.held.iter().find(|(_, held)| held.by == by);
                 let in_order = matches!(how, Ended::Stopped(_));
@@ -168,7 +173,7 @@ impl Oracle for NoLostRequest {
                 self.held.retain(|_, held| held.by != by);
                 Ok(())
             }
-            Seen::Views { .. } => self.in_time(at, facts),
+            Observation::Views { .. } => self.in_time(at, facts),
             _ => Ok(()),
         }
     }

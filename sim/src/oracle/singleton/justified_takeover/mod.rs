@@ -23,7 +23,7 @@ use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::{NodeId, Seen, Written};
+use crate::trace::observation::{NodeId, Observation, Written};
 use doyen_core::identity::{Identity, Incarnation};
 use doyen_core::input::{Input, Ticket};
 use doyen_core::output::{ClusterEvent, Output};
@@ -62,15 +62,20 @@ impl Oracle for JustifiedTakeover {
         told | kinds::STORE | kinds::EVENT | kinds::COMMIT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Input { node, clock, input } => {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Input { node, clock, input } => {
                 if let Some(life) = facts.at_node(*node) {
                     self.input(life.identity.incarnation, *clock, input, facts);
                 }
                 Ok(())
             }
-            Seen::Output { node, output } => match output {
+            Observation::Output { node, output } => match output {
                 Output::Event(event) => self.event(at, *node, event, facts),
                 Output::Commit {
                     ticket,
@@ -78,7 +83,7 @@ impl Oracle for JustifiedTakeover {
                 } => self.sends(at, *node, *ticket, transaction, facts),
                 _ => Ok(()),
             },
-            Seen::Store(written) => self.written(at, written, facts),
+            Observation::Store(written) => self.written(at, written, facts),
             _ => Ok(()),
         }
     }

@@ -19,7 +19,7 @@ use crate::oracle::support::report::{ensure, violation};
 use crate::oracle::support::shape::{Broken, Shape};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
-use crate::trace::seen::{Seen, Written};
+use crate::trace::observation::{Observation, Written};
 use doyen_core::identity::Role;
 use doyen_core::records::call::{CallOutcome, CallRecord, CallState};
 use doyen_core::records::context::{ContextRecord, OwnerRecord};
@@ -40,8 +40,13 @@ impl Oracle for GuardedDecisions {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let Seen::Store(written) = seen else {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let Observation::Store(written) = observation else {
             return Ok(());
         };
         let Some(life) = facts.life(written.by.incarnation) else {

@@ -18,7 +18,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::report::{ensure, judged, violation};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
-use crate::trace::seen::{NodeId, Seen, TaskSeen, Written};
+use crate::trace::observation::{NodeId, Observation, TaskObservation, Written};
 use abstraction::{Abstraction, record_of};
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::store::transaction::CommitOutcome;
@@ -55,18 +55,28 @@ impl Oracle for ModelConformance {
         kinds::STORE | kinds::SEND | kinds::EVENT
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            Seen::Store(written) => return self.check(at, written, facts),
-            Seen::Output { node, output } => self.note_output(*node, output, facts),
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            Observation::Store(written) => return self.check(at, written, facts),
+            Observation::Output { node, output } => self.note_output(*node, output, facts),
             _ => {}
         }
         Ok(())
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match seen {
-            TaskSeen::Store(written) => self.check(at, written, facts),
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match observation {
+            TaskObservation::Store(written) => self.check(at, written, facts),
             _ => Ok(()),
         }
     }

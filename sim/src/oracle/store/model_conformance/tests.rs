@@ -5,7 +5,7 @@ use crate::backend::direct::Direct;
 use crate::run::suite::read_schedule;
 use crate::run::trial::recorded;
 use crate::schedule::model::Schedule;
-use crate::trace::seen::Sink;
+use crate::trace::observation::Sink;
 use doyen_core::config::Config;
 use doyen_core::store::transaction::Operation;
 use std::path::Path;
@@ -24,18 +24,18 @@ struct Watcher {
 }
 
 impl Sink for Watcher {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        self.facts.observe(at, seen);
-        let verdict = if let Seen::Store(written) = seen {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        self.facts.observe(at, observation);
+        let verdict = if let Observation::Store(written) = observation {
             let mut transaction = written.transaction.clone();
             (self.edit)(&mut transaction.operations);
-            let edited = Seen::Store(Written {
+            let edited = Observation::Store(Written {
                 transaction: &transaction,
                 ..written.clone()
             });
             self.oracle.seen(at, &edited, &self.facts)
         } else {
-            self.oracle.seen(at, seen, &self.facts)
+            self.oracle.seen(at, observation, &self.facts)
         };
         self.violation = self.violation.take().or(verdict.err());
     }

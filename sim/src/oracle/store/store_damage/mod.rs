@@ -29,7 +29,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::report::{ensure, excused, judged};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::properties::Tag;
-use crate::trace::seen::{NodeId, Seen, TaskSeen};
+use crate::trace::observation::{NodeId, Observation, TaskObservation};
 use doyen_core::output::{ClusterEvent, Output, StopReason};
 use doyen_core::time::Time;
 use runs::Runs;
@@ -96,25 +96,30 @@ impl Oracle for StoreDamage {
         }
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        self.servers.observe(seen, facts);
-        if let Seen::Store(written) = seen {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        self.servers.observe(observation, facts);
+        if let Observation::Store(written) = observation {
             self.runs.written(written);
         }
-        match (seen, &mut self.site) {
-            (Seen::Began { .. }, _) => {
+        match (observation, &mut self.site) {
+            (Observation::Began { .. }, _) => {
                 self.is_expected = facts.faults.iter().any(|fault| fault.is(Tag::Damage));
             }
             (
-                Seen::Output {
+                Observation::Output {
                     node,
                     output: Output::Commit { transaction, .. },
                 },
                 Some(site),
             ) => self.servers.commits(*node, transaction, site, facts)?,
-            (Seen::Output { node, output }, _) => self.alarm(at, *node, output, facts)?,
-            (Seen::Store(written), Some(site)) => site.written(at, written, facts)?,
-            (Seen::Views { views }, Some(site)) => {
+            (Observation::Output { node, output }, _) => self.alarm(at, *node, output, facts)?,
+            (Observation::Store(written), Some(site)) => site.written(at, written, facts)?,
+            (Observation::Views { views }, Some(site)) => {
                 for (node, view) in *views {
                     self.servers.check(*node, view, site, facts)?;
                 }
@@ -122,21 +127,26 @@ impl Oracle for StoreDamage {
             }
             _ => {}
         }
-        self.runs.seen(seen, self.site.as_ref(), facts)
+        self.runs.seen(observation, self.site.as_ref(), facts)
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
-        match (seen, &mut self.site) {
-            (TaskSeen::StoreDamaged { cluster, store }, _) => {
+    fn task_seen(
+        &mut self,
+        at: Time,
+        observation: &TaskObservation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        match (observation, &mut self.site) {
+            (TaskObservation::StoreDamaged { cluster, store }, _) => {
                 excused!(NAME, "other-oracles");
                 self.site = Some(Site::new(cluster, store));
             }
-            (TaskSeen::LossDetected, Some(site)) => site.is_detected = true,
-            (TaskSeen::StoreRepaired { store, is_complete }, Some(site)) => {
+            (TaskObservation::LossDetected, Some(site)) => site.is_detected = true,
+            (TaskObservation::StoreRepaired { store, is_complete }, Some(site)) => {
                 site.store.clone_from(store);
                 site.repaired = site.repaired.or(is_complete.then_some(at));
             }
-            (TaskSeen::Store(written), Some(site)) => site.written(at, written, facts)?,
+            (TaskObservation::Store(written), Some(site)) => site.written(at, written, facts)?,
             _ => {}
         }
         Ok(())

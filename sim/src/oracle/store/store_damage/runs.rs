@@ -14,7 +14,7 @@ use crate::oracle::support::envelope;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::support::report::ensure_unless;
-use crate::trace::seen::{Deed, NodeId, Seen, Written};
+use crate::trace::observation::{NodeId, Observation, PerformedEffect, Written};
 use doyen_core::identity::{ContextId, Incarnation, JobId};
 use doyen_core::output::{Effect, Output};
 use doyen_core::time::Time;
@@ -43,13 +43,13 @@ impl Runs {
 
     pub(super) fn seen(
         &mut self,
-        seen: &Seen<'_>,
+        observation: &Observation<'_>,
         site: Option<&Site>,
         facts: &Facts,
     ) -> Result<(), Violation> {
         let at = facts.at;
-        match seen {
-            Seen::Output {
+        match observation {
+            Observation::Output {
                 node,
                 output: Output::Effect(Effect::StartJob { job }),
             } => {
@@ -76,8 +76,8 @@ impl Runs {
                     job.id
                 );
             }
-            Seen::Deed {
-                deed: Deed::EngineStarted { context, driver },
+            Observation::Deed {
+                deed: PerformedEffect::EngineStarted { context, driver },
                 ..
             } => {
                 if site.is_some_and(|site| site.is_new(context)) {
@@ -95,8 +95,8 @@ impl Runs {
                 }
                 self.engines.insert(*driver, context.clone());
             }
-            Seen::Deed {
-                deed: Deed::EngineEnded { driver, .. },
+            Observation::Deed {
+                deed: PerformedEffect::EngineEnded { driver, .. },
                 ..
             } => {
                 self.engines.remove(driver);

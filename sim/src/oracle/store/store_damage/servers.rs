@@ -18,7 +18,7 @@ use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::support::report::{ensure, excused};
 use crate::oracle::support::truth::{Failure, is_degraded};
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::{Ended, NodeId, Seen};
+use crate::trace::observation::{Ended, NodeId, Observation};
 use doyen_core::identity::Role;
 use doyen_core::input::Input;
 use doyen_core::output::Output;
@@ -85,9 +85,9 @@ fn is_hindered(node: NodeId, facts: &Facts) -> bool {
 }
 
 impl Servers {
-    pub(super) fn observe(&mut self, seen: &Seen<'_>, facts: &Facts) {
-        match seen {
-            Seen::Began {
+    pub(super) fn observe(&mut self, observation: &Observation<'_>, facts: &Facts) {
+        match observation {
+            Observation::Began {
                 node,
                 role: Role::Server,
                 ..
@@ -97,17 +97,17 @@ impl Servers {
                 server.evidence = None;
                 server.has_confirmed = false;
             }
-            Seen::Ended {
+            Observation::Ended {
                 node,
                 how: Ended::Stopped(_),
                 ..
             } => self.update(*node, Server::save),
-            Seen::Views { views } => {
+            Observation::Views { views } => {
                 for (node, _) in *views {
                     self.update(*node, Server::save);
                 }
             }
-            Seen::Fault {
+            Observation::Fault {
                 index,
                 begins: true,
                 hits,
@@ -116,13 +116,13 @@ impl Servers {
                     self.update(*node, |server| server.saved.clear());
                 }
             }
-            Seen::Output {
+            Observation::Output {
                 node,
                 output: Output::Read { query, .. },
             } if query.keys.contains(&cluster_key()) => {
                 self.update(*node, |server| server.is_overtaken = false);
             }
-            Seen::Input { node, input, .. } => self.update(*node, |server| match input {
+            Observation::Input { node, input, .. } => self.update(*node, |server| match input {
                 Input::Committed { .. } => server.is_overtaken = true,
                 Input::Read {
                     outcome: ReadOutcome::Snapshot(found),

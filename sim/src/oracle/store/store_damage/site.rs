@@ -12,7 +12,7 @@ use crate::oracle::Violation;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::support::report::ensure;
-use crate::trace::seen::{NodeId, Written};
+use crate::trace::observation::{NodeId, Written};
 use doyen_core::identity::{ClusterId, ContextId};
 use doyen_core::process::ClusterView;
 use doyen_core::records::cluster::ClusterRecord;

@@ -4,7 +4,7 @@ use super::*;
 use crate::oracle::support::history::{History, job_record, layout, member, pulse, server, view};
 use crate::schedule::model::At;
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::Deed;
+use crate::trace::observation::PerformedEffect;
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::output::Effect;
 use doyen_core::process::ClusterView;
@@ -25,7 +25,7 @@ fn rolled_back() -> History {
     history.claims(&server(2, 1), &server(2, 1)).reads(2);
     history.store = store.clone();
     let cluster = &site::cluster_of(store).unwrap();
-    history.sees_task(&TaskSeen::StoreDamaged { cluster, store });
+    history.sees_task(&TaskObservation::StoreDamaged { cluster, store });
     history
 }
 
@@ -48,7 +48,7 @@ fn repaired() -> History {
         .store
         .commit(&repair.create(owner, "{}".into()), Stamp(1));
     let store = &history.store.clone();
-    history.sees_task(&TaskSeen::StoreRepaired {
+    history.sees_task(&TaskObservation::StoreRepaired {
         store,
         is_complete: true,
     });
@@ -73,8 +73,8 @@ fn showing(
         ..view(node, 3, vec![member(node, age)])
     };
     let views = &[(NodeId(node), shown)];
-    history.sees(&Seen::Views { views }).wait(10_000);
-    history.sees(&Seen::Views { views });
+    history.sees(&Observation::Views { views }).wait(10_000);
+    history.sees(&Observation::Views { views });
     assert!(!history.is_settled());
     history.verdict().err().map(|found| found.fingerprint)
 }
@@ -141,7 +141,7 @@ fn an_ended_job_never_starts_after_a_detected_loss() {
     let start = Output::Effect(Effect::StartJob { job });
     let mut history = rolled_back();
     write(&mut history, |end| end.create(done, "{}".into()));
-    history.sees_task(&TaskSeen::LossDetected);
+    history.sees_task(&TaskObservation::LossDetected);
     assert_eq!(
         history.output(8, &start).fails(),
         "store_damage/ended-rerun"
@@ -159,7 +159,7 @@ fn no_job_or_engine_runs_twice() {
     let mut history = repaired();
     for driver in [8, 9].map(Incarnation) {
         let context = ContextId::new("c");
-        history.deed(1, &Deed::EngineStarted { context, driver });
+        history.performed_effect(1, &PerformedEffect::EngineStarted { context, driver });
     }
     assert_eq!(history.fails(), "store_damage/overlap");
 }

@@ -14,7 +14,7 @@ use crate::oracle::support::records::{Change, Records, Transition};
 use crate::oracle::support::report::{list, or_none, violation};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
-use crate::trace::seen::Seen;
+use crate::trace::observation::Observation;
 use doyen_core::identity::{CallId, ContextId, JobId, Role};
 use doyen_core::records::call::{CallOutcome, CallRecord, CallState};
 use doyen_core::records::context::{
@@ -45,8 +45,13 @@ impl Oracle for ValidRecords {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let Seen::Store(written) = seen else {
+    fn seen(
+        &mut self,
+        at: Time,
+        observation: &Observation<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let Observation::Store(written) = observation else {
             return Ok(());
         };
         if facts.changes.is_empty() {

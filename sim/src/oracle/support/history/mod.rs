@@ -11,7 +11,9 @@ use super::truth::Failure;
 use crate::backend::Ran;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::{Deed, Ended, NodeId, Phase, Seen, TaskSeen, Written};
+use crate::trace::observation::{
+    Ended, NodeId, Observation, PerformedEffect, Phase, TaskObservation, Written,
+};
 use doyen_core::config::Config;
 use doyen_core::identity::{ContextId, Identity, Role};
 use doyen_core::input::{EffectReport, Input, Ticket};
@@ -68,19 +70,22 @@ impl History {
     }
 
     /// Feeds one observation.
-    pub(crate) fn sees(&mut self, seen: &Seen<'_>) -> &mut Self {
-        self.facts.observe(self.at, seen);
-        if self.oracle.listens() & kinds::of(seen) != 0 && self.violation.is_none() {
-            self.violation = self.oracle.seen(self.at, seen, &self.facts).err();
+    pub(crate) fn sees(&mut self, observation: &Observation<'_>) -> &mut Self {
+        self.facts.observe(self.at, observation);
+        if self.oracle.listens() & kinds::of(observation) != 0 && self.violation.is_none() {
+            self.violation = self.oracle.seen(self.at, observation, &self.facts).err();
         }
         self
     }
 
     /// Feeds one observation of a background task.
-    pub(crate) fn sees_task(&mut self, seen: &TaskSeen<'_>) {
-        self.facts.load.observe(self.at, seen);
+    pub(crate) fn sees_task(&mut self, observation: &TaskObservation<'_>) {
+        self.facts.load.observe(self.at, observation);
         if self.violation.is_none() {
-            self.violation = self.oracle.task_seen(self.at, seen, &self.facts).err();
+            self.violation = self
+                .oracle
+                .task_seen(self.at, observation, &self.facts)
+                .err();
         }
     }
 
@@ -89,7 +94,7 @@ impl History {
         let stamp = Stamp(1_000_000 + self.at.as_millis());
         let (outcome, changed) = self.store.commit(transaction, stamp);
         let store = self.store.clone();
-        self.sees_task(&TaskSeen::Store(Written {
+        self.sees_task(&TaskObservation::Store(Written {
             by: &server(1, 1),
             transaction,
             outcome: &outcome,
@@ -108,7 +113,7 @@ impl History {
 
     pub(crate) fn begins(&mut self, number: u16, life: u64) -> &mut Self {
         let identity = server(number, life);
-        self.sees(&Seen::Began {
+        self.sees(&Observation::Began {
             node: NodeId(number),
             name: &format!("s{number}"),
             identity: &identity,
@@ -119,13 +124,13 @@ impl History {
     /// Launches and starts a driver on a server's host.
     pub(crate) fn launches(&mut self, number: u16, context: &str, intent: u64, host: u16) {
         let identity = driver(number);
-        let deed = Deed::DriverStarted {
+        let effect = PerformedEffect::DriverStarted {
             context: ContextId::new(context),
             intent: IntentNumber(intent),
             driver: identity.incarnation,
         };
-        self.deed(host, &deed);
-        self.sees(&Seen::Began {
+        self.performed_effect(host, &effect);
+        self.sees(&Observation::Began {
             node: NodeId(100 + number),
             name: &format!("driver-of({context})"),
             identity: &identity,
@@ -148,7 +153,7 @@ impl History {
 
     pub(crate) fn ends(&mut self, identity: &Identity, how: &Ended) -> &mut Self {
         let node = self.facts.life(identity.incarnation).unwrap().node;
-        self.sees(&Seen::Ended {
+        self.sees(&Observation::Ended {
             node,
             identity,
             how,
@@ -157,7 +162,7 @@ impl History {
 
     pub(crate) fn input(&mut self, node: u16, input: &Input) -> &mut Self {
         let clock = self.at;
-        self.sees(&Seen::Input {
+        self.sees(&Observation::Input {
             node: NodeId(node),
             clock,
             input,
@@ -165,7 +170,7 @@ impl History {
     }
 
     pub(crate) fn output(&mut self, node: u16, output: &Output) -> &mut Self {
-        self.sees(&Seen::Output {
+        self.sees(&Observation::Output {
             node: NodeId(node),
             output,
         })
@@ -175,16 +180,16 @@ impl History {
         self.output(node, &Output::Event(event))
     }
 
-    pub(crate) fn deed(&mut self, node: u16, deed: &Deed) -> &mut Self {
-        self.sees(&Seen::Deed {
+    pub(crate) fn performed_effect(&mut self, node: u16, effect: &PerformedEffect) -> &mut Self {
+        self.sees(&Observation::Deed {
             node: NodeId(node),
-            deed,
+            deed: effect,
         })
     }
 
     pub(crate) fn fault(&mut self, index: usize, begins: bool, hits: &[u16]) -> &mut Self {
         let hits: Vec<NodeId> = hits.iter().map(|one| NodeId(*one)).collect();
-        self.sees(&Seen::Fault {
+        self.sees(&Observation::Fault {
             index,
             begins,
             hits: &hits,
@@ -192,7 +197,7 @@ impl History {
     }
 
     pub(crate) fn pauses(&mut self, node: u16, paused: bool) -> &mut Self {
-        self.sees(&Seen::Paused {
+        self.sees(&Observation::Paused {
             node: NodeId(node),
             paused,
         })
@@ -217,12 +222,12 @@ impl History {
     }
 
     pub(crate) fn phase(&mut self, phase: Phase) -> &mut Self {
-        self.sees(&Seen::Phase(phase))
+        self.sees(&Observation::Phase(phase))
     }
 
     /// Takes a sample, without views.
     pub(crate) fn looks(&mut self) -> &mut Self {
-        self.sees(&Seen::Views { views: &[] })
+        self.sees(&Observation::Views { views: &[] })
     }
 
     pub(crate) fn transaction(&mut self) -> Transaction {
@@ -235,7 +240,7 @@ impl History {
         let stamp = Stamp(1_000_000 + self.at.as_millis());
         let (outcome, changed) = self.store.commit(transaction, stamp);
         let store = self.store.clone();
-        self.sees(&Seen::Store(Written {
+        self.sees(&Observation::Store(Written {
             by,
             transaction,
             outcome: &outcome,

@@ -68,7 +68,7 @@ pub struct Written<'a> {
 
 /// An effect that a launcher, a keeper or an engine really carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Deed {
+pub enum PerformedEffect {
     /// A driver process was started for an intent.
     DriverStarted {
         /// The driver's context.
@@ -132,7 +132,7 @@ pub enum Deed {
 
 /// One observation.
 #[derive(Clone, Debug)]
-pub enum Seen<'a> {
+pub enum Observation<'a> {
     /// A phase begins.
     Phase(Phase),
     /// A process starts.
@@ -192,7 +192,7 @@ pub enum Seen<'a> {
         /// The server or driver on whose host it happened.
         node: NodeId,
         /// The effect.
-        deed: &'a Deed,
+        deed: &'a PerformedEffect,
     },
     /// A client sent a request.
     Asked {
@@ -262,8 +262,8 @@ pub enum Seen<'a> {
 /// tasks use.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum TaskSeen<'a> {
-    /// The store handled a transaction of a task. Those of Livy's tasks appear as [`Seen::Store`]
+pub enum TaskObservation<'a> {
+    /// The store handled a transaction of a task. Those of Livy's tasks appear as [`Observation::Store`]
     /// instead, because they write context operations and jobs.
     Store(Written<'a>),
     /// The request of a callback reached its receiver.
@@ -537,7 +537,7 @@ pub enum TaskSeen<'a> {
         /// Whether this was the last step.
         is_complete: bool,
     },
-    /// A holder lists drivers as silent. This precedes each [`Seen::Views`] while it does.
+    /// A holder lists drivers as silent. This precedes each [`Observation::Views`] while it does.
     #[doc(hidden)]
     DriversSilent {
         /// Its node.
@@ -562,14 +562,14 @@ pub enum LoadOutcome {
 /// Consumes the observations of a run.
 pub trait Sink {
     /// Receives one observation, in order of time. `at` is the simulated time.
-    fn seen(&mut self, at: Time, seen: &Seen<'_>);
+    fn seen(&mut self, at: Time, observation: &Observation<'_>);
 
     /// Whether everything has converged after the faults, so that the run may end early. Called
-    /// after each `Seen::Views` of the last phases.
+    /// after each `Observation::Views` of the last phases.
     fn is_settled(&self) -> bool;
 
     /// Receives one observation of a background task. These are not part of the trace hash.
-    fn task_seen(&mut self, _at: Time, _seen: &TaskSeen<'_>) {}
+    fn task_seen(&mut self, _at: Time, _observation: &TaskObservation<'_>) {}
 
     /// A fault changed what can be reached. `reaches` says whether a node's packets get to another
     /// node or, for `None`, whether it can use the store. This is not part of the trace.
@@ -580,18 +580,18 @@ pub trait Sink {
 pub(crate) struct Both<A, B>(pub(crate) A, pub(crate) B);
 
 impl<A: Sink, B: Sink> Sink for Both<A, B> {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        self.0.seen(at, seen);
-        self.1.seen(at, seen);
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        self.0.seen(at, observation);
+        self.1.seen(at, observation);
     }
 
     fn is_settled(&self) -> bool {
         self.0.is_settled() && self.1.is_settled()
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>) {
-        self.0.task_seen(at, seen);
-        self.1.task_seen(at, seen);
+    fn task_seen(&mut self, at: Time, observation: &TaskObservation<'_>) {
+        self.0.task_seen(at, observation);
+        self.1.task_seen(at, observation);
     }
 
     fn connectivity(&mut self, at: Time, reaches: &dyn Fn(NodeId, Option<NodeId>) -> bool) {
@@ -601,16 +601,16 @@ impl<A: Sink, B: Sink> Sink for Both<A, B> {
 }
 
 impl<T: Sink + ?Sized> Sink for &mut T {
-    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
-        (**self).seen(at, seen);
+    fn seen(&mut self, at: Time, observation: &Observation<'_>) {
+        (**self).seen(at, observation);
     }
 
     fn is_settled(&self) -> bool {
         (**self).is_settled()
     }
 
-    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>) {
-        (**self).task_seen(at, seen);
+    fn task_seen(&mut self, at: Time, observation: &TaskObservation<'_>) {
+        (**self).task_seen(at, observation);
     }
 
     fn connectivity(&mut self, at: Time, reaches: &dyn Fn(NodeId, Option<NodeId>) -> bool) {
