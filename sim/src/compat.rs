@@ -1,5 +1,9 @@
 //! Paths of released versions. They keep working, and are hidden from the documentation.
 
+use crate::env::hosts::DriverAttempt;
+use crate::oracle::support::facts::{Facts, Process};
+use doyen_core::identity::Incarnation;
+
 pub use crate::coverage as sometimes;
 pub use crate::run::{report, runner, suite, sweep, trial};
 
@@ -57,5 +61,35 @@ pub(crate) mod in_trace {
         pub use crate::trace::observation::{
             Observation as Seen, PerformedEffect as Deed, TaskObservation as TaskSeen, *,
         };
+    }
+}
+
+impl Facts {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn life(&self, incarnation: Incarnation) -> Option<&Process> {
+        self.process(incarnation)
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lives(&self) -> &[Process] {
+        self.processes()
+    }
+}
+
+impl Process {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn lives(&self) -> bool {
+        self.is_alive()
+    }
+}
+
+impl DriverAttempt {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lives(&self) -> bool {
+        self.is_alive()
     }
 }

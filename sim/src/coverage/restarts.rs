@@ -25,7 +25,7 @@ pub(super) fn restart_point(change: &Change, facts: &Facts) -> Option<CoveragePo
         }
         Change::Owner(id, step) => {
             let is_lost = step.was()?.given_up != step.now()?.given_up;
-            let lease = facts.records.lives.get(id)?.value.lease();
+            let lease = facts.records.driver_status(id)?.value.lease();
             let is_stopping = facts.records.contexts.get(id)?.value.state == ContextState::Stopping;
             (
                 CoveragePoint::LeaseExpired,

@@ -51,7 +51,7 @@ impl Tracker {
     pub fn seen(&mut self, kind: u32, observation: &Observation<'_>, facts: &Facts) {
         const COUNTED: u32 = kinds::EVENT
             | kinds::STORE
-            | kinds::LIFE
+            | kinds::LIFECYCLE
             | kinds::PERFORMED
             | kinds::CLIENT
             | kinds::ANSWER
@@ -82,8 +82,8 @@ impl Tracker {
                 input: Input::StoreChanged(doyen_core::store::transaction::Change::Everything),
                 ..
             } => {
-                if let Some(life) = facts.at_node(*node)
-                    && !self.begun.insert(life.identity.incarnation)
+                if let Some(process) = facts.at_node(*node)
+                    && !self.begun.insert(process.identity.incarnation)
                 {
                     self.counters.note(CoveragePoint::SessionLost);
                 }
@@ -234,12 +234,12 @@ impl Tracker {
         if stale {
             self.counters.note(CoveragePoint::ReadStale);
         }
-        let lives = facts
-            .lives()
+        let starts = facts
+            .processes()
             .iter()
-            .filter(|life| life.node == node)
+            .filter(|process| process.node == node)
             .count();
-        if lives > 1 {
+        if starts > 1 {
             self.counters.note(CoveragePoint::ReadAtRestarted);
         }
     }
@@ -259,8 +259,8 @@ impl Tracker {
             return;
         }
         let dead = facts
-            .life(written.by.incarnation)
-            .is_some_and(|life| !life.lives());
+            .process(written.by.incarnation)
+            .is_some_and(|process| !process.is_alive());
         if committed && dead {
             self.counters.note(CoveragePoint::CommittedAfterDeath);
         }
@@ -307,8 +307,12 @@ impl Tracker {
             return false;
         };
         let out = |one: &&Identity| !new.lists(one) && !facts.leaves(one.incarnation);
-        let lives = |one: &Identity| facts.life(one.incarnation).is_some_and(Process::lives);
-        old.listed.iter().filter(out).any(lives)
+        let is_alive = |one: &Identity| {
+            facts
+                .process(one.incarnation)
+                .is_some_and(Process::is_alive)
+        };
+        old.listed.iter().filter(out).any(is_alive)
     }
 
     fn changed(&mut self, change: &Change, written: &Written<'_>, facts: &Facts) {
@@ -389,13 +393,13 @@ impl Tracker {
             self.counters.note(CoveragePoint::MovedByGrant);
         }
         let still = facts
-            .life(old.holder.incarnation)
-            .filter(|life| life.lives());
-        let paused = still.is_some_and(|life| {
+            .process(old.holder.incarnation)
+            .filter(|process| process.is_alive());
+        let paused = still.is_some_and(|process| {
             let classes = crate::oracle::support::envelope::STOPPED;
             !facts
                 .envelope
-                .spared(facts.at, Duration::ZERO, classes, life.node)
+                .spared(facts.at, Duration::ZERO, classes, process.node)
         });
         if paused {
             self.counters.note(CoveragePoint::MovedWhilePaused);
@@ -481,8 +485,8 @@ impl Tracker {
             return;
         }
         if facts
-            .life(taker)
-            .is_some_and(|life| life.role == Role::Server && !life.lives())
+            .process(taker)
+            .is_some_and(|process| process.role == Role::Server && !process.is_alive())
         {
             self.counters.note(CoveragePoint::JobOutlivedServer);
         }

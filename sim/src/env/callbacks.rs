@@ -4,7 +4,7 @@
 //! runs only in schedules that have a callback.
 
 use super::Env;
-use super::events::{Event, Life};
+use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::outputs::Response;
 use super::store::{Call, CallId, CallOwner};
@@ -69,54 +69,54 @@ pub(crate) enum CallbackEvent {
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
-    pub(super) fn callback_event(&mut self, life: Life, event: CallbackEvent) {
+    pub(super) fn callback_event(&mut self, pid: Pid, event: CallbackEvent) {
         match event {
-            CallbackEvent::List => self.list_callbacks(life),
+            CallbackEvent::List => self.list_callbacks(pid),
             CallbackEvent::Waited(job, number) => {
-                let followed = self.sender(life).followed.get(&job);
+                let followed = self.sender(pid).followed.get(&job);
                 if followed.is_some_and(|one| one.wait == Some(number)) {
-                    self.read_callback(life, job);
+                    self.read_callback(pid, job);
                 }
             }
             CallbackEvent::Responded(job, attempt) => {
-                if let Some(followed) = self.sender(life).followed.get_mut(&job) {
+                if let Some(followed) = self.sender(pid).followed.get_mut(&job) {
                     followed.delivery.attempted(attempt);
                 }
-                self.read_callback(life, job);
+                self.read_callback(pid, job);
             }
         }
     }
 
     /// A server's watch is set, so anything may have changed.
-    pub(super) fn list_callbacks(&mut self, life: Life) {
-        if !self.has_callbacks || self.nodes[life.node].attempt.is_some() {
+    pub(super) fn list_callbacks(&mut self, pid: Pid) {
+        if !self.has_callbacks || self.nodes[pid.node].attempt.is_some() {
             return;
         }
-        let Some(layout) = self.layout_at(life) else {
-            return self.plan_callback(life, STORE_PAUSE, CallbackEvent::List);
+        let Some(layout) = self.layout_at(pid) else {
+            return self.plan_callback(pid, STORE_PAUSE, CallbackEvent::List);
         };
         let query = Query::default().with_folder(layout.callbacks());
-        let id = self.call_id(life, Purpose::List);
-        self.call_store(life.node, Call::Read(id, query), Response::Delivered);
+        let id = self.call_id(pid, Purpose::List);
+        self.call_store(pid.node, Call::Read(id, query), Response::Delivered);
     }
 
     /// Every record of a job is named after it.
-    pub(super) fn callback_changed(&mut self, life: Life, key: &Key) {
-        if !self.has_callbacks || self.nodes[life.node].attempt.is_some() {
+    pub(super) fn callback_changed(&mut self, pid: Pid, key: &Key) {
+        if !self.has_callbacks || self.nodes[pid.node].attempt.is_some() {
             return;
         }
         let job = JobId::new(key.name());
         let is_callback = |layout: Layout| key.is_in(&layout.callbacks());
-        if self.layout_at(life).is_some_and(is_callback)
-            || self.sender(life).followed.contains_key(&job)
+        if self.layout_at(pid).is_some_and(is_callback)
+            || self.sender(pid).followed.contains_key(&job)
         {
-            self.wake_callback(life, job);
+            self.wake_callback(pid, job);
         }
     }
 
     /// Takes the response to a store call of the task.
-    pub(super) fn callback_answered(&mut self, life: Life, ticket: Ticket, input: Input) {
-        let Some(purpose) = self.sender(life).calls.remove(&ticket) else {
+    pub(super) fn callback_answered(&mut self, pid: Pid, ticket: Ticket, input: Input) {
+        let Some(purpose) = self.sender(pid).calls.remove(&ticket) else {
             return;
         };
         let (found, is_committed) = match input {
@@ -130,68 +130,68 @@ impl<X: Executor, S: Sink> Env<X, S> {
             _ => (None, false),
         };
         match (purpose, found) {
-            (Purpose::List, None) => self.plan_callback(life, STORE_PAUSE, CallbackEvent::List),
+            (Purpose::List, None) => self.plan_callback(pid, STORE_PAUSE, CallbackEvent::List),
             (Purpose::List, Some(found)) => {
                 for key in found.records.keys() {
-                    self.wake_callback(life, JobId::new(key.name()));
+                    self.wake_callback(pid, JobId::new(key.name()));
                 }
             }
-            (Purpose::Deliver(job), Some(found)) => self.deliver_callback(life, job, &found),
-            (Purpose::Deliver(job), None) if is_committed => self.read_callback(life, job),
-            (Purpose::Deliver(job), None) => self.wait_for_callback(life, job, STORE_PAUSE),
+            (Purpose::Deliver(job), Some(found)) => self.deliver_callback(pid, job, &found),
+            (Purpose::Deliver(job), None) if is_committed => self.read_callback(pid, job),
+            (Purpose::Deliver(job), None) => self.wait_for_callback(pid, job, STORE_PAUSE),
         }
     }
 
-    fn wake_callback(&mut self, life: Life, job: JobId) {
-        let Some(layout) = self.layout_at(life) else {
+    fn wake_callback(&mut self, pid: Pid, job: JobId) {
+        let Some(layout) = self.layout_at(pid) else {
             return;
         };
-        let identity = self.nodes[life.node].identity.to_string();
-        let followed = self.sender(life).followed.entry(job.clone());
+        let identity = self.nodes[pid.node].identity.to_string();
+        let followed = self.sender(pid).followed.entry(job.clone());
         let followed = followed.or_insert_with(|| Followed {
             delivery: Delivery::new(layout, job.clone(), policy(), identity),
             wait: Some(0),
             is_woken: false,
         });
         match followed.wait {
-            Some(_) => self.read_callback(life, job),
+            Some(_) => self.read_callback(pid, job),
             None => followed.is_woken = true,
         }
     }
 
-    fn read_callback(&mut self, life: Life, job: JobId) {
-        let Some(followed) = self.sender(life).followed.get_mut(&job) else {
+    fn read_callback(&mut self, pid: Pid, job: JobId) {
+        let Some(followed) = self.sender(pid).followed.get_mut(&job) else {
             return;
         };
         (followed.wait, followed.is_woken) = (None, false);
         let query = followed.delivery.query();
-        let id = self.call_id(life, Purpose::Deliver(job));
-        self.call_store(life.node, Call::Read(id, query), Response::Delivered);
+        let id = self.call_id(pid, Purpose::Deliver(job));
+        self.call_store(pid.node, Call::Read(id, query), Response::Delivered);
     }
 
-    fn deliver_callback(&mut self, life: Life, job: JobId, found: &Snapshot) {
-        let turn = X::published_view(self, life.node).map_or(0, |view| turn(&job, &view));
-        let id = self.transaction_id(life);
-        let Some(followed) = self.sender(life).followed.get_mut(&job) else {
+    fn deliver_callback(&mut self, pid: Pid, job: JobId, found: &Snapshot) {
+        let turn = X::published_view(self, pid.node).map_or(0, |view| turn(&job, &view));
+        let id = self.transaction_id(pid);
+        let Some(followed) = self.sender(pid).followed.get_mut(&job) else {
             return;
         };
         match followed.delivery.next(found, turn, id) {
             Ok(Step::Claim { transaction, .. } | Step::Commit { transaction, .. }) => {
-                let call = Call::Commit(self.call_id(life, Purpose::Deliver(job)), transaction);
-                self.call_store(life.node, call, Response::Delivered);
+                let call = Call::Commit(self.call_id(pid, Purpose::Deliver(job)), transaction);
+                self.call_store(pid.node, call, Response::Delivered);
             }
             Ok(Step::Send { subject, .. }) => {
-                self.begin_operation(life, TaskOperation::Post(job, subject));
+                self.begin_operation(pid, TaskOperation::Post(job, subject));
             }
-            _ if followed.is_woken => self.read_callback(life, job),
-            Ok(Step::Wait(wait)) => self.wait_for_callback(life, job, wait),
-            _ => _ = self.sender(life).followed.remove(&job),
+            _ if followed.is_woken => self.read_callback(pid, job),
+            Ok(Step::Wait(wait)) => self.wait_for_callback(pid, job, wait),
+            _ => _ = self.sender(pid).followed.remove(&job),
         }
     }
 
     pub(super) fn post_callback(
         &mut self,
-        life: Life,
+        pid: Pid,
         job: JobId,
         subject: &Subject,
         response: Response,
@@ -200,7 +200,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let is_accepted = *errors == 0;
         *errors = errors.saturating_sub(1);
         let observation = TaskObservation::CallbackPosted {
-            node: life.node,
+            node: pid.node,
             job: &job,
             subject,
             is_accepted,
@@ -210,27 +210,27 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Response::Lost => Attempt::Failed("no response".to_owned()),
             _ => Attempt::of_status(if is_accepted { 200 } else { 500 }),
         };
-        let takes = self.nodes[life.node].random.client.micros(1_000, 900_000);
-        self.plan_callback(life, takes, CallbackEvent::Responded(job, attempt));
+        let takes = self.nodes[pid.node].random.client.micros(1_000, 900_000);
+        self.plan_callback(pid, takes, CallbackEvent::Responded(job, attempt));
     }
 
-    fn wait_for_callback(&mut self, life: Life, job: JobId, wait: Duration) {
-        let sender = self.sender(life);
+    fn wait_for_callback(&mut self, pid: Pid, job: JobId, wait: Duration) {
+        let sender = self.sender(pid);
         sender.count += 1;
         let number = sender.count;
         if let Some(followed) = sender.followed.get_mut(&job) {
             followed.wait = Some(number);
         }
-        self.plan_callback(life, wait, CallbackEvent::Waited(job, number));
+        self.plan_callback(pid, wait, CallbackEvent::Waited(job, number));
     }
 
-    fn plan_callback(&mut self, life: Life, after: Duration, event: CallbackEvent) {
-        let event = Event::Callback(life, Box::new(event));
+    fn plan_callback(&mut self, pid: Pid, after: Duration, event: CallbackEvent) {
+        let event = Event::Callback(pid, Box::new(event));
         self.queue.push(self.now.after(after), event);
     }
 
-    fn call_id(&mut self, life: Life, purpose: Purpose) -> CallId {
-        let sender = self.sender(life);
+    fn call_id(&mut self, pid: Pid, purpose: Purpose) -> CallId {
+        let sender = self.sender(pid);
         sender.count += 1;
         let ticket = Ticket(sender.count);
         sender.calls.insert(ticket, purpose);
@@ -238,20 +238,20 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Unique, since a commit takes the next number for its ticket.
-    fn transaction_id(&mut self, life: Life) -> TransactionId {
-        let count = self.sender(life).count;
+    fn transaction_id(&mut self, pid: Pid) -> TransactionId {
+        let count = self.sender(pid).count;
         TransactionId(format!(
             "{}/callback/{count}",
-            self.nodes[life.node].identity
+            self.nodes[pid.node].identity
         ))
     }
 
-    pub(super) fn layout_at(&mut self, life: Life) -> Option<Layout> {
-        let cluster = self.nodes[life.node].process.cluster.clone()?;
+    pub(super) fn layout_at(&mut self, pid: Pid) -> Option<Layout> {
+        let cluster = self.nodes[pid.node].process.cluster.clone()?;
         Some(self.layout(cluster))
     }
 
-    fn sender(&mut self, life: Life) -> &mut Sender {
-        &mut self.nodes[life.node].process.callbacks
+    fn sender(&mut self, pid: Pid) -> &mut Sender {
+        &mut self.nodes[pid.node].process.callbacks
     }
 }

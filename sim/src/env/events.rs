@@ -20,9 +20,9 @@ use std::collections::{BTreeSet, BinaryHeap};
 use std::convert::Infallible;
 use std::rc::Rc;
 
-/// One incarnation of the process at a node. Events for an earlier one are dropped.
+/// Identifies one incarnation of the process at a node. Events for an earlier one are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Life {
+pub(crate) struct Pid {
     pub(crate) node: NodeId,
     /// Counts the node's incarnations, from 1.
     pub(crate) number: u32,
@@ -46,29 +46,29 @@ pub(crate) enum Event<E> {
     /// An event of the backend.
     Backend(E),
     /// The pending outputs of a process are carried out.
-    CarryOut(Life),
+    CarryOut(Pid),
     /// An input reaches a process.
-    Input(Life, Box<Input>),
+    Input(Pid, Box<Input>),
     /// The response to a store call, sent at that time, reaches its process.
-    StoreAnswer(Life, Time, CallOwner, Box<Input>),
+    StoreAnswer(Pid, Time, CallOwner, Box<Input>),
     /// A driver's route has the outcome of a store call.
-    RoutedAnswer(Life, CallOwner, Box<Input>),
+    RoutedAnswer(Pid, CallOwner, Box<Input>),
     /// Change notifications reach a process that watches the store.
-    Changes(Life, Rc<BTreeSet<Key>>),
+    Changes(Pid, Rc<BTreeSet<Key>>),
     /// A process sets its watch on the store.
-    Watch(Life),
+    Watch(Pid),
     /// A call reaches the store.
     Store(Box<StoreCall>),
     /// A client's read reaches its server.
-    ReadBegins(Life, RequestId),
+    ReadBegins(Pid, RequestId),
     /// The store responds to a client's read, sent at that time.
-    ClientRead(Life, Time, RequestId, Box<ReadOutcome>),
+    ClientRead(Pid, Time, RequestId, Box<ReadOutcome>),
     /// A client sends the request with this index in the workload.
     Ask(usize),
     /// A load goes on.
     Load(LoadEvent),
     /// A command reaches a process.
-    Request(Life, Box<Command>),
+    Request(Pid, Box<Command>),
     /// A client times out.
     Deadline(RequestId),
     /// A server is started.
@@ -78,11 +78,11 @@ pub(crate) enum Event<E> {
     /// An engine process takes its next step.
     Engine(AttemptId, EngineStep),
     /// A server continues to kill a driver.
-    Kill(Life, Box<KillInProgress>),
+    Kill(Pid, Box<KillInProgress>),
     /// A server's task for callbacks goes on.
-    Callback(Life, Box<CallbackEvent>),
+    Callback(Pid, Box<CallbackEvent>),
     /// Another background task of a process goes on.
-    Task(Life, Box<TaskEvent>),
+    Task(Pid, Box<TaskEvent>),
     /// Something happens in the cluster manager or on a worker.
     Manager(ManagerEvent),
     /// Something happens between a driver and the server that it reaches the store through.
@@ -120,20 +120,20 @@ pub(crate) enum EngineStep {
 
 impl<E: BackendEvent> Event<E> {
     /// The process that must be running for this event to be handled.
-    pub(super) const fn recipient(&self) -> Option<Life> {
+    pub(super) const fn recipient(&self) -> Option<Pid> {
         match self {
-            Self::Input(life, _)
-            | Self::StoreAnswer(life, ..)
-            | Self::RoutedAnswer(life, ..)
-            | Self::Changes(life, _)
-            | Self::Watch(life)
-            | Self::ReadBegins(life, _)
-            | Self::ClientRead(life, ..)
-            | Self::Request(life, _)
-            | Self::Callback(life, _)
-            | Self::Task(life, _)
-            | Self::Load(LoadEvent::Step(life))
-            | Self::Kill(life, _) => Some(*life),
+            Self::Input(pid, _)
+            | Self::StoreAnswer(pid, ..)
+            | Self::RoutedAnswer(pid, ..)
+            | Self::Changes(pid, _)
+            | Self::Watch(pid)
+            | Self::ReadBegins(pid, _)
+            | Self::ClientRead(pid, ..)
+            | Self::Request(pid, _)
+            | Self::Callback(pid, _)
+            | Self::Task(pid, _)
+            | Self::Load(LoadEvent::Step(pid))
+            | Self::Kill(pid, _) => Some(*pid),
             Self::Relay(event) => event.recipient(),
             Self::Backend(_)
             | Self::CarryOut(_)
@@ -161,18 +161,18 @@ impl<E: BackendEvent> Event<E> {
             Self::FaultBegins(_) => (0, 1),
             Self::FaultStep(..) | Self::Damage(_) => (0, 2),
             Self::Start(node) => (node.0, 3),
-            Self::CarryOut(life) => (life.node.0, 4),
+            Self::CarryOut(pid) => (pid.node.0, 4),
             Self::Store(_) => (0, 5),
-            Self::StoreAnswer(life, ..) => (life.node.0, 6),
-            Self::Changes(life, _) | Self::Watch(life) => (life.node.0, 10),
-            Self::Input(life, _) | Self::RoutedAnswer(life, ..) => (life.node.0, 11),
+            Self::StoreAnswer(pid, ..) => (pid.node.0, 6),
+            Self::Changes(pid, _) | Self::Watch(pid) => (pid.node.0, 10),
+            Self::Input(pid, _) | Self::RoutedAnswer(pid, ..) => (pid.node.0, 11),
             Self::Ask(_) | Self::Load(_) | Self::Deadline(_) => (0, 14),
-            Self::Request(life, _) | Self::ReadBegins(life, _) | Self::ClientRead(life, ..) => {
-                (life.node.0, 15)
+            Self::Request(pid, _) | Self::ReadBegins(pid, _) | Self::ClientRead(pid, ..) => {
+                (pid.node.0, 15)
             }
             Self::DriverStarts(_) | Self::Engine(..) | Self::Manager(_) => (0, 16),
-            Self::Kill(life, _) => (life.node.0, 17),
-            Self::Callback(life, _) | Self::Task(life, _) => (life.node.0, 18),
+            Self::Kill(pid, _) => (pid.node.0, 17),
+            Self::Callback(pid, _) | Self::Task(pid, _) => (pid.node.0, 18),
             Self::Relay(_) => (0, 19),
             Self::Snapshot => (u16::MAX, 255),
         }
@@ -308,15 +308,15 @@ mod tests {
 
     #[test]
     fn events_of_one_time_come_by_node_then_kind_then_plan() {
-        let life = |node| Life {
+        let pid = |node| Pid {
             node: NodeId(node),
             number: 1,
         };
         let mut queue = Queue::<Infallible>::default();
         let at = Time::from_millis(5);
-        queue.push(at, Event::Watch(life(2)));
-        queue.push(at, Event::CarryOut(life(2)));
-        queue.push(at, Event::Watch(life(1)));
+        queue.push(at, Event::Watch(pid(2)));
+        queue.push(at, Event::CarryOut(pid(2)));
+        queue.push(at, Event::Watch(pid(1)));
         queue.push(Time::from_millis(4), Event::Snapshot);
         let mut seen = Vec::new();
         while let Some((_, event)) = queue.pop_until(at) {
@@ -324,9 +324,9 @@ mod tests {
         }
         let wanted: [Event<Infallible>; 4] = [
             Event::Snapshot,
-            Event::Watch(life(1)),
-            Event::CarryOut(life(2)),
-            Event::Watch(life(2)),
+            Event::Watch(pid(1)),
+            Event::CarryOut(pid(2)),
+            Event::Watch(pid(2)),
         ];
         assert_eq!(seen, wanted.map(|event| format!("{event:?}")));
         assert!(queue.pop_until(at).is_none());

@@ -5,7 +5,7 @@
 
 use super::Env;
 use super::clock::ClockChange;
-use super::events::{BackendEvent, Event, Life};
+use super::events::{BackendEvent, Event, Pid};
 use super::lifecycle::ProcessSpec;
 use crate::trace::observation::{Ended, NodeId, Sink};
 use doyen_core::cluster::Watermark;
@@ -53,7 +53,7 @@ pub(crate) trait Executor: Sized {
 
     /// Resumes a process (SIGCONT), and passes the events that arrived meanwhile to
     /// [`Env::replay_backlog`].
-    fn resume<S: Sink>(env: &mut Env<Self, S>, life: Life, backlog: Vec<Event<Self::Event>>);
+    fn resume<S: Sink>(env: &mut Env<Self, S>, pid: Pid, backlog: Vec<Event<Self::Event>>);
 
     /// Releases what a process held, after it was killed or has stopped.
     fn end<S: Sink>(env: &mut Env<Self, S>, id: NodeId, how: &Ended);

@@ -1,7 +1,7 @@
 //! Machines, containers and their processes: reused pids, boots, locks, and the launch attempts of drivers. This is
 //! the ground truth that proofs of death and kills are checked against.
 
-use super::events::Life;
+use super::events::Pid;
 use crate::schedule::options::Container;
 use crate::trace::observation::NodeId;
 use doyen_core::identity::{ContextId, Incarnation, JobId};
@@ -83,7 +83,7 @@ pub struct DriverAttempt {
     /// Where its process lives, once it has come to life.
     pub(crate) node: Option<NodeId>,
     /// Its process holds the lock.
-    pub(crate) driver_lives: bool,
+    pub(crate) is_driver_alive: bool,
     pub(crate) engine: Option<EngineChild>,
     /// Its lock is no use: another data folder, a file that was removed, a file system without locks.
     pub(crate) without_lock: bool,
@@ -106,17 +106,17 @@ pub struct DriverAttempt {
 impl DriverAttempt {
     /// Whether any process of it lives.
     #[must_use]
-    pub fn lives(&self) -> bool {
-        self.driver_lives || self.engine.is_some()
+    pub fn is_alive(&self) -> bool {
+        self.is_driver_alive || self.engine.is_some()
     }
 
     /// Whether any process of it shows by lock and mark that it lives: driver, keeper and child do (E3).
     fn shows(&self) -> bool {
         #[cfg(feature = "planted")]
         if is_planted(Bug::ChildWithoutLock) {
-            return self.driver_lives;
+            return self.is_driver_alive;
         }
-        self.lives()
+        self.is_alive()
     }
 }
 
@@ -135,7 +135,7 @@ pub(crate) struct NewAttempt {
     pub(crate) intent: IntentNumber,
     pub(crate) driver: Incarnation,
     pub(crate) host: HostId,
-    pub(crate) launcher: Life,
+    pub(crate) launcher: Pid,
 }
 
 impl Hosts {
@@ -216,7 +216,7 @@ impl Hosts {
             launch: None,
             launcher: new.launcher.node,
             node: None,
-            driver_lives: false,
+            is_driver_alive: false,
             engine: None,
             without_lock: false,
             orphans: false,
@@ -235,7 +235,7 @@ impl Hosts {
         let context = self[id].context.clone();
         let host = self[id].host;
         let free = self[id].without_lock || !self.is_locked(host, &context);
-        self[id].driver_lives = free;
+        self[id].is_driver_alive = free;
         if free {
             let volume = self.hosts[host.0].volume;
             let driver = self[id].driver;
@@ -262,7 +262,7 @@ impl Hosts {
             let its = &self.hosts[one.host.0];
             // The processes of jobs need not hold the lock. In a container they never do.
             let holds = if its.container.is_some() {
-                one.driver_lives
+                one.is_driver_alive
             } else {
                 one.shows()
             };
@@ -374,12 +374,12 @@ impl Hosts {
     }
 
     /// Whether anything of an attempt really lives, anywhere.
-    pub(crate) fn really_lives(&self, context: &ContextId, driver: Option<Incarnation>) -> bool {
+    pub(crate) fn is_really_alive(&self, context: &ContextId, driver: Option<Incarnation>) -> bool {
         let mut of = self.attempts.iter();
         of.any(|one| {
             one.context == *context
                 && driver.is_none_or(|driver| one.driver == driver)
-                && one.lives()
+                && one.is_alive()
         })
     }
 
@@ -429,7 +429,7 @@ mod tests {
             intent: IntentNumber(1),
             driver: Incarnation(driver),
             host,
-            launcher: Life {
+            launcher: Pid {
                 node: NodeId(0),
                 number: 1,
             },
@@ -455,7 +455,7 @@ mod tests {
         let owner = owner(&hosts, one);
         let context = ContextId::new("c");
         assert_eq!(hosts.verify(host, &context, Some(&owner)), Verdict::Alive);
-        hosts[one].driver_lives = false;
+        hosts[one].is_driver_alive = false;
         hosts.forget_pid(one);
         hosts[one].engine = Some(EngineChild {
             is_ready: true,
@@ -466,7 +466,7 @@ mod tests {
         assert_eq!(hosts.verify(host, &context, Some(&owner)), Verdict::Alive);
         hosts[one].engine = None;
         assert_eq!(hosts.verify(host, &context, Some(&owner)), Verdict::Dead);
-        assert!(!hosts.really_lives(&context, None));
+        assert!(!hosts.is_really_alive(&context, None));
     }
 
     #[test]
@@ -479,7 +479,7 @@ mod tests {
         let context = ContextId::new("c");
         hosts.lose_data(host);
         assert_eq!(hosts.verify(host, &context, Some(&owner)), Verdict::Alive);
-        hosts[one].driver_lives = false;
+        hosts[one].is_driver_alive = false;
         hosts.forget_pid(one);
         let verdict = hosts.verify(host, &context, Some(&owner));
         assert_eq!(verdict, Verdict::Unknown);
@@ -493,7 +493,7 @@ mod tests {
         assert!(hosts.take_lock(one));
         let owner = owner(&hosts, one);
         assert_eq!(hosts.find(host, &owner), Some(one));
-        hosts[one].driver_lives = false;
+        hosts[one].is_driver_alive = false;
         hosts.forget_pid(one);
         hosts.reuse_pid(Time::from_millis(9_000), one);
         assert_eq!(hosts.find(host, &owner), None);
@@ -513,7 +513,7 @@ mod tests {
             Verdict::Unknown
         );
         assert_eq!(hosts.verify(other, &context, None), Verdict::Dead);
-        hosts[one].driver_lives = false;
+        hosts[one].is_driver_alive = false;
         hosts.power_off(host);
         assert_eq!(hosts.verify(host, &context, Some(&owner)), Verdict::Dead);
     }

@@ -68,10 +68,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// Reports to the driver of an attempt, if it is alive.
     fn report_to_driver(&mut self, id: AttemptId, after: Duration, report: EffectReport) {
         if let Some(node) = self.hosts[id].node
-            && self.hosts[id].driver_lives
+            && self.hosts[id].is_driver_alive
         {
-            let life = self.nodes[node].life;
-            self.report(life, after, report);
+            let pid = self.nodes[node].pid;
+            self.report(pid, after, report);
         }
     }
 
@@ -417,7 +417,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let Some(id) = self.nodes[node].attempt else {
             return;
         };
-        self.hosts[id].driver_lives = false;
+        self.hosts[id].is_driver_alive = false;
         self.hosts.forget_pid(id);
         self.end_jvm(id);
         let Some(engine) = &self.hosts[id].engine else {

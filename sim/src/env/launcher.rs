@@ -2,7 +2,7 @@
 //! (rules E1, E3 and E5).
 
 use super::Env;
-use super::events::{Event, Life};
+use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::hosts::{AttemptId, NewAttempt};
 use super::lifecycle::ProcessSpec;
@@ -57,7 +57,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Effect::Launch { context, intent } => self.launch(id, &context, intent, response),
             Effect::Verify { context, owner } => {
                 self.verify(
-                    self.nodes[id].life,
+                    self.nodes[id].pid,
                     context,
                     (owner.as_ref(), false),
                     response,
@@ -79,8 +79,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// A report reaches its process after a while.
-    pub(crate) fn report(&mut self, life: Life, after: Duration, report: EffectReport) {
-        let event = Event::Input(life, Box::new(Input::EffectReport(report)));
+    pub(crate) fn report(&mut self, pid: Pid, after: Duration, report: EffectReport) {
+        let event = Event::Input(pid, Box::new(Input::EffectReport(report)));
         self.queue.push(self.now.after(after), event);
     }
 
@@ -110,7 +110,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     ) {
         let view = X::view(self, id);
         let node = &mut self.nodes[id];
-        let life = node.life;
+        let pid = node.pid;
         let took = node.random.launch.micros(1_000, 8_000);
 
         let known = view.and_then(|view| Some((view.cluster?, view.members)));
@@ -138,7 +138,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 .filter(|member| member.role == Role::Server)
                 .map(|member| member.identity.address);
             let submission = Submission {
-                by: life,
+                by: pid,
                 cluster,
                 servers: servers.collect(),
                 context: Rc::new(context.clone()),
@@ -161,7 +161,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 intent,
                 error,
             };
-            self.report(life, took, report);
+            self.report(pid, took, report);
         }
     }
 
@@ -266,29 +266,29 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// This host answers first; the cluster manager is asked about a driver that it cannot tell of.
     fn verify(
         &mut self,
-        life: Life,
+        pid: Pid,
         context: ContextId,
         (owner, kills): (Option<&Owner>, bool),
         response: Response,
     ) {
         let driver = owner.map(|owner| owner.driver);
-        let mut launches = self.tasks(life).launches.iter();
+        let mut launches = self.tasks(pid).launches.iter();
         let verdict = match owner.is_none() && launches.any(|(launched, _)| *launched == context) {
             true => Verdict::Alive,
             false => self
                 .hosts
-                .verify(self.nodes[life.node].host, &context, owner),
+                .verify(self.nodes[pid.node].host, &context, owner),
         };
         let attempt = driver.and_then(|driver| self.hosts.of_driver(driver));
         let is_managed = attempt.is_some_and(|id| self.hosts[id].application.is_some());
         if let (Some(driver), Verdict::Unknown, true) = (driver, verdict, is_managed)
             && [kills, false]
                 .into_iter()
-                .any(|kills| self.ask_manager(life, context.clone(), (driver, kills), response))
+                .any(|kills| self.ask_manager(pid, context.clone(), (driver, kills), response))
         {
             return;
         }
-        self.give_verdict(life.node, context, driver, verdict, response);
+        self.give_verdict(pid.node, context, driver, verdict, response);
     }
 
     pub(super) fn give_verdict(
@@ -300,13 +300,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         response: Response,
     ) {
         let node = &mut self.nodes[id];
-        let life = node.life;
+        let pid = node.pid;
         let took = node.random.launch.micros(1_000, 5_000);
         let effect = PerformedEffect::Verified {
             context: context.clone(),
             driver,
             verdict,
-            lives: self.hosts.really_lives(&context, driver),
+            lives: self.hosts.is_really_alive(&context, driver),
         };
         self.performed_effect(id, &effect);
         if response == Response::Delivered {
@@ -316,7 +316,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 verdict,
                 last_output: String::new(),
             };
-            self.report(life, took, report);
+            self.report(pid, took, report);
         }
     }
 
@@ -329,11 +329,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
         response: Response,
     ) {
         let node = &self.nodes[id];
-        let life = node.life;
+        let pid = node.pid;
         let host = node.host;
         // The handle is opened before the process is verified: pid and start time must fit.
         let found = self.hosts.find(host, &owner);
-        let hit = found.filter(|one| self.hosts[*one].driver_lives);
+        let hit = found.filter(|one| self.hosts[*one].is_driver_alive);
         let effect = PerformedEffect::Killed {
             context: context.clone(),
             intent,
@@ -342,10 +342,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         self.performed_effect(id, &effect);
         if let Some(driver) = hit.and_then(|one| self.hosts[one].node) {
-            let leave = Event::Request(self.nodes[driver].life, Box::new(Command::Leave));
+            let leave = Event::Request(self.nodes[driver].pid, Box::new(Command::Leave));
             self.queue.push(self.now.after(KILL_POLL / 50), leave);
         }
-        self.clear_after_kill(life, &context);
+        self.clear_after_kill(pid, &context);
         let of_mark = self.hosts.of_driver(owner.driver);
         let killing = KillInProgress {
             context,
@@ -356,18 +356,18 @@ impl<X: Executor, S: Sink> Env<X, S> {
             response,
         };
         let at = self.now.after(Duration::from_millis(2));
-        self.queue.push(at, Event::Kill(life, Box::new(killing)));
+        self.queue.push(at, Event::Kill(pid, Box::new(killing)));
     }
 
     /// The next step of a kill: SIGKILL if SIGTERM did not help, then every process with the attempt's mark.
-    pub(crate) fn continue_kill(&mut self, life: Life, mut killing: Box<KillInProgress>) {
+    pub(crate) fn continue_kill(&mut self, pid: Pid, mut killing: Box<KillInProgress>) {
         let now = self.now;
         if let Some(attempt) = killing.attempt
-            && self.hosts[attempt].lives()
+            && self.hosts[attempt].is_alive()
         {
-            let driver_lives = self.hosts[attempt].driver_lives;
+            let is_driver_alive = self.hosts[attempt].is_driver_alive;
             match killing.stage {
-                Stage::Terminated if !driver_lives => {
+                Stage::Terminated if !is_driver_alive => {
                     killing.stage = Stage::Keeper;
                     killing.until = now.after(KEEPER_WITHIN);
                 }
@@ -379,9 +379,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 Stage::Keeper if now >= killing.until => self.sweep(attempt),
                 Stage::Terminated | Stage::Keeper => {}
             }
-            if self.hosts[attempt].lives() {
+            if self.hosts[attempt].is_alive() {
                 let at = now.after(KILL_POLL);
-                return self.queue.push(at, Event::Kill(life, killing));
+                return self.queue.push(at, Event::Kill(pid, killing));
             }
         }
         let KillInProgress {
@@ -390,7 +390,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             response,
             ..
         } = *killing;
-        self.verify(life, context, (Some(&owner), true), response);
+        self.verify(pid, context, (Some(&owner), true), response);
     }
 }
 

@@ -39,7 +39,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// Kills the engine if the lease that lasts `until` has expired and was not renewed.
     pub(super) fn check_lease(&mut self, id: AttemptId, until: Time) {
         let attempt = &self.hosts[id];
-        let is_current = attempt.lease == Some(until) && attempt.lives();
+        let is_current = attempt.lease == Some(until) && attempt.is_alive();
         let Some(node) = attempt.node.filter(|_| is_current) else {
             return;
         };

@@ -2,7 +2,7 @@
 
 use super::Env;
 use super::clock::Clock;
-use super::events::{Event, Life};
+use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::node::ProcessState;
 use super::paths::Side;
@@ -131,7 +131,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     pub(super) fn start_process(&mut self, id: NodeId, spec: ProcessSpec) {
-        self.begin_life(id, spec.identity().clone());
+        self.begin_incarnation(id, spec.identity().clone());
         if let ProcessSpec::Driver(_, launch) = &spec {
             self.start_route(id, launch);
         }
@@ -139,17 +139,17 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Registers a new incarnation at a node.
-    pub(crate) fn begin_life(&mut self, id: NodeId, identity: Identity) {
+    pub(crate) fn begin_incarnation(&mut self, id: NodeId, identity: Identity) {
         let now = self.now;
         let node = &mut self.nodes[id];
-        node.life.number = node.life.number.wrapping_add(1);
+        node.pid.number = node.pid.number.wrapping_add(1);
         node.identity = Rc::new(identity);
         node.process = ProcessState {
             is_alive: true,
             watch: Watch::new(now),
             ..ProcessState::default()
         };
-        self.lives.insert(node.identity.incarnation, node.life);
+        self.pids.insert(node.identity.incarnation, node.pid);
         let observation = Observation::Began {
             node: id,
             name: &node.name,
@@ -158,13 +158,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         self.sink.seen(now, &observation);
         let delay = node.random.store.micros(300, 1_500);
-        self.queue.push(now.after(delay), Event::Watch(node.life));
+        self.queue.push(now.after(delay), Event::Watch(node.pid));
         if node.attempt.is_none() {
-            self.plan_tasks(self.nodes[id].life);
-            self.plan_guard(self.nodes[id].life);
+            self.plan_tasks(self.nodes[id].pid);
+            self.plan_guard(self.nodes[id].pid);
             self.plan_pools(id);
-            self.plan_configured(self.nodes[id].life);
-            self.plan_search(self.nodes[id].life);
+            self.plan_configured(self.nodes[id].pid);
+            self.plan_search(self.nodes[id].pid);
         }
     }
 
@@ -175,14 +175,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if let Some(pool) = server.and_then(|server| server.pool()) {
             let at = self.now.after(node.random.host.micros(10_000, 1_000_000));
             let command = Box::new(Command::KeepPools { pools: vec![pool] });
-            self.queue.push(at, Event::Request(node.life, command));
+            self.queue.push(at, Event::Request(node.pid, command));
         }
     }
 
     /// Whether this incarnation is the one that is alive at its node.
-    pub(crate) fn is_living(&self, life: Life) -> bool {
-        let node = &self.nodes[life.node];
-        node.is_alive() && node.life == life
+    pub(crate) fn is_living(&self, pid: Pid) -> bool {
+        let node = &self.nodes[pid.node];
+        node.is_alive() && node.pid == pid
     }
 
     /// `kill -9`: outputs that were not carried out yet are lost.
@@ -193,7 +193,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         for output in &std::mem::take(&mut self.nodes[id].process.outputs) {
             self.observe(&Observation::Lost { node: id, output });
         }
-        self.end_life(id, &Ended::Killed);
+        self.end_incarnation(id, &Ended::Killed);
     }
 
     /// A process has panicked.
@@ -218,7 +218,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         self.answer_all(id, Some(&answer));
         self.save_watermark(id);
-        self.end_life(id, &Ended::Stopped(reason));
+        self.end_incarnation(id, &Ended::Stopped(reason));
         if restarts {
             self.restart_later(id);
         }
@@ -233,14 +233,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    fn end_life(&mut self, id: NodeId, how: &Ended) {
+    fn end_incarnation(&mut self, id: NodeId, how: &Ended) {
         let process = &mut self.nodes[id].process;
         process.is_alive = false;
         process.pauses = 0;
         process.outputs.clear();
         process.backlog.clear();
         X::end(self, id, how);
-        self.close_links(self.nodes[id].life);
+        self.close_links(self.nodes[id].pid);
         let observation = Observation::Ended {
             node: id,
             identity: &self.nodes[id].identity,
@@ -272,9 +272,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// SIGCONT, if the incarnation is still alive.
-    pub(crate) fn resume(&mut self, life: Life) {
-        let id = life.node;
-        if !self.is_living(life) || !self.nodes[id].is_paused() {
+    pub(crate) fn resume(&mut self, pid: Pid) {
+        let id = pid.node;
+        if !self.is_living(pid) || !self.nodes[id].is_paused() {
             return;
         }
         self.nodes[id].process.pauses -= 1;
@@ -288,18 +288,18 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.plan_carry_out(id, |_| Duration::ZERO);
         let mut backlog = std::mem::take(&mut self.nodes[id].process.backlog);
         self.expire_store_calls(id, &mut backlog);
-        X::resume(self, life, backlog);
+        X::resume(self, pid, backlog);
     }
 
     /// Handles the events that arrived during a pause. Those after a new pause wait again.
-    pub(crate) fn replay_backlog(&mut self, life: Life, backlog: Vec<Event<X::Event>>) {
+    pub(crate) fn replay_backlog(&mut self, pid: Pid, backlog: Vec<Event<X::Event>>) {
         let mut backlog = backlog.into_iter();
-        while self.is_living(life) && !self.nodes[life.node].is_paused() {
+        while self.is_living(pid) && !self.nodes[pid.node].is_paused() {
             let Some(event) = backlog.next() else { return };
             self.handle_event(event);
         }
-        if self.is_living(life) {
-            self.nodes[life.node].process.backlog.extend(backlog);
+        if self.is_living(pid) {
+            self.nodes[pid.node].process.backlog.extend(backlog);
         }
     }
 

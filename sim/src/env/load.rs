@@ -1,7 +1,7 @@
 //! Clients that keep sending, hang up and retry, and the admission of each server that they meet.
 
 use super::Env;
-use super::events::{Event, Life};
+use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::random::Random;
 use crate::schedule::load::{Load, LoadRequest};
@@ -30,7 +30,7 @@ pub(crate) enum LoadEvent {
     /// The client of this attempt times out.
     HangUp(u64),
     /// The deadline of a server's admission.
-    Step(Life),
+    Step(Pid),
 }
 
 pub(crate) struct LoadClients {
@@ -40,14 +40,14 @@ pub(crate) struct LoadClients {
     attempts: BTreeMap<u64, Attempt>,
     sent: u64,
     /// The admitted attempts. As in a real server, they go on when their clients hang up.
-    admitted: BTreeMap<RequestId, (u64, Life, EntryId)>,
+    admitted: BTreeMap<RequestId, (u64, Pid, EntryId)>,
 }
 
 struct Attempt {
     load: usize,
     retries: u8,
     sent: Time,
-    entry: Option<(Life, EntryId)>,
+    entry: Option<(Pid, EntryId)>,
 }
 
 /// The admission of a running server.
@@ -119,8 +119,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     .attempts
                     .get(&number)
                     .and_then(|attempt| attempt.entry);
-                if let Some((life, id)) = entry {
-                    self.with_door(life, |door, now| {
+                if let Some((pid, id)) = entry {
+                    self.with_door(pid, |door, now| {
                         if door.waiting.remove(&id).is_some() {
                             door.admission.leave(now, id);
                         }
@@ -128,44 +128,44 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 }
                 self.end_attempt(number, LoadOutcome::Failed);
             }
-            LoadEvent::Step(life) => self.with_door(life, |door, now| door.admission.step(now)),
+            LoadEvent::Step(pid) => self.with_door(pid, |door, now| door.admission.step(now)),
         }
     }
 
     /// A request has ended at its server.
     pub(super) fn load_answered(&mut self, request: RequestId, outcome: LoadOutcome) {
-        if let Some((number, life, id)) = self.load.admitted.remove(&request) {
+        if let Some((number, pid, id)) = self.load.admitted.remove(&request) {
             self.end_attempt(number, outcome);
-            self.with_door(life, |door, now| door.admission.leave(now, id));
+            self.with_door(pid, |door, now| door.admission.leave(now, id));
         }
     }
 
     pub(super) fn note_epoch(&mut self, id: NodeId, epoch: Epoch) {
-        self.with_door(self.nodes[id].life, |door, now| {
+        self.with_door(self.nodes[id].pid, |door, now| {
             door.admission.see_epoch(now, epoch);
         });
     }
 
-    pub(super) fn note_store_call(&mut self, life: Life) {
-        self.with_door(life, |door, now| door.admission.store_called(now));
+    pub(super) fn note_store_call(&mut self, pid: Pid) {
+        self.with_door(pid, |door, now| door.admission.store_called(now));
     }
 
     /// Shows a server's admission the outcome of a store operation, if this event is one.
     pub(super) fn note_store_outcome(&mut self, event: &Event<X::Event>) {
         let read = |outcome: &_| (Access::Read, matches!(outcome, ReadOutcome::Snapshot(_)));
-        let (life, sent, (access, has_responded)) = match event {
-            Event::ClientRead(life, sent, _, outcome) => (life, sent, read(outcome)),
-            Event::StoreAnswer(life, sent, _, input) => match &**input {
-                Input::Read { outcome, .. } => (life, sent, read(outcome)),
+        let (pid, sent, (access, has_responded)) = match event {
+            Event::ClientRead(pid, sent, _, outcome) => (pid, sent, read(outcome)),
+            Event::StoreAnswer(pid, sent, _, input) => match &**input {
+                Input::Read { outcome, .. } => (pid, sent, read(outcome)),
                 Input::Committed {
                     outcome: CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. },
                     ..
-                } => (life, sent, (Access::Commit, true)),
-                _ => (life, sent, (Access::Commit, false)),
+                } => (pid, sent, (Access::Commit, true)),
+                _ => (pid, sent, (Access::Commit, false)),
             },
             _ => return,
         };
-        self.with_door(*life, |door, now| match has_responded {
+        self.with_door(*pid, |door, now| match has_responded {
             true => door.admission.store_responded(now, access, *sent),
             false => door.admission.store_failed(now, access, *sent),
         });
@@ -194,12 +194,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
             LoadRequest::DeleteContext => Class::Stop,
             LoadRequest::ReadContext => Class::Read,
         };
-        let life = self.nodes[server].life;
+        let pid = self.nodes[server].pid;
         let mut entry = None;
-        self.with_door(life, |door, now| {
+        self.with_door(pid, |door, now| {
             let id = door.admission.arrive(now, &load.user, class);
             door.waiting.insert(id, number);
-            entry = Some((life, id));
+            entry = Some((pid, id));
         });
         if let Some(attempt) = self.load.attempts.get_mut(&number) {
             attempt.entry = entry;
@@ -236,12 +236,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Calls a server's admission and carries out its decisions. Only runs with a load have one.
-    fn with_door(&mut self, life: Life, call: impl FnOnce(&mut Door, Time)) {
-        if self.load.loads.is_empty() || !self.is_living(life) {
+    fn with_door(&mut self, pid: Pid, call: impl FnOnce(&mut Door, Time)) {
+        if self.load.loads.is_empty() || !self.is_living(pid) {
             return;
         }
         let now = self.now;
-        let node = &mut self.nodes[life.node];
+        let node = &mut self.nodes[pid.node];
         if node.role != Role::Server {
             return;
         }
@@ -256,26 +256,26 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let is_unplanned = |at: &Time| door.step_at <= now || *at < door.step_at;
         if let Some(at) = door.admission.deadline(now).filter(is_unplanned) {
             door.step_at = at;
-            self.queue.push(at, Event::Load(LoadEvent::Step(life)));
+            self.queue.push(at, Event::Load(LoadEvent::Step(pid)));
         }
         let decisions: Vec<_> = std::iter::from_fn(|| door.admission.poll_decision())
             .filter_map(|(id, decision)| Some((door.waiting.remove(&id)?, id, decision)))
             .collect();
         for (number, id, decision) in decisions {
             match decision {
-                Ok(()) => self.serve_attempt(number, life, id),
+                Ok(()) => self.serve_attempt(number, pid, id),
                 Err(_) => self.end_attempt(number, LoadOutcome::Refused),
             }
         }
     }
 
-    fn serve_attempt(&mut self, number: u64, life: Life, id: EntryId) {
+    fn serve_attempt(&mut self, number: u64, pid: Pid, id: EntryId) {
         let load = &self.load.loads[self.load.attempts[&number].load];
-        let server = Target::Named(self.nodes[life.node].name.clone());
+        let server = Target::Named(self.nodes[pid.node].name.clone());
         let mut ask = Ask::new(At::default(), server, load.request(number));
         ask.set_options(|options| options.user = Some(load.user.clone()));
-        if let Some(request) = self.ask_of(life.node, &ask, &ask.options()) {
-            self.load.admitted.insert(request, (number, life, id));
+        if let Some(request) = self.ask_of(pid.node, &ask, &ask.options()) {
+            self.load.admitted.insert(request, (number, pid, id));
         }
     }
 }

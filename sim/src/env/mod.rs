@@ -67,7 +67,7 @@ use doyen_core::config::ValidConfig;
 use doyen_core::identity::{Address, ClusterId, Identity, Incarnation, JobId, Role};
 use doyen_core::records::layout::Layout;
 use doyen_core::time::Time;
-use events::{Life, Queue};
+use events::{Pid, Queue};
 use executor::Executor;
 use faults::Active;
 use hosts::{HostId, Hosts};
@@ -101,7 +101,7 @@ pub(crate) struct Env<X: Executor, S> {
     pub(crate) queue: Queue<X::Event>,
     pub(crate) nodes: Nodes<X>,
     /// The node and life of every incarnation so far.
-    pub(crate) lives: BTreeMap<Incarnation, Life>,
+    pub(crate) pids: BTreeMap<Incarnation, Pid>,
     pub(crate) paths: Paths,
     pub(crate) store: SimStore,
     pub(crate) clients: Clients,
@@ -195,7 +195,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             events: 0,
             queue: Queue::default(),
             nodes: Nodes::default(),
-            lives: BTreeMap::new(),
+            pids: BTreeMap::new(),
             paths: Paths::new(streams.clone()),
             store: SimStore::new(schedule.store),
             clients: Clients::default(),
@@ -271,7 +271,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             random: node::NodeRandom::new(&self.streams, id),
             runtime,
             identity: Rc::new(identity),
-            life: Life {
+            pid: Pid {
                 node: id,
                 number: 0,
             },

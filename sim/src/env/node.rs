@@ -2,7 +2,7 @@
 
 use super::callbacks::Sender;
 use super::clock::Clock;
-use super::events::{Event, Life};
+use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::hosts::{AttemptId, HostId};
 use super::load::Door;
@@ -69,7 +69,7 @@ pub(crate) struct Node<X: Executor> {
     pub(crate) runtime: X::Runtime,
     /// The identity of the current or last process.
     pub(crate) identity: Rc<Identity>,
-    pub(crate) life: Life,
+    pub(crate) pid: Pid,
     pub(crate) clock: Clock,
     /// When the last response of the store arrives.
     pub(crate) answers_arrive: Time,

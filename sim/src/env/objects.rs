@@ -74,7 +74,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 what,
             },
         );
-        self.start_change(self.nodes[node].life, layout, (edit, account), id, what);
+        self.start_change(self.nodes[node].pid, layout, (edit, account), id, what);
     }
 
     /// Stores the request's object, if it has one. `None` if what it names is not found.
@@ -236,7 +236,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let attempt = &self.hosts[id];
         let node = attempt
             .node
-            .filter(|node| attempt.driver_lives && !self.nodes[*node].is_paused());
+            .filter(|node| attempt.is_driver_alive && !self.nodes[*node].is_paused());
         let (Some(node), Some(cluster)) = (node, self.cluster()) else {
             return;
         };

@@ -2,7 +2,7 @@
 //! disturbs the store, exactly before or after one of these outputs.
 
 use super::Env;
-use super::events::{Event, Life};
+use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::node::NodeRandom;
 use super::store::{Call, CallOwner, StoreFault};
@@ -70,18 +70,18 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if !node.process.outputs.is_empty() && !node.process.is_carry_out_planned {
             node.process.is_carry_out_planned = true;
             let at = self.now.after(delay(&mut node.random));
-            self.queue.push(at, Event::CarryOut(node.life));
+            self.queue.push(at, Event::CarryOut(node.pid));
         }
     }
 
     /// Carries out pending outputs until the process is paused or ends.
-    pub(super) fn carry_out_pending(&mut self, life: Life) {
-        let id = life.node;
-        if !self.is_living(life) {
+    pub(super) fn carry_out_pending(&mut self, pid: Pid) {
+        let id = pid.node;
+        if !self.is_living(pid) {
             return;
         }
         self.nodes[id].process.is_carry_out_planned = false;
-        while self.is_living(life) && !self.nodes[id].is_paused() {
+        while self.is_living(pid) && !self.nodes[id].is_paused() {
             let Some(output) = self.nodes[id].process.outputs.pop_front() else {
                 return;
             };
@@ -94,7 +94,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// A process has reached a crash point with this output.
     pub(crate) fn trigger(&mut self, id: NodeId, output: Output, point: CrashPoint) {
-        let life = self.nodes[id].life;
+        let pid = self.nodes[id].pid;
         let fault = point.fault;
         match point.what {
             Accident::KillBefore => {
@@ -113,7 +113,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             Accident::PauseAfter => {
                 self.carry_out(id, output, Response::Delivered);
-                if self.is_living(life) {
+                if self.is_living(pid) {
                     self.pause_during(fault, id);
                 }
             }

@@ -11,7 +11,7 @@
 //! ```
 
 use super::Env;
-use super::events::{Event, Life};
+use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::faults::Active;
 use super::store::CallOwner;
@@ -122,39 +122,39 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// Handles an event. One for a dead incarnation is dropped; one for a paused process waits.
     pub(crate) fn handle_event(&mut self, event: Event<X::Event>) {
-        if let Some(life) = event.recipient() {
-            if !self.is_living(life) {
+        if let Some(pid) = event.recipient() {
+            if !self.is_living(pid) {
                 return;
             }
-            if self.nodes[life.node].is_paused() {
-                return self.nodes[life.node].process.backlog.push(event);
+            if self.nodes[pid.node].is_paused() {
+                return self.nodes[pid.node].process.backlog.push(event);
             }
         }
         self.note_store_outcome(&event);
         match event {
             Event::Backend(event) => X::handle_event(self, event),
-            Event::CarryOut(life) => self.carry_out_pending(life),
-            Event::Input(life, input) => X::deliver(self, life.node, *input),
-            Event::StoreAnswer(life, _, owner, input) | Event::RoutedAnswer(life, owner, input) => {
-                self.deliver_outcome(life, owner, *input);
+            Event::CarryOut(pid) => self.carry_out_pending(pid),
+            Event::Input(pid, input) => X::deliver(self, pid.node, *input),
+            Event::StoreAnswer(pid, _, owner, input) | Event::RoutedAnswer(pid, owner, input) => {
+                self.deliver_outcome(pid, owner, *input);
             }
-            Event::Callback(life, event) => self.callback_event(life, *event),
-            Event::Task(life, event) => self.task_event(life, *event),
+            Event::Callback(pid, event) => self.callback_event(pid, *event),
+            Event::Task(pid, event) => self.task_event(pid, *event),
             Event::Relay(event) => self.relay_event(*event),
             Event::Manager(event) => self.manager_event(event),
-            Event::Changes(life, keys) => self.changes(life, &keys),
-            Event::Watch(life) => self.set_watch(life),
+            Event::Changes(pid, keys) => self.changes(pid, &keys),
+            Event::Watch(pid) => self.set_watch(pid),
             Event::Store(call) => self.store_receives(*call),
-            Event::ClientRead(life, _, request, found) => self.client_read(life, request, *found),
-            Event::ReadBegins(life, request) => self.read_begins(life, request),
+            Event::ClientRead(pid, _, request, found) => self.client_read(pid, request, *found),
+            Event::ReadBegins(pid, request) => self.read_begins(pid, request),
             Event::Ask(number) => self.ask(number),
             Event::Load(event) => self.load_event(&event),
-            Event::Request(life, command) => self.requested(life.node, *command),
+            Event::Request(pid, command) => self.requested(pid.node, *command),
             Event::Deadline(request) => self.deadline(request),
             Event::Start(id) => self.start_server(id),
             Event::DriverStarts(attempt) => self.driver_starts(attempt),
             Event::Engine(attempt, step) => self.engine_step(attempt, step),
-            Event::Kill(life, killing) => self.continue_kill(life, killing),
+            Event::Kill(pid, killing) => self.continue_kill(pid, killing),
             Event::FaultBegins(number) => self.begin_fault(number),
             Event::FaultEnds(number) => self.end_fault(number),
             Event::FaultStep(number, step) => self.fault_step(number, step),
@@ -164,16 +164,16 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Gives the outcome of a store call to its owner.
-    fn deliver_outcome(&mut self, life: Life, owner: CallOwner, input: Input) {
+    fn deliver_outcome(&mut self, pid: Pid, owner: CallOwner, input: Input) {
         let (Input::Committed { ticket, .. } | Input::Read { ticket, .. }) = input else {
             unreachable!("{input:?} is no outcome of a store call");
         };
         match owner {
-            CallOwner::Core => X::deliver(self, life.node, input),
-            CallOwner::Callbacks => self.callback_answered(life, ticket, input),
-            CallOwner::Task => self.task_answered(life, ticket, input),
+            CallOwner::Core => X::deliver(self, pid.node, input),
+            CallOwner::Callbacks => self.callback_answered(pid, ticket, input),
+            CallOwner::Task => self.task_answered(pid, ticket, input),
             CallOwner::RelayForCore | CallOwner::RelayForTask => {
-                self.relay_answered(life, ticket, input);
+                self.relay_answered(pid, ticket, input);
             }
         }
     }

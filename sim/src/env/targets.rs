@@ -56,8 +56,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     fn at(&self, identity: &Identity) -> Option<NodeId> {
-        let life = self.lives.get(&identity.incarnation)?;
-        Some(life.node)
+        let pid = self.pids.get(&identity.incarnation)?;
+        Some(pid.node)
     }
 
     pub(super) fn record<T: Record>(&self, key: &Key) -> Option<T> {
@@ -88,8 +88,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let layout = Layout::new(&self.cluster()?.id);
         let name: NameRecord = self.record(&layout.context_name(context))?;
         let owner: OwnerRecord = self.record(&layout.owner(&name.context))?;
-        let life = self.lives.get(&owner.owner?.driver)?;
-        Some(life.node)
+        let pid = self.pids.get(&owner.owner?.driver)?;
+        Some(pid.node)
     }
 
     pub(crate) fn living_servers(&self) -> Vec<NodeId> {

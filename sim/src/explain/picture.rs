@@ -46,7 +46,7 @@ pub struct Lane {
     /// `server` or `driver`.
     pub role: String,
     /// Its incarnations.
-    pub lives: Vec<Life>,
+    pub lives: Vec<IncarnationSpan>,
     /// When it was paused or suspended.
     pub pauses: Vec<(u64, u64)>,
     /// Its view of the cluster, each time it changed.
@@ -55,7 +55,7 @@ pub struct Lane {
 
 /// One incarnation of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Life {
+pub struct IncarnationSpan {
     /// Its incarnation.
     pub incarnation: String,
     /// When it began.
@@ -65,6 +65,9 @@ pub struct Life {
     /// How it ended; empty when it did not.
     pub ended: String,
 }
+
+#[doc(hidden)]
+pub use IncarnationSpan as Life;
 
 /// A process's view of itself and the cluster, from a time on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

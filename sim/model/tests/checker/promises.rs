@@ -35,19 +35,19 @@ pub(crate) struct History {
     /// No holder has shown life since its acknowledged challenge.
     pub(crate) awaits_answer: bool,
     /// A holder has shown life since this starting server last looked.
-    has_missed_life: bool,
+    has_missed_holder: bool,
     /// Another server has announced its side since this one last looked.
     has_missed_announcement: bool,
 }
 
 impl History {
     pub(crate) fn has_read(&mut self, record: Record) {
-        self.has_missed_life &= record != Record::Pulse;
+        self.has_missed_holder &= record != Record::Pulse;
         self.has_missed_announcement &= record != Record::Split;
     }
 
     pub(crate) fn has_read_all(&mut self) {
-        self.has_missed_life = false;
+        self.has_missed_holder = false;
         self.has_missed_announcement = false;
     }
 
@@ -59,13 +59,13 @@ impl History {
 
 impl Request {
     /// A store heartbeat, or a new holder.
-    fn shows_life(&self) -> bool {
+    fn shows_live_holder(&self) -> bool {
         self.kind == Kind::Heartbeat || self.transaction.singleton.is_some()
     }
 
     fn refutes(&self, late: &Self) -> bool {
         match late.kind {
-            Kind::Rebootstrap | Kind::TakeFromSilent => self.shows_life(),
+            Kind::Rebootstrap | Kind::TakeFromSilent => self.shows_live_holder(),
             Kind::RemoveUnlessAnswered => self.kind == Kind::Announce && self.writer != late.writer,
             Kind::Heartbeat | Kind::Decide | Kind::HandOver => self.transaction.singleton.is_some(),
             _ => false,
@@ -77,7 +77,7 @@ impl State {
     /// Whether the reason for a step is already untrue when it is taken.
     pub(crate) fn refutes(&self, writer: &Process, kind: Kind) -> bool {
         match kind {
-            Kind::Rebootstrap => writer.history.has_missed_life,
+            Kind::Rebootstrap => writer.history.has_missed_holder,
             Kind::TakeFromSilent => !writer.history.awaits_answer,
             Kind::RemoveUnlessAnswered => writer.history.has_missed_announcement,
             Kind::Heartbeat | Kind::Decide | Kind::HandOver => !self.is_holder(writer),
@@ -100,9 +100,9 @@ impl State {
                     _ => {}
                 }
             }
-            history.awaits_answer &= !request.shows_life();
-            history.has_missed_life |= request.shows_life();
-            history.has_missed_life &= history.membership == Membership::Never;
+            history.awaits_answer &= !request.shows_live_holder();
+            history.has_missed_holder |= request.shows_live_holder();
+            history.has_missed_holder &= history.membership == Membership::Never;
             history.has_missed_announcement |=
                 request.kind == Kind::Announce && index != request.writer;
         }
@@ -241,7 +241,7 @@ pub(crate) fn situations() -> Vec<Property<Cluster>> {
             state.any(|it| it.baseline.is_some() && !it.history.awaits_answer)
         }),
         sometimes("a starting server misses a sign of life", |_, state| {
-            state.any(|it| it.history.has_missed_life)
+            state.any(|it| it.history.has_missed_holder)
         }),
         sometimes("a member misses an announcement", |_, state| {
             state.any(|it| it.status == Status::Up && it.history.has_missed_announcement)

@@ -1,6 +1,6 @@
 //! One connection over TCP: two ends that learn of each other only by packets.
 
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use doyen_core::identity::Identity;
 use doyen_core::time::Time;
 use doyen_core::wire::{Beat, Message};
@@ -38,7 +38,7 @@ pub(super) const ACCEPTOR: usize = 1;
 #[derive(Debug)]
 pub(super) struct End {
     /// The life that this end belongs to.
-    pub(super) life: Life,
+    pub(super) pid: Pid,
     /// As its handshake said.
     pub(super) identity: Rc<Identity>,
     /// Its process holds it.
@@ -58,9 +58,9 @@ pub(super) struct End {
 }
 
 impl End {
-    pub(super) fn new(life: Life, identity: Rc<Identity>, now: Time) -> Self {
+    pub(super) fn new(pid: Pid, identity: Rc<Identity>, now: Time) -> Self {
         Self {
-            life,
+            pid,
             identity,
             is_open: true,
             is_alive: true,
@@ -95,7 +95,7 @@ impl Conn {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Link {
     /// Who is at the other end.
-    pub(super) peer: Life,
+    pub(super) peer: Pid,
     /// Which connection.
     pub(super) conn: ConnId,
     /// Which end of it is this process's.

@@ -4,7 +4,7 @@ use super::Simulation;
 use super::connection::{ACCEPTOR, Conn, ConnId, DIALLER, End, Lane, Link};
 use super::dialler::{Dialler, State};
 use super::events::{Attempt, Event};
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::paths::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, Path, Side};
 use crate::trace::observation::{NodeId, Sink};
 use doyen_core::identity::{Address, Identity};
@@ -59,16 +59,16 @@ impl<S: Sink> Simulation<S> {
     }
 
     /// A process asks the store for its id until it gets it; only then can it dial (rule F7).
-    pub(super) fn ask_store_id(&mut self, life: Life) {
-        if !self.is_living(life) || self.defer_if_paused(life, || Event::StoreId(life)) {
+    pub(super) fn ask_store_id(&mut self, pid: Pid) {
+        if !self.is_living(pid) || self.defer_if_paused(pid, || Event::StoreId(pid)) {
             return;
         }
-        if self.store_is_open(life.node) {
-            self.nodes[life.node].runtime.store_id = true;
-            self.reconnect_all(life.node);
+        if self.store_is_open(pid.node) {
+            self.nodes[pid.node].runtime.store_id = true;
+            self.reconnect_all(pid.node);
         } else {
             let at = self.now.after(STORE_ID_RETRY);
-            self.queue.plan(at, Event::StoreId(life));
+            self.queue.plan(at, Event::StoreId(pid));
         }
     }
 
@@ -86,7 +86,7 @@ impl<S: Sink> Simulation<S> {
         let delay = self.nodes[id].random.host.micros(5, 40);
         let at = self.now.after(pause).after(delay);
         let node = &mut self.nodes[id];
-        let life = node.life;
+        let pid = node.pid;
         let ready = node.runtime.store_id;
         let proves = node.process.cluster.is_some();
         let dialler = &mut node.runtime.diallers[index];
@@ -105,7 +105,7 @@ impl<S: Sink> Simulation<S> {
             State::Waiting
         };
         let attempt = Attempt {
-            from: life,
+            from: pid,
             to,
             lane: dialler.lane,
             number: dialler.number,
@@ -130,10 +130,10 @@ impl<S: Sink> Simulation<S> {
     }
 
     /// Keeps an event for a process that is stopped until it goes on; whether it does.
-    fn defer_if_paused(&mut self, life: Life, event: impl FnOnce() -> Event) -> bool {
-        let held = self.is_living(life) && self.nodes[life.node].is_paused();
+    fn defer_if_paused(&mut self, pid: Pid, event: impl FnOnce() -> Event) -> bool {
+        let held = self.is_living(pid) && self.nodes[pid.node].is_paused();
         if held {
-            self.nodes[life.node].defer(event());
+            self.nodes[pid.node].defer(event());
         }
         held
     }
@@ -179,14 +179,14 @@ impl<S: Sink> Simulation<S> {
         } else {
             // From now on the time of the handshake counts.
             attempt.began = now.after(connect);
-            let event = Event::Shake(attempt, target.life);
+            let event = Event::Shake(attempt, target.pid);
             (attempt.began.after(shake), event)
         };
         self.queue.plan(at, event);
     }
 
     /// The handshake is at the acceptor.
-    pub(super) fn shake(&mut self, attempt: Attempt, acceptor: Life) {
+    pub(super) fn shake(&mut self, attempt: Attempt, acceptor: Pid) {
         let Some(dialler) = self.dialler(attempt) else {
             return;
         };
@@ -237,7 +237,7 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    fn accept(&mut self, attempt: Attempt, acceptor: Life, proved: bool, back: Time) {
+    fn accept(&mut self, attempt: Attempt, acceptor: Pid, proved: bool, back: Time) {
         let now = self.now;
         let dialler_is = self.nodes[attempt.from.node].identity.clone();
         let acceptor_is = self.nodes[acceptor.node].identity.clone();
@@ -267,24 +267,24 @@ impl<S: Sink> Simulation<S> {
 
     /// A new link: an older one of the same direction is ended and replaced without an event.
     fn enter_link(&mut self, conn: ConnId, end: usize) {
-        let life = self.executor.conns[conn].ends[end].life;
+        let pid = self.executor.conns[conn].ends[end].pid;
         let peer = &self.executor.conns[conn].ends[1 - end];
-        let peer_life = peer.life;
+        let peer_pid = peer.pid;
         let identity = peer.identity.clone();
         let proved = self.executor.conns[conn].proved;
-        let node = &mut self.nodes[life.node];
+        let node = &mut self.nodes[pid.node];
         let mut first = true;
         let mut replaced = Vec::new();
         node.runtime.links.retain(|link| {
-            let is_old = link.peer == peer_life && link.end == end;
-            first &= link.peer != peer_life;
+            let is_old = link.peer == peer_pid && link.end == end;
+            first &= link.peer != peer_pid;
             if is_old {
                 replaced.push(link.conn);
             }
             !is_old
         });
         node.runtime.links.push(Link {
-            peer: peer_life,
+            peer: peer_pid,
             conn,
             end,
             proved,
@@ -294,7 +294,7 @@ impl<S: Sink> Simulation<S> {
         }
         if first {
             let peer = Identity::clone(&identity);
-            self.tell_link(life, LinkEvent::Up { peer });
+            self.tell_link(pid, LinkEvent::Up { peer });
         }
     }
 
@@ -397,9 +397,9 @@ impl<S: Sink> Simulation<S> {
     }
 
     /// A connection that this process dialled is over.
-    pub(super) fn link_ended(&mut self, life: Life, conn: ConnId) {
+    pub(super) fn link_ended(&mut self, pid: Pid, conn: ConnId) {
         let now = self.now;
-        let node = &mut self.nodes[life.node];
+        let node = &mut self.nodes[pid.node];
         let up = |one: &Dialler| matches!(one.state, State::Up(up, _) if up == conn);
         let Some(index) = node.runtime.diallers.iter().position(up) else {
             return;
@@ -414,20 +414,20 @@ impl<S: Sink> Simulation<S> {
             dialler.next_pause()
         };
         if dialler.lane == Lane::Beat {
-            self.beats_cut(life.node, conn);
+            self.beats_cut(pid.node, conn);
         }
-        self.begin(life.node, index, pause);
+        self.begin(pid.node, index, pause);
     }
 
     /// What a process says of itself has changed: all its connections are made anew, and those that
     /// were there are told to be down.
     pub(super) fn reconnect_all(&mut self, id: NodeId) {
-        let life = self.nodes[id].life;
+        let pid = self.nodes[id].pid;
         for number in 0..self.executor.conns.len() {
             let conn = ConnId(number);
             for end in [DIALLER, ACCEPTOR] {
                 let ending = &self.executor.conns[conn].ends[end];
-                if ending.life == life && ending.is_open {
+                if ending.pid == pid && ending.is_open {
                     self.end_own(conn, end);
                 }
             }

@@ -1,7 +1,7 @@
 //! The events of the direct backend: timers, packets and handshakes.
 
 use super::connection::{ConnId, Frame, Lane};
-use crate::env::events::{BackendEvent, Life};
+use crate::env::events::{BackendEvent, Pid};
 use crate::trace::observation::NodeId;
 use doyen_core::input::LinkEvent;
 use doyen_core::time::Time;
@@ -9,7 +9,7 @@ use doyen_core::time::Time;
 /// One attempt to connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Attempt {
-    pub(super) from: Life,
+    pub(super) from: Pid,
     pub(super) to: NodeId,
     pub(super) lane: Lane,
     /// Counts the dialler's attempts; the events of an earlier one are ignored.
@@ -23,11 +23,11 @@ pub(super) struct Attempt {
 #[derive(Debug)]
 pub(super) enum Event {
     /// The timer of a process fires.
-    Timer(Life),
+    Timer(Pid),
     /// It fired while the process was paused.
-    DeferredTimer(Life),
+    DeferredTimer(Pid),
     /// A process asks the store for its id.
-    StoreId(Life),
+    StoreId(Pid),
     /// The next frame that this end sent arrives at the other.
     Packet(ConnId, usize),
     /// A paused process reads a frame from its socket buffer.
@@ -41,13 +41,13 @@ pub(super) enum Event {
     /// A dialler begins an attempt.
     Dial(Attempt),
     /// The handshake reaches this incarnation of the acceptor.
-    Shake(Attempt, Life),
+    Shake(Attempt, Pid),
     /// The handshake completes at the dialler.
     Shaken(Attempt, ConnId),
     /// An attempt failed; `None` if the connection broke during the handshake.
     DialFailed(Attempt, Option<Box<LinkEvent>>),
     /// The heartbeat thread of a process wakes up.
-    Beats(Life),
+    Beats(Pid),
 }
 
 impl BackendEvent for Event {
@@ -62,9 +62,9 @@ impl BackendEvent for Event {
                 (attempt.from.node.0, 8)
             }
             Self::Shake(attempt, _) => (attempt.to.0, 9),
-            Self::StoreId(life) => (life.node.0, 10),
-            Self::Timer(life) | Self::DeferredTimer(life) => (life.node.0, 12),
-            Self::Beats(life) => (life.node.0, 13),
+            Self::StoreId(pid) => (pid.node.0, 10),
+            Self::Timer(pid) | Self::DeferredTimer(pid) => (pid.node.0, 12),
+            Self::Beats(pid) => (pid.node.0, 13),
         }
     }
 }

@@ -4,7 +4,7 @@
 use super::Simulation;
 use super::connection::{ConnId, DIALLER, Frame, Lane};
 use super::events::Event;
-use crate::env::events::{Event as EnvEvent, Life};
+use crate::env::events::{Event as EnvEvent, Pid};
 use crate::env::paths::{BeatFate, Side};
 use crate::trace::observation::{NodeId, Sink};
 use doyen_core::identity::Address;
@@ -125,15 +125,15 @@ impl<S: Sink> Simulation<S> {
             && node.runtime.beats.due.is_none_or(|due| next < due)
         {
             node.runtime.beats.due = Some(next);
-            let life = node.life;
-            self.queue.plan(next, Event::Beats(life));
+            let pid = node.pid;
+            self.queue.plan(next, Event::Beats(pid));
         }
     }
 
     /// The thread wakes: whoever is due gets a beat.
-    pub(super) fn beats(&mut self, life: Life) {
+    pub(super) fn beats(&mut self, pid: Pid) {
         let now = self.now;
-        let node = &mut self.nodes[life.node];
+        let node = &mut self.nodes[pid.node];
         if node.runtime.beats.due != Some(now) {
             return;
         }
@@ -160,9 +160,9 @@ impl<S: Sink> Simulation<S> {
             }
         }
         for (conn, to) in sent.into_iter().flatten() {
-            self.send_beat(life.node, conn, to);
+            self.send_beat(pid.node, conn, to);
         }
-        self.plan_beats(life.node);
+        self.plan_beats(pid.node);
     }
 
     fn send_beat(&mut self, id: NodeId, conn: ConnId, to: NodeId) {
@@ -187,7 +187,7 @@ impl<S: Sink> Simulation<S> {
     /// A beat reaches this life of a process out of order.
     fn beat_late(&mut self, to: NodeId, by: Duration, beat: Beat) {
         if self.nodes[to].is_alive() {
-            let event = EnvEvent::Input(self.nodes[to].life, Box::new(Input::Beat(beat)));
+            let event = EnvEvent::Input(self.nodes[to].pid, Box::new(Input::Beat(beat)));
             self.queue.push(self.now.after(by), event);
         }
     }

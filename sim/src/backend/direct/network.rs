@@ -4,7 +4,7 @@
 use super::Simulation;
 use super::connection::{ACCEPTOR, ConnId, DIALLER, Frame, Lane};
 use super::events::Event;
-use crate::env::events::{Event as EnvEvent, Life};
+use crate::env::events::{Event as EnvEvent, Pid};
 use crate::env::paths::{Path, Side, USER_TIMEOUT};
 use crate::trace::observation::{NodeId, Sink};
 use doyen_core::identity::Identity;
@@ -32,7 +32,7 @@ const fn passes_unproved(message: &Message) -> bool {
 impl<S: Sink> Simulation<S> {
     /// Sends over the best link to that incarnation; drops the message when there is none.
     pub(super) fn send(&mut self, id: NodeId, to: &Identity, message: Message) {
-        let Some(peer) = self.lives.get(&to.incarnation).copied() else {
+        let Some(peer) = self.pids.get(&to.incarnation).copied() else {
             return;
         };
         let free = passes_unproved(&message);
@@ -110,7 +110,7 @@ impl<S: Sink> Simulation<S> {
         } else {
             self.unacknowledged(id, end);
         }
-        let receiver = self.executor.conns[id].ends[1 - end].life.node;
+        let receiver = self.executor.conns[id].ends[1 - end].pid.node;
         if self.nodes[receiver].is_paused() {
             let event = Event::Frame(id, 1 - end, Box::new(frame));
             self.nodes[receiver].defer(event);
@@ -123,10 +123,10 @@ impl<S: Sink> Simulation<S> {
     pub(super) fn received(&mut self, id: ConnId, end: usize, frame: Frame) {
         let conn = &self.executor.conns[id];
         let receiver = &conn.ends[end];
-        if !receiver.is_open || !self.is_living(receiver.life) {
+        if !receiver.is_open || !self.is_living(receiver.pid) {
             return;
         }
-        let node = receiver.life.node;
+        let node = receiver.pid.node;
         let input = match frame {
             Frame::Beat(beat) => Input::Beat(beat),
             Frame::Message(message) if conn.proved || passes_unproved(&message) => {
@@ -221,7 +221,7 @@ impl<S: Sink> Simulation<S> {
         ending.is_alive = false;
         ending.unacknowledged = None;
         ending.sent.clear();
-        let node = ending.life.node;
+        let node = ending.pid.node;
         if self.nodes[node].is_paused() {
             self.nodes[node].defer(Event::Closed(id, end));
         } else {
@@ -236,33 +236,33 @@ impl<S: Sink> Simulation<S> {
         if !std::mem::replace(&mut ending.is_open, false) {
             return;
         }
-        let life = ending.life;
-        if !self.is_living(life) {
+        let pid = ending.pid;
+        if !self.is_living(pid) {
             return;
         }
         let conn = &self.executor.conns[id];
         let lane = conn.lane;
         let peer = &conn.ends[1 - end];
-        let peer_life = peer.life;
+        let peer_pid = peer.pid;
         let identity = peer.identity.clone();
-        let node = &mut self.nodes[life.node];
+        let node = &mut self.nodes[pid.node];
         if lane == Lane::Main {
             let before = node.runtime.links.len();
             node.runtime.links.retain(|link| link.conn != id);
             let was_there = node.runtime.links.len() < before;
-            if tells && was_there && node.runtime.links.iter().all(|link| link.peer != peer_life) {
+            if tells && was_there && node.runtime.links.iter().all(|link| link.peer != peer_pid) {
                 let peer = Identity::clone(&identity);
-                self.tell_link(life, LinkEvent::Down { peer });
+                self.tell_link(pid, LinkEvent::Down { peer });
             }
         }
         if end == DIALLER {
-            self.link_ended(life, id);
+            self.link_ended(pid, id);
         }
     }
 
     /// A process learns of a link, in the order of its table of links.
-    pub(super) fn tell_link(&mut self, life: Life, event: LinkEvent) {
-        self.handle_event(EnvEvent::Input(life, Box::new(Input::Link(event))));
+    pub(super) fn tell_link(&mut self, pid: Pid, event: LinkEvent) {
+        self.handle_event(EnvEvent::Input(pid, Box::new(Input::Link(event))));
     }
 
     /// Some paths were cut: whoever is cut off will be asked for a sign of life.
@@ -329,7 +329,7 @@ impl<S: Sink> Simulation<S> {
 
     /// Delivers the oldest recorded messages again, as if from a connection that is gone.
     pub(super) fn replay_recorded(&mut self, from: NodeId, to: NodeId) {
-        let life = self.nodes[to].life;
+        let pid = self.nodes[to].pid;
         let old = self
             .executor
             .recorded
@@ -339,7 +339,7 @@ impl<S: Sink> Simulation<S> {
         for (from, message) in old.take(REPLAYED_MAX).cloned() {
             let at = self.now.after(self.random_fault.micros(100, 5_000));
             let input = Box::new(Input::Message { from, message });
-            self.queue.push(at, EnvEvent::Input(life, input));
+            self.queue.push(at, EnvEvent::Input(pid, input));
         }
     }
 
@@ -359,7 +359,7 @@ impl<S: Sink> Simulation<S> {
 
 /// The side of an end.
 pub(super) fn side(conn: &super::connection::Conn, end: usize) -> Side {
-    Side::of(conn.ends[end].life.node)
+    Side::of(conn.ends[end].pid.node)
 }
 
 /// When TCP sends again what was first sent at `since`: 0.2, 0.6, 1.4, 3.0, 6.2 s after that.

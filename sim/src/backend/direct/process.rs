@@ -7,7 +7,7 @@ use super::events::Event;
 use super::heartbeats::Beats;
 use crate::env::Env;
 use crate::env::clock::ClockChange;
-use crate::env::events::{Event as EnvEvent, Life};
+use crate::env::events::{Event as EnvEvent, Pid};
 use crate::env::executor::{Executor, PathChange};
 use crate::env::lifecycle::ProcessSpec;
 use crate::env::process::Process;
@@ -81,11 +81,11 @@ impl Executor for EventLoop {
 
     fn handle_event<S: Sink>(env: &mut Env<Self, S>, event: Event) {
         match event {
-            Event::Timer(life) if env.is_living(life) => env.timer_fires(life),
-            Event::Beats(life) if env.is_living(life) => env.beats(life),
+            Event::Timer(pid) if env.is_living(pid) => env.timer_fires(pid),
+            Event::Beats(pid) if env.is_living(pid) => env.beats(pid),
             Event::Timer(_) | Event::Beats(_) => {}
-            Event::DeferredTimer(life) => env.wake(life.node),
-            Event::StoreId(life) => env.ask_store_id(life),
+            Event::DeferredTimer(pid) => env.wake(pid.node),
+            Event::StoreId(pid) => env.ask_store_id(pid),
             Event::Packet(conn, end) => env.packet(conn, end),
             Event::Frame(conn, end, frame) => env.received(conn, end, *frame),
             Event::Closed(conn, end) => env.closed(conn, end),
@@ -108,7 +108,7 @@ impl Executor for EventLoop {
         };
         if !node.runtime.store_id {
             let at = env.now.after(node.random.store.micros(200, 1_000));
-            env.queue.plan(at, Event::StoreId(node.life));
+            env.queue.plan(at, Event::StoreId(node.pid));
         }
         env.drain(id);
     }
@@ -142,16 +142,16 @@ impl Executor for EventLoop {
     /// Nothing to do: every event for a paused process is deferred when it arrives.
     fn pause<S: Sink>(_: &mut Env<Self, S>, _: NodeId) {}
 
-    fn resume<S: Sink>(env: &mut Env<Self, S>, life: Life, mut backlog: Vec<EnvEvent<Event>>) {
-        match env.nodes[life.node].random.host.below(3) {
+    fn resume<S: Sink>(env: &mut Env<Self, S>, pid: Pid, mut backlog: Vec<EnvEvent<Event>>) {
+        match env.nodes[pid.node].random.host.below(3) {
             0 => backlog.sort_by_key(|event| priority(event, 0)),
             1 => backlog.sort_by_key(|event| priority(event, 5)),
             _ => {}
         }
-        env.plan_beats(life.node);
-        env.replay_backlog(life, backlog);
-        if env.is_living(life) {
-            env.set_timer(life.node);
+        env.plan_beats(pid.node);
+        env.replay_backlog(pid, backlog);
+        if env.is_living(pid) {
+            env.set_timer(pid.node);
         }
     }
 
@@ -161,10 +161,10 @@ impl Executor for EventLoop {
             store_id: node.runtime.store_id && *how == Ended::Stopped(StopReason::Reincarnate),
             ..Runtime::default()
         };
-        let life = node.life;
+        let pid = node.pid;
         for conn in (0..env.executor.conns.len()).map(ConnId) {
             for end in [DIALLER, ACCEPTOR] {
-                if env.executor.conns[conn].ends[end].life == life {
+                if env.executor.conns[conn].ends[end].pid == pid {
                     env.close(conn, end);
                 }
             }
@@ -300,11 +300,11 @@ impl<S: Sink> Simulation<S> {
         // The runtime's timers count whole milliseconds, rounded up.
         let fires = due.after(node.random.host.micros(20, 1_100));
         node.runtime.timer = Some((due, fires));
-        self.queue.plan(fires, Event::Timer(node.life));
+        self.queue.plan(fires, Event::Timer(node.pid));
     }
 
-    fn timer_fires(&mut self, life: Life) {
-        let node = &mut self.nodes[life.node];
+    fn timer_fires(&mut self, pid: Pid) {
+        let node = &mut self.nodes[pid.node];
         if node
             .runtime
             .timer
@@ -314,9 +314,9 @@ impl<S: Sink> Simulation<S> {
         }
         node.runtime.timer = None;
         if node.is_paused() {
-            node.defer(Event::DeferredTimer(life));
+            node.defer(Event::DeferredTimer(pid));
         } else {
-            self.wake(life.node);
+            self.wake(pid.node);
         }
     }
 

@@ -184,8 +184,8 @@ impl Story {
     /// SIGCONT.
     pub fn resume(&mut self, address: &Address) {
         if let Some(node) = self.node(address) {
-            let life = self.world.nodes[node].life;
-            self.world.resume(life);
+            let pid = self.world.nodes[node].pid;
+            self.world.resume(pid);
         }
     }
 
@@ -247,9 +247,9 @@ impl Story {
         command: impl FnOnce(RequestId) -> Command,
     ) -> RequestId {
         let node = self.node(address).expect("somebody lived there");
-        let life = self.world.nodes[node].life;
+        let pid = self.world.nodes[node].pid;
         self.world.clients.requests.push(ClientRequest {
-            life,
+            pid,
             began: self.world.now,
             is_over: false,
             names: None,
@@ -257,15 +257,15 @@ impl Story {
         });
         let request = RequestId(self.world.clients.requests.len() as u64);
         self.world
-            .handle_event(Event::Request(life, Box::new(command(request))));
+            .handle_event(Event::Request(pid, Box::new(command(request))));
         request
     }
 
     /// Gives an input to the process at an address, as its host would.
     pub fn inject(&mut self, address: &Address, input: Input) {
         if let Some(node) = self.node(address) {
-            let life = self.world.nodes[node].life;
-            self.world.handle_event(Event::Input(life, Box::new(input)));
+            let pid = self.world.nodes[node].pid;
+            self.world.handle_event(Event::Input(pid, Box::new(input)));
         }
     }
 

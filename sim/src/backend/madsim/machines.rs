@@ -5,7 +5,7 @@ use super::pending::{Pending, Why};
 use super::recording::Recording;
 use crate::env::Env;
 use crate::env::clock::ClockChange;
-use crate::env::events::{Event, Life};
+use crate::env::events::{Event, Pid};
 use crate::env::executor::{Executor, PathChange};
 use crate::env::lifecycle::ProcessSpec;
 use crate::env::paths::{Path, Quality, Side};
@@ -184,13 +184,13 @@ impl Executor for Machines {
         }
     }
 
-    fn resume<S: Sink>(env: &mut Env<Self, S>, life: Life, backlog: Vec<Event<Infallible>>) {
-        let machine = &mut env.nodes[life.node].runtime;
+    fn resume<S: Sink>(env: &mut Env<Self, S>, pid: Pid, backlog: Vec<Event<Infallible>>) {
+        let machine = &mut env.nodes[pid.node].runtime;
         Handle::current().resume(machine.id);
         if let Some(process) = &mut machine.process {
             process.pending.resume(env.now.as_nanos());
         }
-        env.replay_backlog(life, backlog);
+        env.replay_backlog(pid, backlog);
     }
 
     fn end<S: Sink>(env: &mut Env<Self, S>, id: NodeId, how: &Ended) {

@@ -5,7 +5,7 @@ use super::adapters::{Mailbox, Note};
 use super::machines::{Machines, Simulation};
 use super::recording::Recording;
 use crate::backend::{HarnessFault, Ran};
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::env::outputs::CrashPoint;
 use crate::env::phases::PHASES;
@@ -75,7 +75,7 @@ pub(super) fn simulate<S: Sink, T>(
 }
 
 /// Messages that reached a crash point.
-type Reached = Vec<(Life, Output, CrashPoint)>;
+type Reached = Vec<(Pid, Output, CrashPoint)>;
 
 impl<S: Sink> Simulation<S> {
     /// Lets time pass up to `until`, unless the phase ends earlier.
@@ -113,9 +113,9 @@ impl<S: Sink> Simulation<S> {
             self.events = self.events.saturating_add(1);
             self.read_note(id, note, &mut reached);
         }
-        for (life, output, point) in reached {
-            if self.is_living(life) {
-                self.trigger(life.node, output, point);
+        for (pid, output, point) in reached {
+            if self.is_living(pid) {
+                self.trigger(pid.node, output, point);
             }
         }
     }
@@ -136,7 +136,7 @@ impl<S: Sink> Simulation<S> {
             (Note::Created(spec, clock), _) => {
                 if *spec.identity() != *node.identity {
                     self.stopped(id, StopReason::Reincarnate);
-                    self.begin_life(id, spec.identity().clone());
+                    self.begin_incarnation(id, spec.identity().clone());
                 }
                 if let Some(recording) = &mut self.executor.recording {
                     recording.created(id, *spec, clock);
@@ -215,7 +215,7 @@ impl<S: Sink> Simulation<S> {
             }
             Output::Send { .. } => {
                 if let Some(point) = node.crash_points.reached_by(&output) {
-                    reached.push((node.life, output, point));
+                    reached.push((node.pid, output, point));
                 }
             }
             Output::Credentials(credentials) => {

@@ -20,7 +20,7 @@ struct Step {
 }
 
 #[derive(Clone, Debug)]
-struct Life {
+struct RecordedProcess {
     spec: ProcessSpec,
     steps: Vec<Step>,
     carried_out: Vec<Output>,
@@ -35,7 +35,7 @@ struct Life {
 /// Everything that the processes of a run were told and wanted.
 #[derive(Clone, Debug, Default)]
 pub struct Recording {
-    lives: Vec<Life>,
+    processes: Vec<RecordedProcess>,
     current: BTreeMap<NodeId, usize>,
     answered: Vec<(RequestId, Answer)>,
 }
@@ -80,8 +80,8 @@ impl Recording {
             input: None,
             outputs: Vec::new(),
         };
-        self.current.insert(node, self.lives.len());
-        self.lives.push(Life {
+        self.current.insert(node, self.processes.len());
+        self.processes.push(RecordedProcess {
             spec,
             steps: vec![first],
             carried_out: Vec::new(),
@@ -92,13 +92,13 @@ impl Recording {
         });
     }
 
-    fn life(&mut self, node: NodeId) -> Option<&mut Life> {
-        self.lives.get_mut(*self.current.get(&node)?)
+    fn process(&mut self, node: NodeId) -> Option<&mut RecordedProcess> {
+        self.processes.get_mut(*self.current.get(&node)?)
     }
 
     pub(super) fn input(&mut self, node: NodeId, clock: Time, input: &Input) {
-        if let Some(life) = self.life(node) {
-            life.steps.push(Step {
+        if let Some(process) = self.process(node) {
+            process.steps.push(Step {
                 clock,
                 input: Some(input.clone()),
                 outputs: Vec::new(),
@@ -107,35 +107,38 @@ impl Recording {
     }
 
     pub(super) fn output(&mut self, node: NodeId, output: &Output) {
-        if let Some(step) = self.life(node).and_then(|life| life.steps.last_mut()) {
+        if let Some(step) = self
+            .process(node)
+            .and_then(|process| process.steps.last_mut())
+        {
             step.outputs.push(output.clone());
         }
     }
 
     pub(super) fn carried_out(&mut self, node: NodeId, output: Option<&Output>) {
-        if let Some(life) = self.life(node) {
+        if let Some(process) = self.process(node) {
             match output {
-                Some(output) => life.carried_out.push(output.clone()),
-                None => life.unwanted = life.unwanted.saturating_add(1),
+                Some(output) => process.carried_out.push(output.clone()),
+                None => process.unwanted = process.unwanted.saturating_add(1),
             }
         }
     }
 
     pub(super) fn lost(&mut self, node: NodeId, output: &Output) {
-        if let Some(life) = self.life(node) {
-            life.lost.push(output.clone());
+        if let Some(process) = self.process(node) {
+            process.lost.push(output.clone());
         }
     }
 
     pub(super) fn forgotten(&mut self, node: NodeId, output: &Output) {
-        if let Some(life) = self.life(node) {
-            life.forgotten.push(output.clone());
+        if let Some(process) = self.process(node) {
+            process.forgotten.push(output.clone());
         }
     }
 
     pub(super) fn ended(&mut self, node: NodeId) {
-        if let Some(life) = self.life(node) {
-            life.ended = true;
+        if let Some(process) = self.process(node) {
+            process.ended = true;
         }
         self.current.remove(&node);
     }
@@ -150,9 +153,9 @@ impl Recording {
     /// The first difference, in words.
     pub fn check(&self) -> Result<Conformance, Mismatch> {
         let mut found = Conformance::default();
-        for life in &self.lives {
-            life.replay(&mut found)?;
-            life.account(&mut found)?;
+        for process in &self.processes {
+            process.replay(&mut found)?;
+            process.account(&mut found)?;
         }
         self.check_messages(&mut found)?;
         self.check_answers(&mut found)?;
@@ -161,20 +164,20 @@ impl Recording {
 
     fn check_messages(&self, found: &mut Conformance) -> Result<(), Mismatch> {
         let mut sent: BTreeMap<(Identity, Identity), Vec<&Message>> = BTreeMap::new();
-        for life in &self.lives {
-            for output in life.steps.iter().flat_map(|step| &step.outputs) {
+        for process in &self.processes {
+            for output in process.steps.iter().flat_map(|step| &step.outputs) {
                 if let Output::Send { to, message } = output {
-                    let way = (life.spec.identity().clone(), to.clone());
+                    let way = (process.spec.identity().clone(), to.clone());
                     sent.entry(way).or_default().push(message);
                 }
             }
         }
-        for life in &self.lives {
-            for input in life.steps.iter().filter_map(|step| step.input.as_ref()) {
+        for process in &self.processes {
+            for input in process.steps.iter().filter_map(|step| step.input.as_ref()) {
                 let Input::Message { from, message } = input else {
                     continue;
                 };
-                let to = life.spec.identity();
+                let to = process.spec.identity();
                 let on_the_way = sent.get_mut(&(from.clone(), to.clone()));
                 let taken = on_the_way.and_then(|messages| {
                     let at = messages.iter().position(|sent| *sent == message)?;
@@ -193,7 +196,7 @@ impl Recording {
 
     fn check_answers(&self, found: &mut Conformance) -> Result<(), Mismatch> {
         let mut given: BTreeMap<RequestId, &Answer> = BTreeMap::new();
-        let outputs = self.lives.iter().flat_map(|life| &life.steps);
+        let outputs = self.processes.iter().flat_map(|process| &process.steps);
         for output in outputs.flat_map(|step| &step.outputs) {
             if let Output::Answer { request, answer } = output
                 && given.insert(*request, answer).is_some()
@@ -226,7 +229,7 @@ impl Recording {
     }
 }
 
-impl Life {
+impl RecordedProcess {
     fn replay(&self, found: &mut Conformance) -> Result<(), Mismatch> {
         let mut bare = self.spec.clone().build(self.steps[0].clock);
         let who = self.spec.identity();

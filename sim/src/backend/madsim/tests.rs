@@ -39,7 +39,7 @@ fn with_port<T>(lines: &str, test: impl AsyncFnOnce(Simulation<NoSink>, Port) ->
     let text = format!("format = 1\nrules = 1\nseed = 1\nservers = [{{ name = \"s1\" }}]\n{lines}");
     let schedule = format::read("test", &text).unwrap();
     let result = simulate(&schedule, None, NoSink, true, async |mut env| {
-        env.begin_life(NODE, Identity::clone(&env.nodes[NODE].identity));
+        env.begin_incarnation(NODE, Identity::clone(&env.nodes[NODE].identity));
         let port = env.connect(NODE);
         test(env, port).await
     });

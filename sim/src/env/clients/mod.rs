@@ -4,7 +4,7 @@ mod known_jobs;
 mod reads;
 
 use super::Env;
-use super::events::{Event, Life};
+use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::job_processes::{INVALID, main_class, supervise};
 use super::random::Random;
@@ -37,7 +37,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// One request of a client.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientRequest {
-    pub(crate) life: Life,
+    pub(crate) pid: Pid,
     pub(crate) began: Time,
     pub(crate) is_over: bool,
     /// The client's own name of the job that it submits.
@@ -289,7 +289,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
         let way = self.nodes[node].random.client.micros(80, 500);
         let mut at = self.now.after(way);
-        let life = self.nodes[node].life;
+        let pid = self.nodes[node].pid;
         let mut command = command(ask, options, &id, request);
         if let (Some(command), Some(binary)) = (&mut command, &options.binary) {
             at = at.after(self.use_binary(node, binary, command));
@@ -309,10 +309,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let needs_task = job.is_some() && (errors.is_some() || options.binary.is_some());
         let event = match command.map(Box::new) {
             Some(command) if needs_task => {
-                Event::Task(life, Box::new(TaskEvent::Submit(command, errors)))
+                Event::Task(pid, Box::new(TaskEvent::Submit(command, errors)))
             }
-            Some(command) => Event::Request(life, command),
-            None => Event::ReadBegins(life, request),
+            Some(command) => Event::Request(pid, command),
+            None => Event::ReadBegins(pid, request),
         };
         self.queue.push(at, event);
         Some(request)
@@ -351,7 +351,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             _ => None,
         };
         self.clients.requests.push(ClientRequest {
-            life: self.nodes[node].life,
+            pid: self.nodes[node].pid,
             began: self.now,
             is_over: false,
             names,
@@ -396,7 +396,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if std::mem::replace(&mut asked.is_over, true) {
             return;
         }
-        let life = asked.life;
+        let pid = asked.pid;
         let names = asked.names.clone();
         if let (Some(name), Some(answer)) = (names, answer) {
             self.clients.jobs.told(&name, answer);
@@ -408,22 +408,22 @@ impl<X: Executor, S: Sink> Env<X, S> {
             self.clients.contexts.insert(context.clone(), name);
         }
         let observation = Observation::Answered {
-            node: life.node,
+            node: pid.node,
             request,
             answer,
         };
         self.observe(&observation);
         self.load_answered(request, LoadOutcome::of(answer));
-        self.request_ended(life, request, answer);
+        self.request_ended(pid, request, answer);
     }
 
     /// Every request that a process holds is answered; `None` when it is gone.
     pub(crate) fn answer_all(&mut self, id: NodeId, answer: Option<&Answer>) {
-        let life = self.nodes[id].life;
+        let pid = self.nodes[id].pid;
         for number in 1..=self.clients.requests.len() as u64 {
             let request = RequestId(number);
             let held = self.clients.request(request);
-            if held.is_some_and(|one| one.life == life && !one.is_over)
+            if held.is_some_and(|one| one.pid == pid && !one.is_over)
                 && !self.executor.answers_request(request)
             {
                 self.answered(request, answer);
@@ -439,12 +439,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if std::mem::replace(&mut asked.is_over, true) {
             return;
         }
-        let life = asked.life;
+        let pid = asked.pid;
         let forget = Command::Forget { request };
         self.queue
-            .push(self.now, Event::Request(life, Box::new(forget)));
+            .push(self.now, Event::Request(pid, Box::new(forget)));
         self.load_answered(request, LoadOutcome::Failed);
-        self.request_ended(life, request, None);
+        self.request_ended(pid, request, None);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::PendingRead;
 use crate::env::Env;
-use crate::env::events::{Event, Life};
+use crate::env::events::{Event, Pid};
 use crate::env::executor::Executor;
 use crate::env::outputs::Response;
 use crate::env::store::Call;
@@ -133,23 +133,23 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// A client's read reaches its server.
-    pub(crate) fn read_begins(&mut self, life: Life, request: RequestId) {
-        let cluster = self.nodes[life.node].process.cluster.clone();
+    pub(crate) fn read_begins(&mut self, pid: Pid, request: RequestId) {
+        let cluster = self.nodes[pid.node].process.cluster.clone();
         let reads = self.clients.request_mut(request);
         let reads = reads.and_then(|request| request.reads.clone());
         match (cluster, reads) {
             (Some(cluster), Some(reads)) => {
                 let query = reads.query(&self.layout(cluster));
                 let call = Call::Client(request, query);
-                self.call_store(life.node, call, Response::Delivered);
+                self.call_store(pid.node, call, Response::Delivered);
             }
-            _ => self.read_failed(life, request),
+            _ => self.read_failed(pid, request),
         }
     }
 
     /// The store answered a read of a client, or did not.
-    pub(crate) fn client_read(&mut self, life: Life, request: RequestId, found: ReadOutcome) {
-        let cluster = self.nodes[life.node].process.cluster.clone();
+    pub(crate) fn client_read(&mut self, pid: Pid, request: RequestId, found: ReadOutcome) {
+        let cluster = self.nodes[pid.node].process.cluster.clone();
         let layout = cluster.map(|cluster| self.layout(cluster));
         let now = self.now;
         let Some(asked) = self.clients.request_mut(request) else {
@@ -162,22 +162,22 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let (ReadOutcome::Snapshot(found), Some(layout), Some(reads), true) =
             (found, layout, &mut asked.reads, in_time)
         else {
-            return self.read_failed(life, request);
+            return self.read_failed(pid, request);
         };
         match reads.next(&layout, &found) {
             Next::Read(query) => {
-                self.call_store(life.node, Call::Client(request, query), Response::Delivered);
+                self.call_store(pid.node, Call::Client(request, query), Response::Delivered);
             }
             Next::Found(key, stored) => {
                 let reads = reads.clone();
-                self.read_found(life, request, &reads, &key, stored);
+                self.read_found(pid, request, &reads, &key, stored);
             }
         }
     }
 
     fn read_found(
         &mut self,
-        life: Life,
+        pid: Pid,
         request: RequestId,
         reads: &PendingRead,
         key: &Key,
@@ -187,7 +187,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             id, kills: true, ..
         } = reads
         else {
-            return self.show_read(life, request, key, stored);
+            return self.show_read(pid, request, key, stored);
         };
         let job = stored.and_then(|stored| decode::<JobRecord>(key, "a job", &stored).ok());
         let job = job.map(|job| job.value);
@@ -202,20 +202,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Some(_) => {
                 let job = id.clone();
                 let command = Command::KillJob { request, job };
-                X::deliver(self, life.node, Input::Command(command));
+                X::deliver(self, pid.node, Input::Command(command));
             }
         }
     }
 
-    fn show_read(
-        &mut self,
-        life: Life,
-        request: RequestId,
-        key: &Key,
-        stored: Option<Arc<Stored>>,
-    ) {
+    fn show_read(&mut self, pid: Pid, request: RequestId, key: &Key, stored: Option<Arc<Stored>>) {
         // A server that is not ready marks its answers as stale (F8).
-        let fresh = X::is_ready(self, life.node);
+        let fresh = X::is_ready(self, pid.node);
         // A refused job is not shown (J3); a final one was not refused.
         let shown = stored.filter(|stored| {
             let is_live = key.as_str().contains("/job/");
@@ -223,24 +217,24 @@ impl<X: Executor, S: Sink> Env<X, S> {
             let job = job.and_then(Result::ok);
             !job.is_some_and(|job| matches!(job.value.state, JobState::Refused { .. }))
         });
-        self.end_read(life.node, request, key, fresh.then_some(shown.as_deref()));
+        self.end_read(pid.node, request, key, fresh.then_some(shown.as_deref()));
     }
 
     /// A read that failed, or that is answered from an older one.
-    fn read_failed(&mut self, life: Life, request: RequestId) {
+    fn read_failed(&mut self, pid: Pid, request: RequestId) {
         let reads = self.clients.request_mut(request);
         let reads = reads.and_then(|request| request.reads.clone());
         if let Some(PendingRead::Job { kills: true, .. }) = reads {
             return self.answered(request, Some(&Answer::Unknown));
         }
-        let cluster = self.nodes[life.node].process.cluster.clone();
+        let cluster = self.nodes[pid.node].process.cluster.clone();
         let layout = cluster.map(|cluster| self.layout(cluster));
         let query = reads
             .zip(layout)
             .map(|(reads, layout)| reads.query(&layout));
         let key = query.and_then(|query| query.keys.first().cloned());
         let key = key.unwrap_or_else(doyen_core::records::layout::cluster_key);
-        self.end_read(life.node, request, &key, None);
+        self.end_read(pid.node, request, &key, None);
     }
 
     fn end_read(
@@ -294,7 +288,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     fn read_of(&mut self, node: NodeId, what: &Request, job: Option<&JobId>, reads: PendingRead) {
         let request = self.open(node, what, None, job, Some(reads));
         let way = self.nodes[node].random.client.micros(80, 500);
-        let event = Event::ReadBegins(self.nodes[node].life, request);
+        let event = Event::ReadBegins(self.nodes[node].pid, request);
         self.queue.push(self.now.after(way), event);
     }
 }

@@ -6,7 +6,7 @@ mod links;
 
 use super::Env;
 use super::clock::ClockChange;
-use super::events::{Event, Life};
+use super::events::{Event, Pid};
 use super::executor::{Executor, PathChange};
 use super::hosts::{AttemptId, HostId};
 use super::outputs::{CrashPoint, Response};
@@ -27,7 +27,7 @@ enum Undo {
     /// Repair the path from one side to the other; whether it refused packets.
     Repair(Side, Side, bool),
     Links,
-    Resume(Life),
+    Resume(Pid),
     Start(NodeId),
     Clock(NodeId, ClockChange),
     StoreClock(i64),
@@ -47,7 +47,7 @@ pub(super) struct Active {
     /// Outputs that a crash point delays until the fault ends.
     delayed: Vec<Delayed>,
     /// The same for the effects of background tasks.
-    delayed_effects: Vec<(Life, TaskOperation)>,
+    delayed_effects: Vec<(Pid, TaskOperation)>,
     /// The nodes that it hit when it began.
     nodes: Vec<NodeId>,
 }
@@ -56,7 +56,7 @@ pub(super) struct Active {
 #[derive(Debug)]
 enum Delayed {
     Commit(Box<StoreCall>),
-    Output(Life, Box<Output>),
+    Output(Pid, Box<Output>),
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
@@ -132,7 +132,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             FaultKind::Leave { .. } => {
                 for id in nodes {
-                    let leave = Event::Request(self.nodes[id].life, Box::new(Command::Leave));
+                    let leave = Event::Request(self.nodes[id].pid, Box::new(Command::Leave));
                     self.queue.push(self.now, leave);
                     if fault.until.is_some() {
                         self.restart_after(number, id);
@@ -317,8 +317,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         for delayed in std::mem::take(&mut self.active[number].delayed) {
             self.carry_out_delayed(delayed);
         }
-        for (life, effect) in std::mem::take(&mut self.active[number].delayed_effects) {
-            self.plan_task_event(life, TaskEvent::Perform(effect));
+        for (pid, effect) in std::mem::take(&mut self.active[number].delayed_effects) {
+            self.plan_task_event(pid, TaskEvent::Perform(effect));
         }
     }
 
@@ -342,7 +342,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     self.paths.better(number);
                     self.paths_changed(PathChange::Quality);
                 }
-                Undo::Resume(life) => self.resume(life),
+                Undo::Resume(pid) => self.resume(pid),
                 Undo::Start(id) => self.start_server(id),
                 Undo::Clock(id, change) => self.change_clock(id, change),
                 Undo::StoreClock(millis) => self.store.step(millis),
@@ -368,7 +368,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// Pauses a process until the fault ends.
     pub(super) fn pause_during(&mut self, number: usize, id: NodeId) {
         self.pause(id);
-        self.undo_later(number, Undo::Resume(self.nodes[id].life));
+        self.undo_later(number, Undo::Resume(self.nodes[id].pid));
     }
 
     fn change_clock(&mut self, id: NodeId, change: ClockChange) {
@@ -441,7 +441,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if let Some(call) = store_call_of(&output) {
             return self.delay_call(id, call, number);
         }
-        let delayed = Delayed::Output(self.nodes[id].life, Box::new(output));
+        let delayed = Delayed::Output(self.nodes[id].pid, Box::new(output));
         self.active[number].delayed.push(delayed);
     }
 
@@ -457,8 +457,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Delays the effect of a background task until the fault ends.
-    pub(super) fn delay_effect(&mut self, life: Life, effect: TaskOperation, number: usize) {
-        self.active[number].delayed_effects.push((life, effect));
+    pub(super) fn delay_effect(&mut self, pid: Pid, effect: TaskOperation, number: usize) {
+        self.active[number].delayed_effects.push((pid, effect));
     }
 
     fn carry_out_delayed(&mut self, delayed: Delayed) {
@@ -468,8 +468,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 call.is_late = true;
                 self.queue.push(self.now, Event::Store(call));
             }
-            Delayed::Output(life, output) if self.is_living(life) => {
-                self.carry_out(life.node, *output, Response::Delivered);
+            Delayed::Output(pid, output) if self.is_living(pid) => {
+                self.carry_out(pid.node, *output, Response::Delivered);
             }
             Delayed::Output(..) => {}
         }
@@ -478,7 +478,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(super) fn unanswered_call(&self, id: NodeId, what: Call) -> StoreCall {
         let node = &self.nodes[id];
         StoreCall {
-            life: node.life,
+            pid: node.pid,
             by: node.identity.clone(),
             sent: self.now,
             what,

@@ -2,7 +2,7 @@
 
 use super::{Manager, ManagerEvent};
 use crate::env::Env;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::env::hosts::{AttemptId, HostId, NewAttempt};
 use crate::schedule::model::ManagerFault;
@@ -20,7 +20,7 @@ const SIDECAR_DELAY: (u64, u64) = (1, 3_000);
 /// What all submissions of a launch have in common.
 #[derive(Clone, Debug)]
 pub(crate) struct Submission {
-    pub(crate) by: Life,
+    pub(crate) by: Pid,
     pub(crate) cluster: ClusterId,
     pub(crate) servers: Vec<Address>,
     pub(crate) context: Rc<ContextRecord>,

@@ -51,7 +51,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             .nodes
             .servers()
             .filter(|node| node.is_alive() && !node.is_paused());
-        let servers: Vec<_> = running.map(|node| node.life).collect();
+        let servers: Vec<_> = running.map(|node| node.pid).collect();
         let layout = self.layout(cluster.id.clone());
         let driver = &self.hosts[id];
         let attempt = AttemptId::new(driver.context.clone(), driver.intent, driver.driver);
@@ -162,13 +162,13 @@ impl Forger<'_> {
         let own = &self.attempt.context;
         let driver = self.attempt.driver;
         let owner_key = self.layout.owner(own);
-        let life_key = self.layout.life(own);
+        let status_key = self.layout.life(own);
         let mut owner: OwnerRecord = self.record(&owner_key)?;
         if owner.intent == self.attempt.intent {
             return None;
         }
-        let mut life: LifeRecord = self.record(&life_key)?;
-        life.driver = Some(driver);
+        let mut status: LifeRecord = self.record(&status_key)?;
+        status.driver = Some(driver);
         let process = self.process.clone();
         let guarded = if owner.owner.replace(Owner { driver, process }).is_some() {
             self.fenced(own)?
@@ -179,7 +179,7 @@ impl Forger<'_> {
                 .check(context.clone(), self.version(&context)?);
             self.put(checked, owner_key, &owner)?
         };
-        self.put(guarded, life_key, &life)
+        self.put(guarded, status_key, &status)
     }
 
     fn put_job(&self, fence: &ContextId, job: &JobRecord) -> Option<Transaction> {

@@ -3,7 +3,7 @@
 use super::RelayEvent;
 use super::links::{Caller, End, Frame, LinkIndex};
 use crate::env::Env;
-use crate::env::events::{Event, Life};
+use crate::env::events::{Event, Pid};
 use crate::env::executor::Executor;
 use crate::env::outputs::Response as Fate;
 use crate::env::paths::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, Side};
@@ -43,7 +43,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return;
         }
         let node = &mut self.nodes[id];
-        let life = node.life;
+        let pid = node.pid;
         let driver = launch.identity.incarnation;
         let config = node.config.get();
         let now = node.clock.read(self.now);
@@ -59,7 +59,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }));
         self.sink
             .task_seen(self.now, &TaskObservation::RouteStarted { node: id });
-        self.plan_relay(self.now, RelayEvent::Step(life));
+        self.plan_relay(self.now, RelayEvent::Step(pid));
         self.plan_abuse(attempt);
     }
 
@@ -69,7 +69,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             && matches!(message, Message::DriverHeard { .. })
             && self.nodes[id].is_relayed()
         {
-            let event = RelayEvent::Confirmed(self.nodes[id].life, from.address.clone());
+            let event = RelayEvent::Confirmed(self.nodes[id].pid, from.address.clone());
             self.plan_relay(self.now, event);
         }
     }
@@ -79,67 +79,67 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if let Output::Dial { addresses } = output
             && self.nodes[id].is_relayed()
         {
-            let event = RelayEvent::Members(self.nodes[id].life, addresses.clone());
+            let event = RelayEvent::Members(self.nodes[id].pid, addresses.clone());
             self.plan_relay(self.now, event);
         }
     }
 
     pub(in crate::env) fn call_route(&mut self, id: NodeId, call: Call, fate: Fate) {
-        let life = self.nodes[id].life;
+        let pid = self.nodes[id].pid;
         let (id, access, request) = match call {
             Call::Commit(id, made) => (id, Access::Commit, Request::Commit(made)),
             Call::Read(id, query) => (id, Access::Read, Request::Read(query)),
             Call::Rest(..) | Call::Client(..) => unreachable!("no driver makes {call:?}"),
         };
-        self.with_route(life, |host, now| {
+        self.with_route(pid, |host, now| {
             let routed = host.route.request(now, request);
             host.calls.insert(routed, (access, Caller { id, fate }));
         });
     }
 
-    pub(super) fn driver_receives(&mut self, life: Life, link: LinkIndex, frame: Frame) {
-        let current = self.route_host(life).link;
+    pub(super) fn driver_receives(&mut self, pid: Pid, link: LinkIndex, frame: Frame) {
+        let current = self.route_host(pid).link;
         let Some((_, id)) = current.filter(|(current, _)| *current == link) else {
             return;
         };
         match frame {
-            Frame::Welcome => self.with_route(life, |host, now| host.route.connected(now, id)),
-            Frame::Response(ticket, response) => self.with_route(life, |host, now| {
+            Frame::Welcome => self.with_route(pid, |host, now| host.route.connected(now, id)),
+            Frame::Response(ticket, response) => self.with_route(pid, |host, now| {
                 host.route.responded(now, id, ticket, response);
             }),
-            Frame::Change(change) => self.give_input(life, Input::StoreChanged(change)),
-            Frame::Close => self.with_route(life, |host, now| {
+            Frame::Change(change) => self.give_input(pid, Input::StoreChanged(change)),
+            Frame::Close => self.with_route(pid, |host, now| {
                 host.route.closed(now, id, "the connection has ended");
             }),
             Frame::Hello(..) | Frame::Request(..) => unreachable!("no server sends {frame:?}"),
         }
     }
 
-    pub(super) fn connect_timeout(&mut self, life: Life, link: LinkIndex) {
-        if self.route_host(life).route.server().is_none() {
+    pub(super) fn connect_timeout(&mut self, pid: Pid, link: LinkIndex) {
+        if self.route_host(pid).route.server().is_none() {
             self.close_link(link, End::Driver);
-            self.driver_receives(life, link, Frame::Close);
+            self.driver_receives(pid, link, Frame::Close);
         }
     }
 
     /// Calls the route of a process, if it has one, and carries out its outputs.
-    pub(super) fn with_route(&mut self, life: Life, call: impl FnOnce(&mut RouteHost, Time)) {
-        let node = &mut self.nodes[life.node];
+    pub(super) fn with_route(&mut self, pid: Pid, call: impl FnOnce(&mut RouteHost, Time)) {
+        let node = &mut self.nodes[pid.node];
         let Some(host) = &mut node.process.route else {
             return;
         };
         call(host, node.clock.read(self.now));
-        while let Some(output) = self.route_host(life).route.poll_output() {
-            self.carry_out_route(life, output);
+        while let Some(output) = self.route_host(pid).route.poll_output() {
+            self.carry_out_route(pid, output);
         }
-        let deadline = self.route_host(life).route.deadline();
-        self.plan_step(life, deadline);
+        let deadline = self.route_host(pid).route.deadline();
+        self.plan_step(pid, deadline);
     }
 
-    fn carry_out_route(&mut self, life: Life, output: RouteOutput) {
-        let host = self.route_host(life);
+    fn carry_out_route(&mut self, pid: Pid, output: RouteOutput) {
+        let host = self.route_host(pid);
         match output {
-            RouteOutput::Connect(id, address) => self.connect_route(life, id, &address),
+            RouteOutput::Connect(id, address) => self.connect_route(pid, id, &address),
             RouteOutput::Send(ticket, request) => {
                 let (link, _) = host.link.expect("a route sends over a connection");
                 let frame = Frame::Request(ticket, request, host.calls[&ticket].1);
@@ -156,48 +156,48 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     let outcome = response.into_read();
                     Input::Read { ticket, outcome }
                 };
-                let event = Event::RoutedAnswer(life, owner, Box::new(input));
+                let event = Event::RoutedAnswer(pid, owner, Box::new(input));
                 self.queue.push(self.now, event);
             }
             RouteOutput::Watching => {
                 let last = std::mem::replace(&mut host.server, host.route.server().cloned());
                 if last.is_some() && last != host.server {
                     self.sink
-                        .task_seen(self.now, &TaskObservation::RouteMoved { node: life.node });
+                        .task_seen(self.now, &TaskObservation::RouteMoved { node: pid.node });
                 }
-                self.give_input(life, Input::StoreChanged(Change::Everything));
+                self.give_input(pid, Input::StoreChanged(Change::Everything));
             }
             other => unreachable!("{other:?} is not simulated"),
         }
     }
 
-    fn connect_route(&mut self, life: Life, id: LinkId, address: &Address) {
-        if let Some((old, _)) = self.route_host(life).link.take() {
+    fn connect_route(&mut self, pid: Pid, id: LinkId, address: &Address) {
+        if let Some((old, _)) = self.route_host(pid).link.take() {
             self.close_link(old, End::Driver);
         }
         let Some(server) = self.server_at(address) else {
-            return self.with_route(life, |host, now| host.route.closed(now, id, "unknown host"));
+            return self.with_route(pid, |host, now| host.route.closed(now, id, "unknown host"));
         };
-        let link = self.links.add(life, self.nodes[server].life);
-        let host = self.route_host(life);
+        let link = self.links.add(pid, self.nodes[server].pid);
+        let host = self.route_host(pid);
         host.link = Some((link, id));
         let hello = Frame::Hello(host.cluster.clone(), host.attempt.clone());
         self.send_frame(link, End::Server, hello);
-        let timeout = match self.paths.is_open(Side::of(life.node), Side::of(server)) {
+        let timeout = match self.paths.is_open(Side::of(pid.node), Side::of(server)) {
             true => HANDSHAKE_TIMEOUT,
             false => CONNECT_TIMEOUT,
         };
-        let event = RelayEvent::ConnectTimeout(life, link);
+        let event = RelayEvent::ConnectTimeout(pid, link);
         self.plan_relay(self.now.after(timeout), event);
     }
 
-    fn give_input(&mut self, life: Life, input: Input) {
+    fn give_input(&mut self, pid: Pid, input: Input) {
         self.queue
-            .push(self.now, Event::Input(life, Box::new(input)));
+            .push(self.now, Event::Input(pid, Box::new(input)));
     }
 
-    fn route_host(&mut self, life: Life) -> &mut RouteHost {
-        let host = self.nodes[life.node].process.route.as_mut();
+    fn route_host(&mut self, pid: Pid) -> &mut RouteHost {
+        let host = self.nodes[pid.node].process.route.as_mut();
         host.expect("the driver has a route")
     }
 }

@@ -3,7 +3,7 @@
 
 use super::RelayEvent;
 use crate::env::Env;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::env::outputs::Response as Fate;
 use crate::env::paths::{Path, RETRANSMIT, Side, USER_TIMEOUT};
@@ -52,7 +52,7 @@ pub(crate) struct Links(Vec<[Socket; 2]>);
 
 #[derive(Debug)]
 struct Socket {
-    life: Life,
+    pid: Pid,
     is_closed: bool,
     /// The frames on their way to it, with the earliest arrival of each.
     inbound: VecDeque<(Time, Frame)>,
@@ -68,9 +68,9 @@ impl End {
 }
 
 impl Links {
-    pub(super) fn add(&mut self, driver: Life, server: Life) -> LinkIndex {
-        self.0.push([driver, server].map(|life| Socket {
-            life,
+    pub(super) fn add(&mut self, driver: Pid, server: Pid) -> LinkIndex {
+        self.0.push([driver, server].map(|pid| Socket {
+            pid,
             is_closed: false,
             inbound: VecDeque::new(),
         }));
@@ -82,16 +82,16 @@ impl Links {
     }
 
     fn sides(&self, link: LinkIndex, to: End) -> [Side; 2] {
-        [to.other(), to].map(|end| Side::of(self.0[link.0][end as usize].life.node))
+        [to.other(), to].map(|end| Side::of(self.0[link.0][end as usize].pid.node))
     }
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
     /// The kernel closes the sockets of a process that has ended.
-    pub(in crate::env) fn close_links(&mut self, life: Life) {
+    pub(in crate::env) fn close_links(&mut self, pid: Pid) {
         for link in (0..self.links.0.len()).map(LinkIndex) {
             for end in [End::Driver, End::Server] {
-                if self.links.socket(link, end).life == life {
+                if self.links.socket(link, end).pid == pid {
                     self.close_link(link, end);
                 }
             }
@@ -149,11 +149,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
     fn deliver_frame(&mut self, link: LinkIndex, to: End, frame: Frame) {
         let closes = matches!(frame, Frame::Close);
         let socket = self.links.socket(link, to);
-        let life = socket.life;
+        let pid = socket.pid;
         let was_closed = socket.is_closed;
         socket.is_closed |= closes;
-        if !was_closed && self.is_living(life) {
-            self.plan_relay(self.now, RelayEvent::Receive(life, link, Box::new(frame)));
+        if !was_closed && self.is_living(pid) {
+            self.plan_relay(self.now, RelayEvent::Receive(pid, link, Box::new(frame)));
         } else if !closes {
             self.queue_frame(link, to.other(), Frame::Close);
         }

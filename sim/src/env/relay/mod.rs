@@ -20,7 +20,7 @@ pub(super) use links::Links;
 pub(crate) use servers::RelayHost;
 
 use super::Env;
-use super::events::{Event, Life};
+use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::hosts::AttemptId;
 use crate::schedule::options::Abuse;
@@ -39,27 +39,27 @@ pub(crate) enum RelayEvent {
     /// The oldest frame on its way to this end is due.
     Transmit(LinkIndex, End),
     /// A process reads a frame.
-    Receive(Life, LinkIndex, Box<Frame>),
+    Receive(Pid, LinkIndex, Box<Frame>),
     /// A driver's time for connecting is over.
-    ConnectTimeout(Life, LinkIndex),
+    ConnectTimeout(Pid, LinkIndex),
     /// A deadline of a route or a relay.
-    Step(Life),
+    Step(Pid),
     /// A driver dials these servers.
-    Members(Life, BTreeSet<Address>),
+    Members(Pid, BTreeSet<Address>),
     /// This server has confirmed a driver's heartbeat.
-    Confirmed(Life, Address),
+    Confirmed(Pid, Address),
     /// The credential of this attempt is misused.
     Abuse(AttemptId, Abuse),
 }
 
 impl RelayEvent {
-    pub(super) const fn recipient(&self) -> Option<Life> {
+    pub(super) const fn recipient(&self) -> Option<Pid> {
         match self {
-            Self::Receive(life, ..)
-            | Self::ConnectTimeout(life, _)
-            | Self::Step(life)
-            | Self::Members(life, _)
-            | Self::Confirmed(life, _) => Some(*life),
+            Self::Receive(pid, ..)
+            | Self::ConnectTimeout(pid, _)
+            | Self::Step(pid)
+            | Self::Members(pid, _)
+            | Self::Confirmed(pid, _) => Some(*pid),
             Self::Transmit(..) | Self::Abuse(..) => None,
         }
     }
@@ -69,20 +69,20 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(super) fn relay_event(&mut self, event: RelayEvent) {
         match event {
             RelayEvent::Transmit(link, to) => self.transmit_frames(link, to),
-            RelayEvent::Receive(life, link, frame) => match self.nodes[life.node].is_relayed() {
-                true => self.driver_receives(life, link, *frame),
-                false => self.server_receives(life, link, *frame),
+            RelayEvent::Receive(pid, link, frame) => match self.nodes[pid.node].is_relayed() {
+                true => self.driver_receives(pid, link, *frame),
+                false => self.server_receives(pid, link, *frame),
             },
-            RelayEvent::ConnectTimeout(life, link) => self.connect_timeout(life, link),
-            RelayEvent::Step(life) => {
-                self.with_route(life, |host, now| host.route.step(now));
-                self.with_relay(life, |host, now| host.relay.step(now));
+            RelayEvent::ConnectTimeout(pid, link) => self.connect_timeout(pid, link),
+            RelayEvent::Step(pid) => {
+                self.with_route(pid, |host, now| host.route.step(now));
+                self.with_relay(pid, |host, now| host.relay.step(now));
             }
-            RelayEvent::Members(life, members) => {
-                self.with_route(life, |host, _| host.route.set_members(&members));
+            RelayEvent::Members(pid, members) => {
+                self.with_route(pid, |host, _| host.route.set_members(&members));
             }
-            RelayEvent::Confirmed(life, by) => {
-                self.with_route(life, |host, now| host.route.confirmed(now, &by));
+            RelayEvent::Confirmed(pid, by) => {
+                self.with_route(pid, |host, now| host.route.confirmed(now, &by));
             }
             RelayEvent::Abuse(attempt, abuse) => self.abuse(attempt, abuse),
         }
@@ -93,15 +93,15 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Plans a step for this time of the process's clock, unless an earlier one is planned.
-    fn plan_step(&mut self, life: Life, deadline: Option<Time>) {
+    fn plan_step(&mut self, pid: Pid, deadline: Option<Time>) {
         let Some(deadline) = deadline else { return };
-        let node = &mut self.nodes[life.node];
+        let node = &mut self.nodes[pid.node];
         let at = node.clock.when(deadline);
         let at = at.unwrap_or(self.now.after(POLL)).max(self.now);
         let planned = &mut node.process.relay_step;
         if *planned <= self.now || at < *planned {
             *planned = at;
-            self.plan_relay(at, RelayEvent::Step(life));
+            self.plan_relay(at, RelayEvent::Step(pid));
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::links::{Caller, End, Frame, LinkIndex};
 use crate::env::Env;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::env::outputs::Response as Fate;
 use crate::env::store::{Call, CallId, CallOwner};
@@ -38,13 +38,13 @@ struct OpenRequest {
 
 impl<X: Executor, S: Sink> Env<X, S> {
     /// An event of a server's watch.
-    pub(in crate::env) fn notify_relay(&mut self, life: Life, change: &Change) {
-        self.with_relay(life, |host, now| host.relay.changed(now, change));
+    pub(in crate::env) fn notify_relay(&mut self, pid: Pid, change: &Change) {
+        self.with_relay(pid, |host, now| host.relay.changed(now, change));
     }
 
     /// Takes the response to a store call of a relay.
-    pub(in crate::env) fn relay_answered(&mut self, life: Life, call: Ticket, input: Input) {
-        self.with_relay(life, |host, now| match (host.calls.remove(&call), input) {
+    pub(in crate::env) fn relay_answered(&mut self, pid: Pid, call: Ticket, input: Input) {
+        self.with_relay(pid, |host, now| match (host.calls.remove(&call), input) {
             (Some(ticket), Input::Committed { outcome, .. }) => {
                 host.relay.committed(now, ticket, outcome);
             }
@@ -55,18 +55,18 @@ impl<X: Executor, S: Sink> Env<X, S> {
         });
     }
 
-    pub(super) fn server_receives(&mut self, life: Life, link: LinkIndex, frame: Frame) {
+    pub(super) fn server_receives(&mut self, pid: Pid, link: LinkIndex, frame: Frame) {
         match frame {
-            Frame::Hello(cluster, attempt) if self.open_session(life, &cluster, &attempt) => {
-                self.relay_host(life).links.insert(link, attempt);
+            Frame::Hello(cluster, attempt) if self.open_session(pid, &cluster, &attempt) => {
+                self.relay_host(pid).links.insert(link, attempt);
                 self.send_frame(link, End::Driver, Frame::Welcome);
             }
             Frame::Hello(..) => self.close_link(link, End::Server),
             Frame::Request(ticket, request, caller) => {
-                let attempt = self.relay_host(life).links[&link].clone();
-                self.request_relay(life, attempt, request, Some((link, ticket, caller)));
+                let attempt = self.relay_host(pid).links[&link].clone();
+                self.request_relay(pid, attempt, request, Some((link, ticket, caller)));
             }
-            Frame::Close => self.with_relay(life, |host, _| {
+            Frame::Close => self.with_relay(pid, |host, _| {
                 if let Some(attempt) = host.links.remove(&link) {
                     host.relay.close(&attempt);
                 }
@@ -80,11 +80,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// Returns whether the server accepts the credential, for which it needs the cluster's secret.
     pub(super) fn open_session(
         &mut self,
-        life: Life,
+        pid: Pid,
         cluster: &ClusterId,
         attempt: &AttemptId,
     ) -> bool {
-        let node = &mut self.nodes[life.node];
+        let node = &mut self.nodes[pid.node];
         if node.process.cluster.as_ref() != Some(cluster) {
             return false;
         }
@@ -105,7 +105,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     pub(super) fn request_relay(
         &mut self,
-        life: Life,
+        pid: Pid,
         attempt: AttemptId,
         request: Request,
         sender: Option<(LinkIndex, Ticket, Caller)>,
@@ -116,39 +116,39 @@ impl<X: Executor, S: Sink> Env<X, S> {
             received: self.now,
             sender,
         };
-        self.with_relay(life, |host, now| {
+        self.with_relay(pid, |host, now| {
             let ticket = host.relay.request(now, &open.attempt, open.request.clone());
             host.requests.insert(ticket, open);
         });
     }
 
     /// Calls the relay of a process, if it has one, and carries out its outputs.
-    pub(super) fn with_relay(&mut self, life: Life, call: impl FnOnce(&mut RelayHost, Time)) {
-        let node = &mut self.nodes[life.node];
+    pub(super) fn with_relay(&mut self, pid: Pid, call: impl FnOnce(&mut RelayHost, Time)) {
+        let node = &mut self.nodes[pid.node];
         let Some(host) = &mut node.process.relay else {
             return;
         };
         call(host, node.clock.read(self.now));
-        while let Some(output) = self.relay_host(life).relay.poll_output() {
+        while let Some(output) = self.relay_host(pid).relay.poll_output() {
             match output {
                 RelayOutput::Commit(ticket, transaction) => {
-                    self.call_for(life, ticket, |call| Call::Commit(call, transaction));
+                    self.call_for(pid, ticket, |call| Call::Commit(call, transaction));
                 }
                 RelayOutput::Read(ticket, query) => {
-                    self.call_for(life, ticket, |call| Call::Read(call, query));
+                    self.call_for(pid, ticket, |call| Call::Read(call, query));
                 }
-                RelayOutput::Respond(ticket, response) => self.respond_to(life, ticket, response),
-                RelayOutput::Notify(attempt, change) => self.notify_driver(life, &attempt, &change),
+                RelayOutput::Respond(ticket, response) => self.respond_to(pid, ticket, response),
+                RelayOutput::Notify(attempt, change) => self.notify_driver(pid, &attempt, &change),
                 other => unreachable!("{other:?} needs private uploads, which are not simulated"),
             }
         }
-        let deadline = self.relay_host(life).relay.deadline();
-        self.plan_step(life, deadline);
+        let deadline = self.relay_host(pid).relay.deadline();
+        self.plan_step(pid, deadline);
     }
 
     /// Oracles see a transaction as its driver's.
-    fn call_for(&mut self, life: Life, request: Ticket, call: impl FnOnce(CallId) -> Call) {
-        let host = self.relay_host(life);
+    fn call_for(&mut self, pid: Pid, request: Ticket, call: impl FnOnce(CallId) -> Call) {
+        let host = self.relay_host(pid);
         let open = &host.requests[&request];
         let (owner, fate) = match open.sender {
             Some((.., caller)) if caller.id.owner == CallOwner::Core => {
@@ -160,11 +160,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
         host.calls_made += 1;
         let ticket = Ticket(host.calls_made);
         host.calls.insert(ticket, request);
-        self.call_store_as(life.node, by, call(owner.call(ticket)), fate);
+        self.call_store_as(pid.node, by, call(owner.call(ticket)), fate);
     }
 
-    fn respond_to(&mut self, life: Life, ticket: Ticket, response: Response) {
-        let open = self.relay_host(life).requests.remove(&ticket);
+    fn respond_to(&mut self, pid: Pid, ticket: Ticket, response: Response) {
+        let open = self.relay_host(pid).requests.remove(&ticket);
         let open = open.expect("a request has one response");
         let observation = TaskObservation::RelayResponded {
             attempt: &open.attempt,
@@ -179,20 +179,20 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    fn notify_driver(&mut self, life: Life, attempt: &AttemptId, change: &Change) {
+    fn notify_driver(&mut self, pid: Pid, attempt: &AttemptId, change: &Change) {
         self.sink.task_seen(
             self.now,
             &TaskObservation::RelayNotified { attempt, change },
         );
-        let links = self.relay_host(life).links.iter();
+        let links = self.relay_host(pid).links.iter();
         let links = links.filter_map(|(link, of)| (of == attempt).then_some(*link));
         for link in links.collect::<Vec<_>>() {
             self.send_frame(link, End::Driver, Frame::Change(change.clone()));
         }
     }
 
-    fn relay_host(&mut self, life: Life) -> &mut RelayHost {
-        let host = self.nodes[life.node].process.relay.as_mut();
+    fn relay_host(&mut self, pid: Pid) -> &mut RelayHost {
+        let host = self.nodes[pid.node].process.relay.as_mut();
         host.expect("the server has accepted a driver")
     }
 }

@@ -58,7 +58,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(crate) fn call_store(&mut self, id: NodeId, what: Call, response: Response) {
         match what {
             Call::Commit(call, _) | Call::Read(call, _) if call.owner.is_background() => {
-                self.begin_operation(self.nodes[id].life, TaskOperation::Store(what));
+                self.begin_operation(self.nodes[id].pid, TaskOperation::Store(what));
             }
             _ => self.send_store_call(id, what, response),
         }
@@ -90,7 +90,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             way = way.saturating_add(self.store.commits(&mut node.random.store));
         }
         let call = StoreCall {
-            life: node.life,
+            pid: node.pid,
             by,
             sent: self.now,
             what,
@@ -100,7 +100,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             was_queued: false,
         };
         let at = self.now.after(way).after(slow / 2);
-        self.note_store_call(call.life);
+        self.note_store_call(call.pid);
         self.deliver_at(at, call);
     }
 
@@ -112,8 +112,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         // What comes later than this is not waited for.
         let left = call.sent.after(self.bound(call)).since(self.now);
-        let slow = self.store.slow(call.life.node).min(left);
-        let random = &mut self.nodes[call.life.node].random.store;
+        let slow = self.store.slow(call.pid.node).min(left);
+        let random = &mut self.nodes[call.pid.node].random.store;
         let Some((first, rest)) = torn(self.store.profile, query, random) else {
             return false;
         };
@@ -139,7 +139,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let Some(call) = self.enqueue(call) else {
             return;
         };
-        let id = call.life.node;
+        let id = call.pid.node;
         match self.store_paths(id).0 {
             Path::Drops => {
                 self.time_out(&call);
@@ -176,7 +176,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if !matches!(call.what, Call::Commit(..)) {
             return Fate::Told;
         }
-        let id = call.life.node;
+        let id = call.pid.node;
         if self.store.loses_commits(id) {
             return Fate::Never;
         }
@@ -199,13 +199,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         match call.what {
             Call::Client(..) => READ_DEADLINE,
             Call::Commit(..) | Call::Read(..) | Call::Rest(..) => {
-                self.nodes[call.life.node].config.times().store_timeout()
+                self.nodes[call.pid.node].config.times().store_timeout()
             }
         }
     }
 
     fn work(&mut self, call: &StoreCall) {
-        let id = call.life.node;
+        let id = call.pid.node;
         let lost = call.answer_lost || call.is_late;
         let slow = self.store.slow(id);
         let bound = call.sent.after(self.bound(call));
@@ -256,7 +256,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             Call::Client(request, query) => {
                 let outcome = ReadOutcome::Snapshot(self.store.read(query, stamp));
-                Event::ClientRead(call.life, call.sent, *request, Box::new(outcome))
+                Event::ClientRead(call.pid, call.sent, *request, Box::new(outcome))
             }
         };
         if told {
@@ -292,7 +292,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Call::Commit(id, _) => call.committed(*id, commit),
             Call::Read(id, _) | Call::Rest(id, ..) => call.was_read(*id, read),
             Call::Client(request, _) => {
-                Event::ClientRead(call.life, call.sent, *request, Box::new(read))
+                Event::ClientRead(call.pid, call.sent, *request, Box::new(read))
             }
         };
         self.queue.push(at, event);
@@ -321,7 +321,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if session_over {
             backlog.retain(|event| !matches!(event, Event::Changes(..)));
             let delay = node.random.store.micros(1_000, 500_000);
-            self.queue.push(now.after(delay), Event::Watch(node.life));
+            self.queue.push(now.after(delay), Event::Watch(node.pid));
         }
     }
 
@@ -345,7 +345,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
         let now = self.now;
         for call in std::mem::take(&mut self.unsent) {
-            let id = call.life.node;
+            let id = call.pid.node;
             if now.since(call.sent) > RESENT_WITHIN {
                 continue;
             }
@@ -367,12 +367,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
 impl StoreCall {
     fn committed<E>(&self, CallId { owner, ticket }: CallId, outcome: CommitOutcome) -> Event<E> {
         let input = Input::Committed { ticket, outcome };
-        Event::StoreAnswer(self.life, self.sent, owner, Box::new(input))
+        Event::StoreAnswer(self.pid, self.sent, owner, Box::new(input))
     }
 
     fn was_read<E>(&self, CallId { owner, ticket }: CallId, outcome: ReadOutcome) -> Event<E> {
         let input = Input::Read { ticket, outcome };
-        Event::StoreAnswer(self.life, self.sent, owner, Box::new(input))
+        Event::StoreAnswer(self.pid, self.sent, owner, Box::new(input))
     }
 }
 

@@ -45,7 +45,7 @@ impl StoreQueue {
 impl<X: Executor, S: Sink> Env<X, S> {
     /// Puts a call into the store's queue, or returns it if it need not wait there.
     pub(super) fn enqueue(&mut self, mut call: StoreCall) -> Option<StoreCall> {
-        let node = call.life.node;
+        let node = call.pid.node;
         if self.store_queue.is_none() || std::mem::replace(&mut call.was_queued, true) {
             return Some(call);
         }

@@ -5,7 +5,7 @@
 
 use super::{Call, StoreCall};
 use crate::env::Env;
-use crate::env::events::{Event, Life};
+use crate::env::events::{Event, Pid};
 use crate::env::executor::Executor;
 use crate::env::lifecycle::SECRET;
 use crate::schedule::model::Family;
@@ -43,7 +43,7 @@ pub(crate) struct Damage {
     /// What the store says of a loss that is detected.
     pub(in crate::env) history: StoreHistory,
     /// The processes that ran then. Each exits when it reaches the store.
-    witnesses: Vec<Life>,
+    witnesses: Vec<Pid>,
     /// The operator's task, and the result of its last step.
     repair: Option<(Repair, Reply<Response>)>,
     options: RepairOptions,
@@ -71,7 +71,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if is_detected {
             self.damage.history.losses = 1;
             self.damage.history.found_at = Some(self.store.stamp(self.now));
-            self.damage.witnesses = Vec::from_iter(self.nodes.ids().map(|id| self.nodes[id].life));
+            self.damage.witnesses = Vec::from_iter(self.nodes.ids().map(|id| self.nodes[id].pid));
         }
         self.nodes.ids().for_each(|id| self.lose_session(id));
         self.report_damage(cluster.id);
@@ -87,15 +87,15 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if self.damage.history.losses == 0 {
             return false;
         }
-        let id = call.life.node;
-        if self.damage.witnesses.contains(&call.life) {
-            if self.is_living(call.life) && self.store_is_open(id) && !self.nodes[id].is_paused() {
+        let id = call.pid.node;
+        if self.damage.witnesses.contains(&call.pid) {
+            if self.is_living(call.pid) && self.store_is_open(id) && !self.nodes[id].is_paused() {
                 self.kill(id);
                 self.restart_later(id);
             }
             return true;
         }
-        let is_admitted = self.nodes[id].life != call.life || self.tasks(call.life).is_admitted;
+        let is_admitted = self.nodes[id].pid != call.pid || self.tasks(call.pid).is_admitted;
         matches!(&call.what, Call::Commit(call, transaction)
             if !is_admitted && !call.owner.is_background() && Guard::holds_back(transaction))
     }

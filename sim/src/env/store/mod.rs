@@ -6,7 +6,7 @@ pub(crate) mod damage;
 pub(super) mod distance;
 mod watches;
 
-use super::events::Life;
+use super::events::Pid;
 use crate::schedule::model::StoreProfile;
 use crate::trace::observation::NodeId;
 use doyen_core::identity::Identity;
@@ -83,7 +83,7 @@ pub(crate) enum Call {
 /// A call in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct StoreCall {
-    pub(crate) life: Life,
+    pub(crate) pid: Pid,
     pub(crate) by: Rc<Identity>,
     pub(crate) sent: Time,
     pub(crate) what: Call,

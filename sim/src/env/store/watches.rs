@@ -2,7 +2,7 @@
 
 use super::Watch;
 use crate::env::Env;
-use crate::env::events::{Event, Life};
+use crate::env::events::{Event, Pid};
 use crate::env::executor::Executor;
 use crate::env::paths::{Path, Side};
 use crate::schedule::model::StoreProfile;
@@ -53,22 +53,22 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     continue;
                 }
                 node.process.watch.merging.extend(fresh.iter().cloned());
-                let event = Event::Changes(node.life, Rc::new(fresh));
+                let event = Event::Changes(node.pid, Rc::new(fresh));
                 self.queue.push(self.now.after(takes).after(later), event);
                 continue;
             }
             let at = self.now.after(takes).max(node.process.watch.arrives);
             node.process.watch.arrives = at;
             if changed.iter().any(|key| node.heeds(key)) {
-                let event = Event::Changes(node.life, changed.clone());
+                let event = Event::Changes(node.pid, changed.clone());
                 self.queue.push(at, event);
             }
         }
     }
 
     /// Events reach a watcher.
-    pub(crate) fn changes(&mut self, life: Life, keys: &BTreeSet<Key>) {
-        let node = &mut self.nodes[life.node];
+    pub(crate) fn changes(&mut self, pid: Pid, keys: &BTreeSet<Key>) {
+        let node = &mut self.nodes[pid.node];
         if !node.process.watch.is_set {
             return;
         }
@@ -76,38 +76,38 @@ impl<X: Executor, S: Sink> Env<X, S> {
             node.process.watch.merging.retain(|key| !keys.contains(key));
         }
         for key in keys {
-            if !self.is_living(life) {
+            if !self.is_living(pid) {
                 return;
             }
-            if self.nodes[life.node].heeds(key) {
-                self.callback_changed(life, key);
+            if self.nodes[pid.node].heeds(key) {
+                self.callback_changed(pid, key);
                 let change = Change::Record(key.clone());
-                self.notify_reconciler(life, &change);
-                self.notify_relay(life, &change);
-                self.notify_accountant(life, &change);
-                X::deliver(self, life.node, Input::StoreChanged(change));
+                self.notify_reconciler(pid, &change);
+                self.notify_relay(pid, &change);
+                self.notify_accountant(pid, &change);
+                X::deliver(self, pid.node, Input::StoreChanged(change));
             }
         }
     }
 
     /// The watch is set, or set again: anything may have changed.
-    pub(crate) fn set_watch(&mut self, life: Life) {
-        let open = self.store_is_open(life.node);
-        let node = &mut self.nodes[life.node];
+    pub(crate) fn set_watch(&mut self, pid: Pid) {
+        let open = self.store_is_open(pid.node);
+        let node = &mut self.nodes[pid.node];
         if node.is_relayed() {
             return;
         }
         if !open {
             let pause = node.random.store.micros(100_000, 600_000);
-            return self.queue.push(self.now.after(pause), Event::Watch(life));
+            return self.queue.push(self.now.after(pause), Event::Watch(pid));
         }
         node.process.watch = Watch::new(self.now);
         node.process.watch.is_set = true;
-        self.list_callbacks(life);
-        self.notify_reconciler(life, &Change::Everything);
-        self.notify_relay(life, &Change::Everything);
-        self.notify_accountant(life, &Change::Everything);
-        X::deliver(self, life.node, Input::StoreChanged(Change::Everything));
+        self.list_callbacks(pid);
+        self.notify_reconciler(pid, &Change::Everything);
+        self.notify_relay(pid, &Change::Everything);
+        self.notify_accountant(pid, &Change::Everything);
+        X::deliver(self, pid.node, Input::StoreChanged(Change::Everything));
     }
 
     /// A process loses its session, and misses all changes until it has a new one.
@@ -120,8 +120,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         node.process.watch.held.clear();
         node.process.watch.cut_since = None;
         let pause = node.random.store.micros(50_000, 1_500_000);
-        let life = node.life;
-        self.queue.push(self.now.after(pause), Event::Watch(life));
+        let pid = node.pid;
+        self.queue.push(self.now.after(pause), Event::Watch(pid));
     }
 
     /// A process reaches the store again: its session goes on, or is lost.
@@ -138,7 +138,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if !node.is_alive() || !node.process.watch.is_set {
             return;
         }
-        let life = node.life;
+        let pid = node.pid;
         let held = std::mem::take(&mut node.process.watch.held);
         if now.since(since) > session || held.len() >= HELD_MAX {
             return self.lose_session(id);
@@ -147,7 +147,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         at = at.max(node.process.watch.arrives);
         node.process.watch.arrives = at;
         for keys in held {
-            self.queue.push(at, Event::Changes(life, keys));
+            self.queue.push(at, Event::Changes(pid, keys));
         }
     }
 }

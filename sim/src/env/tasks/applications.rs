@@ -3,7 +3,7 @@
 
 use super::{Progress, Running, StepResult, TaskOperation};
 use crate::env::Env;
-use crate::env::events::{EngineStep, Life};
+use crate::env::events::{EngineStep, Pid};
 use crate::env::executor::Executor;
 use crate::env::hosts::AttemptId;
 use crate::env::manager::Submission;
@@ -64,17 +64,17 @@ pub(super) enum AfterClearance {
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
-    pub(super) fn start_reaper(&mut self, life: Life, cluster: ClusterId) {
+    pub(super) fn start_reaper(&mut self, pid: Pid, cluster: ClusterId) {
         let task = ApplicationTask::Reaper(Reaper::new(cluster));
-        self.start_task(life, Reaper::INTERVAL, Running::Application(task));
+        self.start_task(pid, Reaper::INTERVAL, Running::Application(task));
     }
 
     /// Begins a launch in cluster mode.
     pub(in crate::env) fn submit_driver(&mut self, submission: Submission, response: Response) {
-        let life = submission.by;
+        let pid = submission.by;
         let context = &submission.context;
         let key = (context.id.clone(), submission.intent);
-        self.tasks(life).launches.insert(key);
+        self.tasks(pid).launches.insert(key);
         let tag = Tag::new(
             &submission.cluster,
             &context.id,
@@ -87,10 +87,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             offer: None,
             response,
         };
-        let timeout = self.nodes[life.node].config.times().driver_take;
+        let timeout = self.nodes[pid.node].config.times().driver_take;
         match earlier {
-            Some(earlier) => self.clear(life, earlier, timeout, AfterClearance::Launch(launch)),
-            None => self.cleared(life, AfterClearance::Launch(launch), false),
+            Some(earlier) => self.clear(pid, earlier, timeout, AfterClearance::Launch(launch)),
+            None => self.cleared(pid, AfterClearance::Launch(launch), false),
         }
     }
 
@@ -105,15 +105,15 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let (Some(earlier), Some(node), None) = (earlier, attempt.node, attempt.application) else {
             return false;
         };
-        let life = self.nodes[node].life;
+        let pid = self.nodes[node].pid;
         let timeout = self.nodes[node].config.times().context_init;
-        self.clear(life, earlier, timeout, AfterClearance::Engine(id));
+        self.clear(pid, earlier, timeout, AfterClearance::Engine(id));
         true
     }
 
     /// A server that is to kill a driver ends its executors, if no attempt follows.
-    pub(in crate::env) fn clear_after_kill(&mut self, life: Life, context: &ContextId) {
-        let cluster = self.nodes[life.node].process.cluster.clone();
+    pub(in crate::env) fn clear_after_kill(&mut self, pid: Pid, context: &ContextId) {
+        let cluster = self.nodes[pid.node].process.cluster.clone();
         let Some(cluster) = cluster.filter(|_| self.manager.is_some()) else {
             return;
         };
@@ -122,7 +122,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             .record(&layout.context(context))
             .or(self.record(&layout.ended(context)));
         if let Some(earlier) = record.and_then(|record| Earlier::of_ending(&cluster, &record)) {
-            self.clear(life, earlier, Duration::MAX, AfterClearance::Nothing);
+            self.clear(pid, earlier, Duration::MAX, AfterClearance::Nothing);
         }
     }
 
@@ -130,12 +130,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// question is open already.
     pub(in crate::env) fn ask_manager(
         &mut self,
-        life: Life,
+        pid: Pid,
         context: ContextId,
         (driver, kills): (Incarnation, bool),
         response: Response,
     ) -> bool {
-        let is_new = self.tasks(life).checks.insert((driver, kills));
+        let is_new = self.tasks(pid).checks.insert((driver, kills));
         if is_new {
             let check = PendingCheck {
                 context,
@@ -144,19 +144,19 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 response,
             };
             let task = ApplicationTask::Check(DeathCheck::new(driver, kills), check);
-            self.start_task(life, Duration::ZERO, Running::Application(task));
+            self.start_task(pid, Duration::ZERO, Running::Application(task));
         }
         is_new
     }
 
-    fn clear(&mut self, life: Life, earlier: Earlier, timeout: Duration, then: AfterClearance) {
+    fn clear(&mut self, pid: Pid, earlier: Earlier, timeout: Duration, then: AfterClearance) {
         let deadline = self.now.after(Clearance::limit(timeout));
         let clearance = Clearance::new(earlier.clone(), deadline, Duration::ZERO);
         let task = ApplicationTask::Clearance(clearance, earlier, then);
-        self.start_task(life, Duration::ZERO, Running::Application(task));
+        self.start_task(pid, Duration::ZERO, Running::Application(task));
     }
 
-    fn cleared(&mut self, life: Life, then: AfterClearance, is_warned: bool) {
+    fn cleared(&mut self, pid: Pid, then: AfterClearance, is_warned: bool) {
         match then {
             AfterClearance::Launch(mut launch) => {
                 let submission = &mut launch.submission;
@@ -165,7 +165,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 let context = submission.context.id.clone();
                 let machine = Launch::new(cluster, context, submission.intent);
                 let task = ApplicationTask::Launch(machine, launch);
-                self.start_task(life, Duration::ZERO, Running::Application(task));
+                self.start_task(pid, Duration::ZERO, Running::Application(task));
             }
             AfterClearance::Engine(id) => {
                 self.hosts[id].is_warned = is_warned;
@@ -177,35 +177,35 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     pub(super) fn resume_application_task(
         &mut self,
-        life: Life,
+        pid: Pid,
         task: ApplicationTask,
         result: StepResult,
     ) {
         let task = match task {
             ApplicationTask::Launch(mut machine, mut launch) => {
-                match self.advance_task(life, &mut machine, result) {
+                match self.advance_task(pid, &mut machine, result) {
                     Progress::Waits => {}
                     Progress::Requests(request) => {
-                        self.request_of_manager(life, request, Some(&mut launch));
+                        self.request_of_manager(pid, request, Some(&mut launch));
                     }
-                    Progress::Done(outcome) => return self.launch_ended(life, &launch, outcome),
+                    Progress::Done(outcome) => return self.launch_ended(pid, &launch, outcome),
                 }
                 ApplicationTask::Launch(machine, launch)
             }
             ApplicationTask::Check(mut machine, check) => {
-                match self.advance_task(life, &mut machine, result) {
+                match self.advance_task(pid, &mut machine, result) {
                     Progress::Waits => {}
-                    Progress::Requests(request) => self.request_of_manager(life, request, None),
-                    Progress::Done(proof) => return self.check_ended(life, check, proof.is_some()),
+                    Progress::Requests(request) => self.request_of_manager(pid, request, None),
+                    Progress::Done(proof) => return self.check_ended(pid, check, proof.is_some()),
                 }
                 ApplicationTask::Check(machine, check)
             }
             ApplicationTask::Reaper(mut machine) => {
-                match self.advance_task(life, &mut machine, result) {
+                match self.advance_task(pid, &mut machine, result) {
                     Progress::Waits => {}
-                    Progress::Requests(request) => self.request_of_reaper(life, request),
+                    Progress::Requests(request) => self.request_of_reaper(pid, request),
                     Progress::Done(_) => {
-                        self.respond_later(life, Reaper::INTERVAL, StepResult::Resumed);
+                        self.respond_later(pid, Reaper::INTERVAL, StepResult::Resumed);
                     }
                 }
                 ApplicationTask::Reaper(machine)
@@ -215,40 +215,40 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 match machine.next(self.now, listed.as_deref().ok_or("the manager is down")) {
                     Step::Kill(due) => {
                         for executors in due {
-                            self.begin_operation(life, TaskOperation::KillExecutors(executors));
+                            self.begin_operation(pid, TaskOperation::KillExecutors(executors));
                         }
                     }
-                    step => return self.cleared(life, then, step != Step::Start),
+                    step => return self.cleared(pid, then, step != Step::Start),
                 }
-                self.respond_later(life, EXECUTORS_POLL_INTERVAL, StepResult::Resumed);
+                self.respond_later(pid, EXECUTORS_POLL_INTERVAL, StepResult::Resumed);
                 ApplicationTask::Clearance(machine, earlier, then)
             }
         };
-        self.suspend(life, Running::Application(task));
+        self.suspend(pid, Running::Application(task));
     }
 
-    fn request_of_reaper(&mut self, life: Life, request: ManagerRequest) {
+    fn request_of_reaper(&mut self, pid: Pid, request: ManagerRequest) {
         let tag = match &request {
             ManagerRequest::Kill(application) => Some(application.tag),
             ManagerRequest::KillRemains(executors) => executors.tag,
             _ => None,
         };
         if let Some(tag) = tag {
-            let node = life.node;
+            let node = pid.node;
             let driver = tag.driver();
             self.sink
                 .task_seen(self.now, &TaskObservation::Reaped { node, driver });
         }
-        self.request_of_manager(life, request, None);
+        self.request_of_manager(pid, request, None);
     }
 
     fn request_of_manager(
         &mut self,
-        life: Life,
+        pid: Pid,
         request: ManagerRequest,
         of: Option<&mut PendingLaunch>,
     ) {
-        let step = self.tasks(life).steps;
+        let step = self.tasks(pid).steps;
         let effect = match (request, of) {
             (
                 ManagerRequest::Submit,
@@ -256,14 +256,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     submission, offer, ..
                 }),
             ) => {
-                let driver = Incarnation(self.nodes[life.node].random.identity.next());
+                let driver = Incarnation(self.nodes[pid.node].random.identity.next());
                 let tag = Tag::new(
                     &submission.cluster,
                     &submission.context.id,
                     submission.intent,
                     driver,
                 );
-                let offers = &mut self.tasks(life).offers;
+                let offers = &mut self.tasks(pid).offers;
                 let replaced = offer.replace(tag);
                 offers.retain(|tag| Some(*tag) != replaced);
                 offers.insert(tag);
@@ -271,22 +271,22 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             (ManagerRequest::ListApplications, _) => {
                 let listed = ManagerResponse::Applications(self.list_applications());
-                return self.manager_responds(life, step, listed);
+                return self.manager_responds(pid, step, listed);
             }
             (ManagerRequest::ListRemains, _) => {
                 let listed = ManagerResponse::Remains(self.list_remains());
-                return self.manager_responds(life, step, listed);
+                return self.manager_responds(pid, step, listed);
             }
             (ManagerRequest::Kill(application), _) => ManagerEffect::Kill(application),
             (ManagerRequest::KillRemains(executors), _) => ManagerEffect::KillRemains(executors),
             (other, _) => unreachable!("the manager does not know {other:?}"),
         };
-        self.begin_operation(life, TaskOperation::Manager(step, effect));
+        self.begin_operation(pid, TaskOperation::Manager(step, effect));
     }
 
     pub(super) fn call_manager(
         &mut self,
-        life: Life,
+        pid: Pid,
         step: u64,
         effect: ManagerEffect,
         fate: Response,
@@ -308,24 +308,19 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 ManagerResponse::KillSent
             }
         };
-        self.manager_responds(life, step, response);
+        self.manager_responds(pid, step, response);
     }
 
-    fn manager_responds(&mut self, life: Life, step: u64, response: ManagerResponse) {
-        let takes = self.nodes[life.node].random.launch.micros(2_000, 150_000);
-        self.resume_step(life, step, takes, StepResult::Manager(response));
+    fn manager_responds(&mut self, pid: Pid, step: u64, response: ManagerResponse) {
+        let takes = self.nodes[pid.node].random.launch.micros(2_000, 150_000);
+        self.resume_step(pid, step, takes, StepResult::Manager(response));
     }
 
-    fn launch_ended(
-        &mut self,
-        life: Life,
-        launch: &PendingLaunch,
-        outcome: Result<(), LaunchError>,
-    ) {
+    fn launch_ended(&mut self, pid: Pid, launch: &PendingLaunch, outcome: Result<(), LaunchError>) {
         let context = launch.submission.context.id.clone();
         let intent = launch.submission.intent;
-        self.tasks(life).launches.remove(&(context.clone(), intent));
-        self.tasks(life)
+        self.tasks(pid).launches.remove(&(context.clone(), intent));
+        self.tasks(pid)
             .offers
             .retain(|tag| Some(*tag) != launch.offer);
         if outcome.is_err() {
@@ -344,19 +339,19 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 intent,
                 error,
             };
-            self.report(life, Duration::from_micros(100), report);
+            self.report(pid, Duration::from_micros(100), report);
         }
     }
 
-    fn check_ended(&mut self, life: Life, check: PendingCheck, is_proved: bool) {
-        self.tasks(life).checks.remove(&(check.driver, check.kills));
+    fn check_ended(&mut self, pid: Pid, check: PendingCheck, is_proved: bool) {
+        self.tasks(pid).checks.remove(&(check.driver, check.kills));
         let verdict = if is_proved {
             Verdict::Dead
         } else {
             Verdict::Unknown
         };
         self.give_verdict(
-            life.node,
+            pid.node,
             check.context,
             Some(check.driver),
             verdict,

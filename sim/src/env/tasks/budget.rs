@@ -2,7 +2,7 @@
 
 use super::{Progress, Running, StepResult, SystemResponse};
 use crate::env::Env;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::trace::moved::move_result;
 use crate::trace::observation::{Sink, TaskObservation};
@@ -33,48 +33,48 @@ impl SystemResponse for BudgetResponse {
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
-    pub(super) fn start_accounting(&mut self, life: Life, layout: Layout) {
-        let server = self.schedule.server_options.get(usize::from(life.node.0));
+    pub(super) fn start_accounting(&mut self, pid: Pid, layout: Layout) {
+        let server = self.schedule.server_options.get(usize::from(pid.node.0));
         if let Some(budget) = server.and_then(|server| server.budget()) {
             let task = BudgetTask {
                 layout,
                 budget,
                 accountant: None,
             };
-            self.begin_round(life, task);
+            self.begin_round(pid, task);
         }
     }
 
-    pub(in crate::env) fn notify_accountant(&mut self, life: Life, change: &Change) {
-        if let Some(changes) = &mut self.tasks(life).unmeasured {
+    pub(in crate::env) fn notify_accountant(&mut self, pid: Pid, change: &Change) {
+        if let Some(changes) = &mut self.tasks(pid).unmeasured {
             changes.add(change.clone());
         }
     }
 
     pub(super) fn resume_budget_task(
         &mut self,
-        life: Life,
+        pid: Pid,
         mut task: BudgetTask,
         result: StepResult,
     ) {
         let accountant = task.accountant.as_deref_mut();
-        match accountant.map(|accountant| self.advance_task(life, accountant, result)) {
+        match accountant.map(|accountant| self.advance_task(pid, accountant, result)) {
             Some(Progress::Waits) => {}
             Some(Progress::Requests(request)) => {
-                let response = StepResult::Budget(self.serve_accountant(life, request));
-                let takes = self.nodes[life.node].random.store.micros(500, 10_000);
-                self.respond_later(life, takes, response);
+                let response = StepResult::Budget(self.serve_accountant(pid, request));
+                let takes = self.nodes[pid.node].random.store.micros(500, 10_000);
+                self.respond_later(pid, takes, response);
             }
-            Some(Progress::Done(_)) | None => return self.begin_round(life, task),
+            Some(Progress::Done(_)) | None => return self.begin_round(pid, task),
         }
-        self.suspend(life, Running::Budget(task));
+        self.suspend(pid, Running::Budget(task));
     }
 
-    fn begin_round(&mut self, life: Life, mut task: BudgetTask) {
-        let changes = self.tasks(life).unmeasured.take();
-        if !self.is_holder(life) {
+    fn begin_round(&mut self, pid: Pid, mut task: BudgetTask) {
+        let changes = self.tasks(pid).unmeasured.take();
+        if !self.is_holder(pid) {
             task.accountant = None;
-            return self.start_task(life, POLL_INTERVAL, Running::Budget(task));
+            return self.start_task(pid, POLL_INTERVAL, Running::Budget(task));
         }
         let new = || {
             Box::new(Accountant::new(
@@ -86,19 +86,19 @@ impl<X: Executor, S: Sink> Env<X, S> {
         task.accountant
             .get_or_insert_with(new)
             .notify(changes.unwrap_or_default());
-        self.tasks(life).unmeasured = Some(Changes::default());
+        self.tasks(pid).unmeasured = Some(Changes::default());
         let round = TaskObservation::AccountingRound {
-            node: life.node,
+            node: pid.node,
             budget: task.budget,
             store: &self.store.model,
         };
         self.sink.task_seen(self.now, &round);
-        self.start_task(life, Duration::ZERO, Running::Budget(task));
+        self.start_task(pid, Duration::ZERO, Running::Budget(task));
     }
 
-    fn serve_accountant(&mut self, life: Life, request: BudgetRequest) -> BudgetResponse {
+    fn serve_accountant(&mut self, pid: Pid, request: BudgetRequest) -> BudgetResponse {
         match request {
-            _ if !self.store_is_open(life.node) => BudgetResponse::Failed("unreachable".to_owned()),
+            _ if !self.store_is_open(pid.node) => BudgetResponse::Failed("unreachable".to_owned()),
             BudgetRequest::Subfolders(folder) => {
                 let prefix = format!("{folder}/");
                 let keys = self.store.model.records().map(|(key, _)| key);

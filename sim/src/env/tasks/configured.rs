@@ -3,7 +3,7 @@
 use super::{Progress, Running, StepResult, SystemResponse};
 use crate::env::Env;
 use crate::env::clients::command;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::schedule::model::{Ask, At, Request, Target};
 use crate::trace::observation::{NodeId, Sink, TaskObservation};
@@ -30,44 +30,44 @@ impl SystemResponse for CreateResponse {
 
 impl<X: Executor, S: Sink> Env<X, S> {
     /// A new server reads its configuration.
-    pub(in crate::env) fn plan_configured(&mut self, life: Life) {
-        let node = life.node;
+    pub(in crate::env) fn plan_configured(&mut self, pid: Pid) {
+        let node = pid.node;
         let names = &self.configured_contexts(node);
         if !names.is_empty() {
             self.sink.task_seen(
                 self.now,
                 &TaskObservation::ContextsConfigured { node, names },
             );
-            self.start_configured(life);
+            self.start_configured(pid);
         }
     }
 
-    pub(super) fn start_configured(&mut self, life: Life) {
-        for name in self.configured_contexts(life.node) {
+    pub(super) fn start_configured(&mut self, pid: Pid) {
+        for name in self.configured_contexts(pid.node) {
             let task = ConfiguredTask {
                 start: ConfiguredStart::default(),
                 name,
                 awaits_join: false,
             };
-            self.start_task(life, Duration::ZERO, Running::Configured(task));
+            self.start_task(pid, Duration::ZERO, Running::Configured(task));
         }
     }
 
     pub(super) fn resume_configured(
         &mut self,
-        life: Life,
+        pid: Pid,
         mut task: ConfiguredTask,
         result: StepResult,
     ) {
         if task.awaits_join {
-            return self.create_configured(life, task);
+            return self.create_configured(pid, task);
         }
-        match self.advance_task(life, &mut task.start, result) {
-            Progress::Waits => self.suspend(life, Running::Configured(task)),
-            Progress::Requests(_) => self.create_configured(life, task),
+        match self.advance_task(pid, &mut task.start, result) {
+            Progress::Waits => self.suspend(pid, Running::Configured(task)),
+            Progress::Requests(_) => self.create_configured(pid, task),
             Progress::Done(outcome) => {
                 let observation = TaskObservation::ConfiguredStartEnded {
-                    node: life.node,
+                    node: pid.node,
                     name: &task.name,
                     outcome: &outcome,
                 };
@@ -76,20 +76,20 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    fn create_configured(&mut self, life: Life, mut task: ConfiguredTask) {
-        task.awaits_join = !X::published_view(self, life.node).is_some_and(|view| view.takes_calls);
+    fn create_configured(&mut self, pid: Pid, mut task: ConfiguredTask) {
+        task.awaits_join = !X::published_view(self, pid.node).is_some_and(|view| view.takes_calls);
         if task.awaits_join {
-            return self.start_task(life, JOIN_POLL_INTERVAL, Running::Configured(task));
+            return self.start_task(pid, JOIN_POLL_INTERVAL, Running::Configured(task));
         }
         let context = task.name.clone();
-        let server = Target::Named(self.nodes[life.node].name.clone());
+        let server = Target::Named(self.nodes[pid.node].name.clone());
         let ask = Ask::new(At::default(), server, Request::CreateContext { context });
-        let request = self.open(life.node, &ask.what, None, None, None);
+        let request = self.open(pid.node, &ask.what, None, None, None);
         let Some(command) = command(&ask, &ask.options(), &self.new_id(), request) else {
             unreachable!("a creation begins with a command");
         };
-        self.ask_gateway(life, command);
-        self.suspend(life, Running::Configured(task));
+        self.ask_gateway(pid, command);
+        self.suspend(pid, Running::Configured(task));
     }
 
     fn configured_contexts(&self, node: NodeId) -> Vec<String> {

@@ -2,7 +2,7 @@
 
 use super::{Progress, Running, StepResult};
 use crate::env::Env;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::schedule::model::{Ask, At, Request};
 use crate::schedule::settings::address_of;
@@ -13,9 +13,9 @@ use std::time::Duration;
 
 impl<X: Executor, S: Sink> Env<X, S> {
     pub(in crate::env) fn request_drain(&mut self, node: NodeId, server: &str, ask: &Ask) {
-        let life = self.nodes[node].life;
+        let pid = self.nodes[node].pid;
         let is_alive = self.nodes[node].is_alive();
-        let Some(layout) = self.layout_at(life).filter(|_| is_alive) else {
+        let Some(layout) = self.layout_at(pid).filter(|_| is_alive) else {
             return;
         };
         let request = match ask.what {
@@ -30,12 +30,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         let id = TransactionId(self.new_id());
         let change = DrainChange::new(&layout, address_of(server).to_string(), request, id);
-        self.start_task(life, Duration::ZERO, Running::Drain(change));
+        self.start_task(pid, Duration::ZERO, Running::Drain(change));
     }
 
-    pub(super) fn resume_drain(&mut self, life: Life, mut task: DrainChange, result: StepResult) {
-        if matches!(self.advance_task(life, &mut task, result), Progress::Waits) {
-            self.suspend(life, Running::Drain(task));
+    pub(super) fn resume_drain(&mut self, pid: Pid, mut task: DrainChange, result: StepResult) {
+        if matches!(self.advance_task(pid, &mut task, result), Progress::Waits) {
+            self.suspend(pid, Running::Drain(task));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Progress, Running, StepResult, SystemResponse};
 use crate::env::Env;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::schedule::model::{FaultKind, LaunchFault};
 use crate::trace::observation::Sink;
@@ -33,24 +33,24 @@ impl<X: Executor, S: Sink> Env<X, S> {
         })
     }
 
-    pub(super) fn start_host_report(&mut self, life: Life) {
-        if let (Some(layout), Some(view)) = (self.layout_at(life), X::view(self, life.node)) {
+    pub(super) fn start_host_report(&mut self, pid: Pid) {
+        if let (Some(layout), Some(view)) = (self.layout_at(pid), X::view(self, pid.node)) {
             let task = HostReport::new(&layout, view.identity);
-            self.start_task(life, Duration::ZERO, Running::HostReport(task));
+            self.start_task(pid, Duration::ZERO, Running::HostReport(task));
         }
     }
 
     pub(super) fn resume_host_report(
         &mut self,
-        life: Life,
+        pid: Pid,
         mut task: HostReport,
         result: StepResult,
     ) {
-        if let Progress::Requests(_) = self.advance_task(life, &mut task, result) {
-            let is_full = self.launch_fault(life.node, LaunchFault::DiskFull);
+        if let Progress::Requests(_) = self.advance_task(pid, &mut task, result) {
+            let is_full = self.launch_fault(pid.node, LaunchFault::DiskFull);
             let result = StepResult::Host(is_full.then_some(HostFault::DiskFull));
-            self.respond_later(life, Duration::ZERO, result);
+            self.respond_later(pid, Duration::ZERO, result);
         }
-        self.suspend(life, Running::HostReport(task));
+        self.suspend(pid, Running::HostReport(task));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Progress, Running, StepResult, TaskEvent};
 use crate::env::Env;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::env::job_processes::main_class;
 use crate::schedule::model::{At, Request};
@@ -97,21 +97,21 @@ impl<X: Executor, S: Sink> Env<X, S> {
         Writer::new(layout, policy, TransactionId(id))
     }
 
-    pub(super) fn start_reconciler(&mut self, life: Life, layout: Layout) {
-        let reconciler = Box::new(Reconciler::new(self.livy_writer(life.node, layout)));
-        self.tasks(life).livy = Some(Inbox::default());
+    pub(super) fn start_reconciler(&mut self, pid: Pid, layout: Layout) {
+        let reconciler = Box::new(Reconciler::new(self.livy_writer(pid.node, layout)));
+        self.tasks(pid).livy = Some(Inbox::default());
         let task = Running::Livy(LivyTask::Reconciler(reconciler, false));
-        self.start_task(life, Duration::ZERO, task);
+        self.start_task(pid, Duration::ZERO, task);
     }
 
     /// A notification reaches a process.
-    pub(in crate::env) fn notify_reconciler(&mut self, life: Life, change: &Change) {
-        let Some(inbox) = &mut self.tasks(life).livy else {
+    pub(in crate::env) fn notify_reconciler(&mut self, pid: Pid, change: &Change) {
+        let Some(inbox) = &mut self.tasks(pid).livy else {
             return;
         };
         inbox.changes.push(change.clone());
         if let Some(step) = inbox.awaiting.take() {
-            self.plan_task_event(life, TaskEvent::Resume(step, StepResult::Resumed));
+            self.plan_task_event(pid, TaskEvent::Resume(step, StepResult::Resumed));
         }
     }
 
@@ -165,10 +165,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             object,
         };
         self.sink.task_seen(self.now, &observation);
-        let operation = self.charged(self.nodes[node].life, operation, layout, account);
+        let operation = self.charged(self.nodes[node].pid, operation, layout, account);
         let task = LivyTask::Operation(operation, id, what.clone());
         let way = self.nodes[node].random.client.micros(80, 500);
-        self.start_task(self.nodes[node].life, way, Running::Livy(task));
+        self.start_task(self.nodes[node].pid, way, Running::Livy(task));
     }
 
     fn new_livy_object(&self, layout: &Layout, id: &str, what: &Request) -> Option<NewObject> {
@@ -223,17 +223,17 @@ impl<X: Executor, S: Sink> Env<X, S> {
         Some((clients.objects.get(object)?.clone(), action))
     }
 
-    pub(super) fn resume_livy_task(&mut self, life: Life, task: LivyTask, result: StepResult) {
+    pub(super) fn resume_livy_task(&mut self, pid: Pid, task: LivyTask, result: StepResult) {
         let task = match task {
             LivyTask::Reconciler(mut reconciler, was_awaiting) => {
                 let result = match was_awaiting {
-                    true => StepResult::Notifications(self.take_notifications(life)),
+                    true => StepResult::Notifications(self.take_notifications(pid)),
                     false => result,
                 };
-                let is_awaiting = match self.advance_task(life, &mut *reconciler, result) {
+                let is_awaiting = match self.advance_task(pid, &mut *reconciler, result) {
                     Progress::Waits => false,
                     Progress::Requests(ReconcilerRequest::Await(wait)) => {
-                        self.await_notifications(life, wait);
+                        self.await_notifications(pid, wait);
                         true
                     }
                     Progress::Requests(other) => unreachable!("no record is damaged: {other:?}"),
@@ -241,7 +241,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 LivyTask::Reconciler(reconciler, is_awaiting)
             }
             LivyTask::Operation(mut operation, id, what) => {
-                if let Progress::Done(outcome) = self.advance_task(life, &mut *operation, result) {
+                if let Progress::Done(outcome) = self.advance_task(pid, &mut *operation, result) {
                     let outcome = outcome.unwrap_or_else(|refusal| match refusal.is_in_doubt {
                         true => Err(OperationError::Unknown),
                         false => Err(OperationError::Full("a quota".to_owned())),
@@ -251,11 +251,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 LivyTask::Operation(operation, id, what)
             }
         };
-        self.suspend(life, Running::Livy(task));
+        self.suspend(pid, Running::Livy(task));
     }
 
-    fn await_notifications(&mut self, life: Life, wait: Duration) {
-        let tasks = self.tasks(life);
+    fn await_notifications(&mut self, pid: Pid, wait: Duration) {
+        let tasks = self.tasks(pid);
         let inbox = tasks.livy.get_or_insert_default();
         let wait = if inbox.changes.is_empty() {
             wait
@@ -263,14 +263,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Duration::ZERO
         };
         inbox.awaiting = Some(tasks.steps);
-        self.respond_later(life, wait, StepResult::Resumed);
+        self.respond_later(pid, wait, StepResult::Resumed);
     }
 
-    fn take_notifications(&mut self, life: Life) -> Notifications {
-        let inbox = take(self.tasks(life).livy.get_or_insert_default());
+    fn take_notifications(&mut self, pid: Pid) -> Notifications {
+        let inbox = take(self.tasks(pid).livy.get_or_insert_default());
         Notifications {
             changes: inbox.changes,
-            is_holder: self.is_holder(life),
+            is_holder: self.is_holder(pid),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::{Progress, Running, StepResult, SystemResponse};
 use crate::env::Env;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::env::launcher::KILL_POLL;
 use crate::env::outputs::Response;
@@ -39,44 +39,44 @@ impl SystemResponse for Verdicts {
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
-    pub(in crate::env) fn plan_search(&mut self, life: Life) {
-        let server = self.schedule.server(&self.nodes[life.node].name);
+    pub(in crate::env) fn plan_search(&mut self, pid: Pid) {
+        let server = self.schedule.server(&self.nodes[pid.node].name);
         if let Some(interval) = server.and_then(|server| server.search_interval) {
-            self.start_task(life, interval.duration(), Running::Search(SearchTask::Idle));
+            self.start_task(pid, interval.duration(), Running::Search(SearchTask::Idle));
         }
     }
 
-    pub(super) fn resume_search(&mut self, life: Life, task: SearchTask, result: StepResult) {
+    pub(super) fn resume_search(&mut self, pid: Pid, task: SearchTask, result: StepResult) {
         match task {
             SearchTask::Idle => {
-                let Some(layout) = self.layout_at(life) else {
-                    return self.plan_search(life);
+                let Some(layout) = self.layout_at(pid) else {
+                    return self.plan_search(pid);
                 };
-                let holders = self.hosts.lock_holders(self.nodes[life.node].host);
+                let holders = self.hosts.lock_holders(self.nodes[pid.node].host);
                 let locked: Vec<_> = holders.map(|attempt| attempt.context.clone()).collect();
                 let search = Search {
                     task: LostDriverSearch::new(layout, &locked),
                     began: self.now,
                     has_store_errors: false,
                 };
-                self.advance_search(life, Box::new(search), result);
+                self.advance_search(pid, Box::new(search), result);
             }
-            SearchTask::Reading(search) => self.advance_search(life, search, result),
-            SearchTask::Killing(search, drivers) => self.await_kills(life, search, drivers),
+            SearchTask::Reading(search) => self.advance_search(pid, search, result),
+            SearchTask::Killing(search, drivers) => self.await_kills(pid, search, drivers),
         }
     }
 
-    fn advance_search(&mut self, life: Life, mut search: Box<Search>, result: StepResult) {
+    fn advance_search(&mut self, pid: Pid, mut search: Box<Search>, result: StepResult) {
         search.has_store_errors |= matches!(result, StepResult::Read(ReadOutcome::Failed { .. }));
-        match self.advance_task(life, &mut search.task, result) {
-            Progress::Waits => self.suspend(life, Running::Search(SearchTask::Reading(search))),
+        match self.advance_task(pid, &mut search.task, result) {
+            Progress::Waits => self.suspend(pid, Running::Search(SearchTask::Reading(search))),
             Progress::Requests(kills) => {
-                let drivers = kills.into_iter().map(|kill| self.kill_lost(life, kill));
+                let drivers = kills.into_iter().map(|kill| self.kill_lost(pid, kill));
                 let drivers = drivers.collect();
-                self.await_kills(life, search, drivers);
+                self.await_kills(pid, search, drivers);
             }
             Progress::Done(verdicts) => {
-                let host = self.nodes[life.node].host;
+                let host = self.nodes[pid.node].host;
                 let survivors: Vec<_> = self
                     .hosts
                     .lock_holders(host)
@@ -84,46 +84,46 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     .map(|attempt| attempt.driver)
                     .collect();
                 let observation = TaskObservation::DriverSearchEnded {
-                    node: life.node,
+                    node: pid.node,
                     began: search.began,
                     has_store_errors: search.has_store_errors,
                     survivors: &survivors,
                     verdicts: &verdicts,
                 };
                 self.sink.task_seen(self.now, &observation);
-                self.plan_search(life);
+                self.plan_search(pid);
             }
         }
     }
 
-    fn kill_lost(&mut self, life: Life, kill: Effect) -> (ContextId, Owner) {
+    fn kill_lost(&mut self, pid: Pid, kill: Effect) -> (ContextId, Owner) {
         let Effect::Kill { context, owner, .. } = kill.clone() else {
             unreachable!("{kill:?} is no kill");
         };
         let observation = TaskObservation::DriverSearchKills {
-            node: life.node,
+            node: pid.node,
             driver: owner.driver,
         };
         self.sink.task_seen(self.now, &observation);
         // The report is not for the server's core process.
-        self.begin_effect(life.node, kill, Response::Lost);
+        self.begin_effect(pid.node, kill, Response::Lost);
         (context, owner)
     }
 
-    fn await_kills(&mut self, life: Life, search: Box<Search>, drivers: Vec<(ContextId, Owner)>) {
-        let host = self.nodes[life.node].host;
+    fn await_kills(&mut self, pid: Pid, search: Box<Search>, drivers: Vec<(ContextId, Owner)>) {
+        let host = self.nodes[pid.node].host;
         let mut attempts = drivers
             .iter()
             .filter_map(|(_, owner)| self.hosts.of_driver(owner.driver));
-        if attempts.any(|id| self.hosts[id].host == host && self.hosts[id].lives()) {
+        if attempts.any(|id| self.hosts[id].host == host && self.hosts[id].is_alive()) {
             let task = Running::Search(SearchTask::Killing(search, drivers));
-            return self.start_task(life, KILL_POLL, task);
+            return self.start_task(pid, KILL_POLL, task);
         }
         let verdicts = drivers.into_iter().map(|(context, owner)| {
             let verdict = self.hosts.verify(host, &context, Some(&owner));
             (context, verdict)
         });
         let result = StepResult::Verdicts(verdicts.collect());
-        self.advance_search(life, search, result);
+        self.advance_search(pid, search, result);
     }
 }

@@ -18,7 +18,7 @@ mod storage;
 mod submissions;
 
 use super::Env;
-use super::events::{Event, Life};
+use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::outputs::{CrashPoint, Response};
 use super::store::{Call, CallId, CallOwner};
@@ -175,82 +175,82 @@ enum Progress<T: Task> {
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
-    pub(super) fn task_event(&mut self, life: Life, event: TaskEvent) {
+    pub(super) fn task_event(&mut self, pid: Pid, event: TaskEvent) {
         match event {
-            TaskEvent::Start => self.start_tasks(life),
-            TaskEvent::CrashPoint(operation, point) => self.trigger_in_task(life, operation, point),
-            TaskEvent::Perform(operation) => self.perform(life, operation, Response::Delivered),
-            TaskEvent::Submit(command, errors) => self.start_submission(life, *command, errors),
+            TaskEvent::Start => self.start_tasks(pid),
+            TaskEvent::CrashPoint(operation, point) => self.trigger_in_task(pid, operation, point),
+            TaskEvent::Perform(operation) => self.perform(pid, operation, Response::Delivered),
+            TaskEvent::Submit(command, errors) => self.start_submission(pid, *command, errors),
             TaskEvent::Resume(number, result) => {
-                if let Some(task) = self.tasks(life).waiting.remove(&number) {
-                    self.resume_task(life, *task, result);
+                if let Some(task) = self.tasks(pid).waiting.remove(&number) {
+                    self.resume_task(pid, *task, result);
                 }
             }
         }
     }
 
     /// Takes the response to a store call of a task.
-    pub(super) fn task_answered(&mut self, life: Life, ticket: Ticket, input: Input) {
+    pub(super) fn task_answered(&mut self, pid: Pid, ticket: Ticket, input: Input) {
         let result = match input {
             Input::Read { outcome, .. } => StepResult::Read(outcome),
             Input::Committed { outcome, .. } => StepResult::Committed(outcome),
             _ => return,
         };
-        self.task_event(life, TaskEvent::Resume(ticket.0, result));
+        self.task_event(pid, TaskEvent::Resume(ticket.0, result));
     }
 
     /// Plans the start of a new server's periodic tasks.
-    pub(super) fn plan_tasks(&mut self, life: Life) {
+    pub(super) fn plan_tasks(&mut self, pid: Pid) {
         if self.manager.is_some()
             || self.objects.is_some()
             || self.livy.is_some()
             || self.has_full_disks()
         {
-            let event = Event::Task(life, Box::new(TaskEvent::Start));
+            let event = Event::Task(pid, Box::new(TaskEvent::Start));
             self.queue.push(self.now.after(START_INTERVAL), event);
         }
     }
 
-    fn start_tasks(&mut self, life: Life) {
-        let Some(cluster) = self.nodes[life.node].process.cluster.clone() else {
-            return self.plan_tasks(life);
+    fn start_tasks(&mut self, pid: Pid) {
+        let Some(cluster) = self.nodes[pid.node].process.cluster.clone() else {
+            return self.plan_tasks(pid);
         };
         if self.has_full_disks() {
-            self.start_host_report(life);
+            self.start_host_report(pid);
         }
         if self.manager.is_some() {
-            self.start_reaper(life, cluster.clone());
+            self.start_reaper(pid, cluster.clone());
         }
         if self.livy.is_some() {
             let layout = self.layout(cluster.clone());
-            self.start_reconciler(life, layout);
+            self.start_reconciler(pid, layout);
         }
         if self.objects.is_some() {
             let layout = self.layout(cluster);
-            self.start_retention(life, layout.clone());
-            self.start_accounting(life, layout);
+            self.start_retention(pid, layout.clone());
+            self.start_accounting(pid, layout);
         }
     }
 
-    fn resume_task(&mut self, life: Life, task: Running, result: StepResult) {
+    fn resume_task(&mut self, pid: Pid, task: Running, result: StepResult) {
         match task {
-            Running::Application(task) => self.resume_application_task(life, task, result),
-            Running::Budget(task) => self.resume_budget_task(life, task, result),
-            Running::Storage(task) => self.resume_storage_task(life, task, result),
-            Running::Livy(task) => self.resume_livy_task(life, task, result),
-            Running::Submission(task) => self.resume_submission(life, task, result),
-            Running::Configured(task) => self.resume_configured(life, task, result),
-            Running::Stop(task) => self.resume_stop(life, task, result),
-            Running::Drain(task) => self.resume_drain(life, task, result),
-            Running::HostReport(task) => self.resume_host_report(life, task, result),
-            Running::Guard(task) => self.resume_guard(life, task, result),
-            Running::Search(task) => self.resume_search(life, task, result),
+            Running::Application(task) => self.resume_application_task(pid, task, result),
+            Running::Budget(task) => self.resume_budget_task(pid, task, result),
+            Running::Storage(task) => self.resume_storage_task(pid, task, result),
+            Running::Livy(task) => self.resume_livy_task(pid, task, result),
+            Running::Submission(task) => self.resume_submission(pid, task, result),
+            Running::Configured(task) => self.resume_configured(pid, task, result),
+            Running::Stop(task) => self.resume_stop(pid, task, result),
+            Running::Drain(task) => self.resume_drain(pid, task, result),
+            Running::HostReport(task) => self.resume_host_report(pid, task, result),
+            Running::Guard(task) => self.resume_guard(pid, task, result),
+            Running::Search(task) => self.resume_search(pid, task, result),
         }
     }
 
     /// Gives a task its result, and begins its next step if that is a wait or a store call. The caller
     /// then passes the task to [`Self::suspend`].
-    fn advance_task<T>(&mut self, life: Life, task: &mut T, result: StepResult) -> Progress<T>
+    fn advance_task<T>(&mut self, pid: Pid, task: &mut T, result: StepResult) -> Progress<T>
     where
         T: Task<Response: SystemResponse>,
     {
@@ -259,10 +259,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             StepResult::Committed(outcome) => Reply::Committed(outcome),
             other => T::Response::of(other).map_or(Reply::Resumed, Reply::Response),
         };
-        let id = self.next_call(life);
+        let id = self.next_call(pid);
         let call = match task.next(self.now, reply) {
             Step::Wait(wait) => {
-                self.respond_later(life, wait, StepResult::Resumed);
+                self.respond_later(pid, wait, StepResult::Resumed);
                 return Progress::Waits;
             }
             Step::Read(query) => Call::Read(id, query),
@@ -271,19 +271,19 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Step::Done(outcome) => return Progress::Done(outcome),
             _ => unreachable!("a step that the simulator does not know"),
         };
-        self.call_store(life.node, call, Response::Delivered);
+        self.call_store(pid.node, call, Response::Delivered);
         Progress::Waits
     }
 
     /// A task whose commits must fit the quotas of an account.
     fn charged<T: Task>(
         &self,
-        life: Life,
+        pid: Pid,
         task: T,
         layout: Layout,
         account: Option<Account>,
     ) -> Box<Charged<T>> {
-        let generation = X::published_view(self, life.node).map(|view| view.generation);
+        let generation = X::published_view(self, pid.node).map(|view| view.generation);
         Box::new(Charged::new(
             task,
             layout,
@@ -292,36 +292,36 @@ impl<X: Executor, S: Sink> Env<X, S> {
         ))
     }
 
-    fn next_call(&mut self, life: Life) -> CallId {
-        CallOwner::Task.call(Ticket(self.tasks(life).steps))
+    fn next_call(&mut self, pid: Pid) -> CallId {
+        CallOwner::Task.call(Ticket(self.tasks(pid).steps))
     }
 
     /// Plans the result for the task that is suspended next.
-    fn respond_later(&mut self, life: Life, after: Duration, result: StepResult) {
-        let step = self.tasks(life).steps;
-        self.resume_step(life, step, after, result);
+    fn respond_later(&mut self, pid: Pid, after: Duration, result: StepResult) {
+        let step = self.tasks(pid).steps;
+        self.resume_step(pid, step, after, result);
     }
 
-    fn resume_step(&mut self, life: Life, step: u64, after: Duration, result: StepResult) {
+    fn resume_step(&mut self, pid: Pid, step: u64, after: Duration, result: StepResult) {
         let event = TaskEvent::Resume(step, result);
         self.queue
-            .push(self.now.after(after), Event::Task(life, Box::new(event)));
+            .push(self.now.after(after), Event::Task(pid, Box::new(event)));
     }
 
     /// Keeps a task until the step that was just begun has its result.
-    fn suspend(&mut self, life: Life, task: Running) {
-        let tasks = self.tasks(life);
+    fn suspend(&mut self, pid: Pid, task: Running) {
+        let tasks = self.tasks(pid);
         tasks.waiting.insert(tasks.steps, Box::new(task));
         tasks.steps += 1;
     }
 
     /// Lets a task begin after a while.
-    fn start_task(&mut self, life: Life, after: Duration, task: Running) {
-        self.respond_later(life, after, StepResult::Resumed);
-        self.suspend(life, task);
+    fn start_task(&mut self, pid: Pid, after: Duration, task: Running) {
+        self.respond_later(pid, after, StepResult::Resumed);
+        self.suspend(pid, task);
     }
 
-    pub(super) fn tasks(&mut self, life: Life) -> &mut Tasks {
-        &mut self.nodes[life.node].process.tasks
+    pub(super) fn tasks(&mut self, pid: Pid) -> &mut Tasks {
+        &mut self.nodes[pid.node].process.tasks
     }
 }

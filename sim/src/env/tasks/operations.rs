@@ -3,7 +3,7 @@
 use super::TaskEvent;
 use super::applications::ManagerEffect;
 use crate::env::Env;
-use crate::env::events::{Event, Life};
+use crate::env::events::{Event, Pid};
 use crate::env::executor::Executor;
 use crate::env::outputs::{CrashPoint, Response};
 use crate::env::store::{Call, StoreFault};
@@ -44,30 +44,29 @@ impl TaskOperation {
 impl<X: Executor, S: Sink> Env<X, S> {
     /// Carries out an operation, unless it reaches a crash point. That fires in an event of its own,
     /// so the caller's process is still running when this returns.
-    pub(in crate::env) fn begin_operation(&mut self, life: Life, operation: TaskOperation) {
-        let points = &mut self.nodes[life.node].task_crash_points;
+    pub(in crate::env) fn begin_operation(&mut self, pid: Pid, operation: TaskOperation) {
+        let points = &mut self.nodes[pid.node].task_crash_points;
         match points.count(operation.doing()) {
-            None => self.perform(life, operation, Response::Delivered),
-            Some(point) => self.plan_task_event(life, TaskEvent::CrashPoint(operation, point)),
+            None => self.perform(pid, operation, Response::Delivered),
+            Some(point) => self.plan_task_event(pid, TaskEvent::CrashPoint(operation, point)),
         }
     }
 
-    pub(in crate::env) fn plan_task_event(&mut self, life: Life, event: TaskEvent) {
-        self.queue
-            .push(self.now, Event::Task(life, Box::new(event)));
+    pub(in crate::env) fn plan_task_event(&mut self, pid: Pid, event: TaskEvent) {
+        self.queue.push(self.now, Event::Task(pid, Box::new(event)));
     }
 
     pub(super) fn trigger_in_task(
         &mut self,
-        life: Life,
+        pid: Pid,
         operation: TaskOperation,
         point: CrashPoint,
     ) {
-        let node = life.node;
+        let node = pid.node;
         let fault = point.fault;
         // Another crash point may have paused the process until after this one's end.
         if !self.is_active(fault) {
-            return self.perform(life, operation, Response::Delivered);
+            return self.perform(pid, operation, Response::Delivered);
         }
         self.sink
             .task_seen(self.now, &TaskObservation::CrashPointReached { node });
@@ -85,18 +84,18 @@ impl<X: Executor, S: Sink> Env<X, S> {
         match (point.what, operation) {
             (Accident::KillBefore, _) => {}
             (Accident::PauseBefore, operation) => {
-                self.plan_task_event(life, TaskEvent::Perform(operation));
+                self.plan_task_event(pid, TaskEvent::Perform(operation));
             }
             (Accident::ActLate, TaskOperation::Store(call)) => self.delay_call(node, call, fault),
             (Accident::Never, TaskOperation::Store(call)) => {
                 self.time_out(&self.unanswered_call(node, call));
             }
-            (Accident::ActLate, effect) => self.delay_effect(life, effect, fault),
-            (Accident::LoseAnswer, operation) => self.perform(life, operation, Response::Lost),
+            (Accident::ActLate, effect) => self.delay_effect(pid, effect, fault),
+            (Accident::LoseAnswer, operation) => self.perform(pid, operation, Response::Lost),
             (Accident::StampLeaps, commit @ TaskOperation::Store(Call::Commit(..))) => {
-                self.perform(life, commit, Response::ClockAhead);
+                self.perform(pid, commit, Response::ClockAhead);
             }
-            (_, operation) => self.perform(life, operation, Response::Delivered),
+            (_, operation) => self.perform(pid, operation, Response::Delivered),
         }
         match point.what {
             Accident::KillBefore | Accident::KillAfter => {
@@ -108,16 +107,16 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    pub(super) fn perform(&mut self, life: Life, operation: TaskOperation, response: Response) {
+    pub(super) fn perform(&mut self, pid: Pid, operation: TaskOperation, response: Response) {
         match operation {
-            TaskOperation::Store(call) => self.send_store_call(life.node, call, response),
+            TaskOperation::Store(call) => self.send_store_call(pid.node, call, response),
             TaskOperation::Delete(step, request, decided) => {
-                self.call_storage(life, step, request, decided, response);
+                self.call_storage(pid, step, request, decided, response);
             }
-            TaskOperation::Release(names) => self.delete_objects(life.node, &names),
-            TaskOperation::Manager(step, effect) => self.call_manager(life, step, effect, response),
+            TaskOperation::Release(names) => self.delete_objects(pid.node, &names),
+            TaskOperation::Manager(step, effect) => self.call_manager(pid, step, effect, response),
             TaskOperation::KillExecutors(executors) => self.kill_executors(&executors),
-            TaskOperation::Post(job, subject) => self.post_callback(life, job, &subject, response),
+            TaskOperation::Post(job, subject) => self.post_callback(pid, job, &subject, response),
         }
     }
 }

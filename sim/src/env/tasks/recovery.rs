@@ -2,7 +2,7 @@
 
 use super::{Progress, Running, StepResult, SystemResponse};
 use crate::env::Env;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::trace::observation::Sink;
 use doyen_core::jobs::recovery::{Evidence, Guard, Report, Request, Response};
@@ -18,14 +18,14 @@ impl SystemResponse for Response {
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
-    pub(in crate::env) fn plan_guard(&mut self, life: Life) {
+    pub(in crate::env) fn plan_guard(&mut self, pid: Pid) {
         if (self.schedule.fault_options.iter()).any(|options| options.is_detected()) {
-            self.start_task(life, Duration::ZERO, Running::Guard(Guard::guard()));
+            self.start_task(pid, Duration::ZERO, Running::Guard(Guard::guard()));
         }
     }
 
-    pub(super) fn resume_guard(&mut self, life: Life, mut task: Guard, result: StepResult) {
-        let response = match self.advance_task(life, &mut task, result) {
+    pub(super) fn resume_guard(&mut self, pid: Pid, mut task: Guard, result: StepResult) {
+        let response = match self.advance_task(pid, &mut task, result) {
             Progress::Done(()) => return,
             Progress::Waits => None,
             Progress::Requests(Request::Evidence(cluster)) => {
@@ -35,15 +35,15 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 })))
             }
             Progress::Requests(Request::Report(Report::Admitted)) => {
-                self.tasks(life).is_admitted = true;
+                self.tasks(pid).is_admitted = true;
                 Some(Response::Noted)
             }
             Progress::Requests(request) => Some(self.respond_to_recovery(request)),
         };
         if let Some(response) = response {
             let result = StepResult::Recovery(Box::new(response));
-            self.respond_later(life, Duration::ZERO, result);
+            self.respond_later(pid, Duration::ZERO, result);
         }
-        self.suspend(life, Running::Guard(task));
+        self.suspend(pid, Running::Guard(task));
     }
 }

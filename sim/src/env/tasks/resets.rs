@@ -3,7 +3,7 @@
 use super::{Progress, Running, StepResult, SystemResponse};
 use crate::env::Env;
 use crate::env::clients::DELETION_TIMEOUT;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::schedule::model::Request;
 use crate::schedule::users::Login;
@@ -64,10 +64,10 @@ impl SystemResponse for ResetResponse {
 impl<X: Executor, S: Sink> Env<X, S> {
     /// Handles a reset. A server that cannot list the contexts refuses it unseen.
     pub(in crate::env) fn request_reset(&mut self, node: NodeId, user: String, background: bool) {
-        let life = self.nodes[node].life;
+        let pid = self.nodes[node].pid;
         let is_running = self.nodes[node].is_alive() && !self.nodes[node].is_paused();
         let can_list = is_running && self.store_is_open(node);
-        let Some(layout) = self.layout_at(life).filter(|_| can_list) else {
+        let Some(layout) = self.layout_at(pid).filter(|_| can_list) else {
             return;
         };
         let id = self.new_id();
@@ -92,7 +92,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             running: 0,
             outcomes: Vec::new(),
         };
-        self.resume_reset(life, id, open, StepResult::Resumed);
+        self.resume_reset(pid, id, open, StepResult::Resumed);
     }
 
     fn contexts_with_owners(&self, layout: &Layout) -> Vec<(ContextRecord, Grantee)> {
@@ -109,19 +109,19 @@ impl<X: Executor, S: Sink> Env<X, S> {
         contexts.collect()
     }
 
-    fn resume_reset(&mut self, life: Life, id: String, mut open: OpenReset, result: StepResult) {
-        match self.advance_task(life, &mut open.reset, result) {
+    fn resume_reset(&mut self, pid: Pid, id: String, mut open: OpenReset, result: StepResult) {
+        match self.advance_task(pid, &mut open.reset, result) {
             Progress::Requests(ResetRequest::Stop(stops)) => {
                 open.queued = stops;
-                self.run_stops(life, id, open);
+                self.run_stops(pid, id, open);
             }
             Progress::Requests(ResetRequest::StartConfigured) => {
-                self.start_configured(life);
-                self.resume_reset(life, id, open, StepResult::Reset(ResetResponse::Starting));
+                self.start_configured(pid);
+                self.resume_reset(pid, id, open, StepResult::Reset(ResetResponse::Starting));
             }
             Progress::Done(remaining) => {
                 let observation = TaskObservation::ResetEnded {
-                    node: life.node,
+                    node: pid.node,
                     id: &id,
                     mode: open.mode,
                     remaining: &remaining,
@@ -132,7 +132,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    fn run_stops(&mut self, life: Life, id: String, mut open: OpenReset) {
+    fn run_stops(&mut self, pid: Pid, id: String, mut open: OpenReset) {
         while open.running < Reset::STOPS_AT_ONCE
             && let Some(stop) = open.queued.pop()
         {
@@ -142,41 +142,41 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 reset: id.clone(),
                 user: open.user.clone(),
             };
-            self.start_task(life, Duration::ZERO, Running::Stop(Box::new(task)));
+            self.start_task(pid, Duration::ZERO, Running::Stop(Box::new(task)));
         }
         if open.running > 0 {
-            self.tasks(life).resets.insert(id, open);
+            self.tasks(pid).resets.insert(id, open);
         } else {
             let response = ResetResponse::Stopped(take(&mut open.outcomes));
-            self.resume_reset(life, id, open, StepResult::Reset(response));
+            self.resume_reset(pid, id, open, StepResult::Reset(response));
         }
     }
 
-    pub(super) fn resume_stop(&mut self, life: Life, mut task: Box<StopTask>, result: StepResult) {
-        match self.advance_task(life, &mut task.stop, result) {
+    pub(super) fn resume_stop(&mut self, pid: Pid, mut task: Box<StopTask>, result: StepResult) {
+        match self.advance_task(pid, &mut task.stop, result) {
             Progress::Waits => {}
-            Progress::Requests(deletion) => self.delete_for_reset(life, &task.user, deletion),
+            Progress::Requests(deletion) => self.delete_for_reset(pid, &task.user, deletion),
             Progress::Done(outcome) => {
-                let Some(mut open) = self.tasks(life).resets.remove(&task.reset) else {
+                let Some(mut open) = self.tasks(pid).resets.remove(&task.reset) else {
                     unreachable!("a reset waits for all its stops");
                 };
                 open.running -= 1;
                 open.outcomes.push(outcome);
-                return self.run_stops(life, task.reset, open);
+                return self.run_stops(pid, task.reset, open);
             }
         }
-        self.suspend(life, Running::Stop(task));
+        self.suspend(pid, Running::Stop(task));
     }
 
-    fn delete_for_reset(&mut self, life: Life, user: &str, deletion: Deletion) {
+    fn delete_for_reset(&mut self, pid: Pid, user: &str, deletion: Deletion) {
         let Deletion { name, pin, .. } = deletion;
         let context = name.clone();
         let what = Request::DeleteContext { context };
-        let request = self.open(life.node, &what, None, None, None);
+        let request = self.open(pid.node, &what, None, None, None);
         let id = CallId::new(self.new_id());
         let call =
             NewCall::delete_context(id, user, name, DeletionMode::Graceful, DELETION_TIMEOUT);
         let call = call.for_reset().into();
-        self.ask_gateway(life, Command::Call { request, call }.pinned(Some(pin)));
+        self.ask_gateway(pid, Command::Call { request, call }.pinned(Some(pin)));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Progress, Running, StepResult, TaskOperation};
 use crate::env::Env;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::env::outputs::Response;
 use crate::env::store::Call;
@@ -51,23 +51,23 @@ pub(super) enum StorageTask {
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
-    pub(super) fn start_retention(&mut self, life: Life, layout: Layout) {
+    pub(super) fn start_retention(&mut self, pid: Pid, layout: Layout) {
         let sweep = StorageTask::Sweep(Sweep::new(layout.clone(), policy()));
-        self.start_task(life, Duration::ZERO, Running::Storage(sweep));
+        self.start_task(pid, Duration::ZERO, Running::Storage(sweep));
         let reports = StorageTask::NextShard(layout, 0);
-        self.start_task(life, SHARD_INTERVAL, Running::Storage(reports));
+        self.start_task(pid, SHARD_INTERVAL, Running::Storage(reports));
     }
 
     /// Begins the change that a client requested, after the time that its upload takes.
     pub(in crate::env) fn start_change(
         &mut self,
-        life: Life,
+        pid: Pid,
         layout: Layout,
         (edit, account): (Edit, Option<Account>),
         id: String,
         what: &Request,
     ) {
-        let node = life.node;
+        let node = pid.node;
         self.sink.task_seen(
             self.now,
             &TaskObservation::ChangeRequested {
@@ -78,10 +78,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         );
         let timeout = self.nodes[node].config.times().operation_timeout();
         let change = Change::new(layout.clone(), edit, TransactionId(id.clone()), timeout);
-        let change = self.charged(life, change, layout, account);
+        let change = self.charged(pid, change, layout, account);
         let takes = self.preparation_time(node);
         self.start_task(
-            life,
+            pid,
             takes,
             Running::Storage(StorageTask::Change(change, id)),
         );
@@ -89,128 +89,121 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// A driver commits a report once.
     pub(in crate::env) fn commit_report(&mut self, node: NodeId, transaction: Transaction) {
-        let life = self.nodes[node].life;
-        let call = Call::Commit(self.next_call(life), transaction);
+        let pid = self.nodes[node].pid;
+        let call = Call::Commit(self.next_call(pid), transaction);
         self.call_store(node, call, Response::Delivered);
-        self.suspend(life, Running::Storage(StorageTask::Report));
+        self.suspend(pid, Running::Storage(StorageTask::Report));
     }
 
-    pub(super) fn resume_storage_task(
-        &mut self,
-        life: Life,
-        task: StorageTask,
-        result: StepResult,
-    ) {
+    pub(super) fn resume_storage_task(&mut self, pid: Pid, task: StorageTask, result: StepResult) {
         let task = match task {
             StorageTask::Sweep(mut sweep) => {
-                match self.advance_task(life, &mut sweep, result) {
+                match self.advance_task(pid, &mut sweep, result) {
                     Progress::Waits => {}
-                    Progress::Requests(request) => self.request_of_storage(life, request),
+                    Progress::Requests(request) => self.request_of_storage(pid, request),
                     Progress::Done(_) => {
-                        self.respond_later(life, Duration::ZERO, StepResult::Resumed);
+                        self.respond_later(pid, Duration::ZERO, StepResult::Resumed);
                     }
                 }
                 StorageTask::Sweep(sweep)
             }
             StorageTask::NextShard(layout, last) => {
-                return self.clean_next_shard(life, layout, last);
+                return self.clean_next_shard(pid, layout, last);
             }
             StorageTask::Reports(mut cleanup, layout, shard) => {
-                match self.advance_task(life, &mut cleanup, result) {
+                match self.advance_task(pid, &mut cleanup, result) {
                     Progress::Waits => {}
-                    Progress::Requests(request) => self.request_of_storage(life, request),
+                    Progress::Requests(request) => self.request_of_storage(pid, request),
                     Progress::Done(_) => {
                         let next = Running::Storage(StorageTask::NextShard(layout, shard));
-                        return self.start_task(life, SHARD_INTERVAL, next);
+                        return self.start_task(pid, SHARD_INTERVAL, next);
                     }
                 }
                 StorageTask::Reports(cleanup, layout, shard)
             }
             StorageTask::Change(mut change, id) => {
-                if let Progress::Done(outcome) = self.advance_task(life, &mut *change, result) {
+                if let Progress::Done(outcome) = self.advance_task(pid, &mut *change, result) {
                     let outcome = outcome.unwrap_or_else(|refusal| match refusal.is_in_doubt {
                         true => Err(ChangeError::Uncommitted("a quota is full".to_owned())),
                         false => Err(ChangeError::Full),
                     });
-                    return self.change_ended(life, &id, &outcome);
+                    return self.change_ended(pid, &id, &outcome);
                 }
                 StorageTask::Change(change, id)
             }
             StorageTask::Report => return,
         };
-        self.suspend(life, Running::Storage(task));
+        self.suspend(pid, Running::Storage(task));
     }
 
     /// A server goes through all 256 folders in an hour; this skips those that never had a report.
-    fn clean_next_shard(&mut self, life: Life, layout: Layout, last: u8) {
-        let shard = self.next_shard(last).filter(|_| self.is_holder(life));
+    fn clean_next_shard(&mut self, pid: Pid, layout: Layout, last: u8) {
+        let shard = self.next_shard(last).filter(|_| self.is_holder(pid));
         let (after, task) = match shard {
             None => (SHARD_INTERVAL, StorageTask::NextShard(layout, last)),
             Some(shard) => {
                 let id = TransactionId(self.new_id());
-                let retention = self.nodes[life.node].config.times().cleanup_after;
+                let retention = self.nodes[pid.node].config.times().cleanup_after;
                 let cleanup = ReportCleanup::new(layout.clone(), shard, retention, id);
                 (Duration::ZERO, StorageTask::Reports(cleanup, layout, shard))
             }
         };
-        self.start_task(life, after, Running::Storage(task));
+        self.start_task(pid, after, Running::Storage(task));
     }
 
-    pub(super) fn is_holder(&self, life: Life) -> bool {
-        let view = X::published_view(self, life.node);
+    pub(super) fn is_holder(&self, pid: Pid) -> bool {
+        let view = X::published_view(self, pid.node);
         view.is_some_and(|view| view.holder == Some(view.identity))
     }
 
-    fn request_of_storage(&mut self, life: Life, request: StorageRequest) {
-        let step = self.tasks(life).steps;
+    fn request_of_storage(&mut self, pid: Pid, request: StorageRequest) {
+        let step = self.tasks(pid).steps;
         match request {
             StorageRequest::Delete(_) | StorageRequest::DeleteOlder(..) => {
-                self.begin_operation(life, TaskOperation::Delete(step, request, self.now));
+                self.begin_operation(pid, TaskOperation::Delete(step, request, self.now));
             }
-            _ => self.call_storage(life, step, request, self.now, Response::Delivered),
+            _ => self.call_storage(pid, step, request, self.now, Response::Delivered),
         }
     }
 
     pub(super) fn call_storage(
         &mut self,
-        life: Life,
+        pid: Pid,
         step: u64,
         request: StorageRequest,
         decided: Time,
         fate: Response,
     ) {
         let mut response = match request {
-            StorageRequest::IsHolder => StorageResponse::IsHolder(self.is_holder(life)),
-            _ if !self.store_is_open(life.node) => {
-                StorageResponse::Failed("unreachable".to_owned())
-            }
+            StorageRequest::IsHolder => StorageResponse::IsHolder(self.is_holder(pid)),
+            _ if !self.store_is_open(pid.node) => StorageResponse::Failed("unreachable".to_owned()),
             StorageRequest::List(after) => self.list_objects(after.as_deref()),
             StorageRequest::Delete(name) => {
-                StorageResponse::Deleted(self.delete_object(life.node, &name, Duration::ZERO))
+                StorageResponse::Deleted(self.delete_object(pid.node, &name, Duration::ZERO))
             }
             // These seconds stand for a day, which no request takes to reach the store (O4).
             StorageRequest::DeleteOlder(..) if self.now.since(decided) >= policy().age_min => {
                 StorageResponse::Failed("timed out".to_owned())
             }
             StorageRequest::DeleteOlder(name, age) => {
-                StorageResponse::Deleted(self.delete_object(life.node, &name, age))
+                StorageResponse::Deleted(self.delete_object(pid.node, &name, age))
             }
             other => unreachable!("the binary store does not know {other:?}"),
         };
         if fate == Response::Lost {
             response = StorageResponse::Failed("no response".to_owned());
         }
-        let takes = self.nodes[life.node].random.store.micros(500, 30_000);
-        self.resume_step(life, step, takes, StepResult::Storage(response));
+        let takes = self.nodes[pid.node].random.store.micros(500, 30_000);
+        self.resume_step(pid, step, takes, StepResult::Storage(response));
     }
 
-    fn change_ended(&mut self, life: Life, id: &str, outcome: &Result<Changed, ChangeError>) {
+    fn change_ended(&mut self, pid: Pid, id: &str, outcome: &Result<Changed, ChangeError>) {
         self.sink
             .task_seen(self.now, &TaskObservation::ChangeAnswered { id, outcome });
         if let Ok(changed) = outcome
             && !changed.released.is_empty()
         {
-            self.begin_operation(life, TaskOperation::Release(changed.released.clone()));
+            self.begin_operation(pid, TaskOperation::Release(changed.released.clone()));
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use super::{Progress, Running, StepResult, SystemResponse};
 use crate::env::Env;
-use crate::env::events::Life;
+use crate::env::events::Pid;
 use crate::env::executor::Executor;
 use crate::trace::observation::{Sink, TaskObservation};
 use doyen_core::identity::JobId;
@@ -40,13 +40,13 @@ impl SystemResponse for Answer {
 
 impl<X: Executor, S: Sink> Env<X, S> {
     /// A submission arrives. With a callback, its receiver answers `errors` requests with an error.
-    pub(super) fn start_submission(&mut self, life: Life, command: Command, errors: Option<u32>) {
+    pub(super) fn start_submission(&mut self, pid: Pid, command: Command, errors: Option<u32>) {
         let Command::Submit { request, job } = command.unpinned() else {
             unreachable!("{command:?} is no submission");
         };
         let mut callback = None;
         if let Some(errors) = errors {
-            let Some(layout) = self.layout_at(life) else {
+            let Some(layout) = self.layout_at(pid) else {
                 return self.refuse_submission(*request);
             };
             self.receivers.insert(job.id.clone(), errors);
@@ -59,7 +59,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 &job.id,
                 CallbackRecord::new("url", "url"),
                 TransactionId(format!("submission/{}", job.id)),
-                self.nodes[life.node].config.times().operation_timeout(),
+                self.nodes[pid.node].config.times().operation_timeout(),
                 CLEANUP_TIMEOUT,
             ));
         }
@@ -70,12 +70,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
             command,
             has_store_errors: false,
         };
-        self.resume_submission(life, Box::new(task), StepResult::Resumed);
+        self.resume_submission(pid, Box::new(task), StepResult::Resumed);
     }
 
     pub(super) fn resume_submission(
         &mut self,
-        life: Life,
+        pid: Pid,
         mut task: Box<SubmissionTask>,
         result: StepResult,
     ) {
@@ -83,7 +83,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             result,
             StepResult::Committed(CommitOutcome::Unknown | CommitOutcome::NotSent { .. })
         );
-        match self.advance_task(life, &mut task.submission, result) {
+        match self.advance_task(pid, &mut task.submission, result) {
             Progress::Waits => {}
             Progress::Requests(_) => {
                 // A server drops the request of a client that has hung up.
@@ -94,20 +94,20 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 {
                     return;
                 }
-                self.ask_gateway(life, task.command.clone());
+                self.ask_gateway(pid, task.command.clone());
             }
             Progress::Done(Err(_)) => return self.refuse_submission(task.request),
-            Progress::Done(Ok(answered)) => return self.submission_ended(life, &task, &answered),
+            Progress::Done(Ok(answered)) => return self.submission_ended(pid, &task, &answered),
         }
-        self.suspend(life, Running::Submission(task));
+        self.suspend(pid, Running::Submission(task));
     }
 
-    fn submission_ended(&mut self, life: Life, task: &SubmissionTask, answered: &Answered) {
-        self.delete_objects(life.node, answered.released.as_slice());
+    fn submission_ended(&mut self, pid: Pid, task: &SubmissionTask, answered: &Answered) {
+        self.delete_objects(pid.node, answered.released.as_slice());
         let observation = TaskObservation::SubmissionEnded {
             job: &task.job,
             answer: &answered.answer,
-            has_store_errors: task.has_store_errors || !self.store_is_open(life.node),
+            has_store_errors: task.has_store_errors || !self.store_is_open(pid.node),
         };
         self.sink.task_seen(self.now, &observation);
     }

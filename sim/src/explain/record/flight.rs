@@ -274,8 +274,8 @@ impl FlightPicture {
         let (text, detail) = text.split_once('\n').unwrap_or((&text, ""));
         recorder.act(lane, kind, text.to_owned(), detail.to_owned());
         let lane = &mut recorder.picture.lanes[lane];
-        if let Some(life) = lane.lives.last_mut() {
-            (life.to, life.ended) = (now, label.to_owned());
+        if let Some(span) = lane.lives.last_mut() {
+            (span.to, span.ended) = (now, label.to_owned());
         }
         if matches!(end, End::Diverged(_)) {
             self.divergence.get_or_insert(Violation {

@@ -4,7 +4,7 @@ pub(crate) mod flight;
 
 use super::item_limit::Items;
 use super::picture::{
-    FaultBand, Item, ItemId, ItemKind, Lane, Life, Picture, Tenure, Thought, Wrong,
+    FaultBand, IncarnationSpan, Item, ItemId, ItemKind, Lane, Picture, Tenure, Thought, Wrong,
 };
 use crate::oracle::Violation;
 use crate::schedule::format;
@@ -107,8 +107,8 @@ impl Recorder {
         let end = self.now;
         self.picture.end = end;
         for lane in &mut self.picture.lanes {
-            if let Some(life) = lane.lives.last_mut().filter(|life| life.ended.is_empty()) {
-                life.to = end;
+            if let Some(span) = lane.lives.last_mut().filter(|span| span.ended.is_empty()) {
+                span.to = end;
             }
         }
         for (lane, state) in self.picture.lanes.iter_mut().zip(&self.states) {
@@ -173,7 +173,7 @@ impl Recorder {
         let state = &mut self.states[lane];
         state.causes.clear();
         state.tickets.clear();
-        self.picture.lanes[lane].lives.push(Life {
+        self.picture.lanes[lane].lives.push(IncarnationSpan {
             incarnation: identity.incarnation.to_string(),
             from: self.now,
             to: self.now,
@@ -186,9 +186,9 @@ impl Recorder {
             return;
         };
         let now = self.now;
-        if let Some(life) = self.picture.lanes[lane].lives.last_mut() {
-            life.to = now;
-            life.ended = describe::ended(how);
+        if let Some(span) = self.picture.lanes[lane].lives.last_mut() {
+            span.to = now;
+            span.ended = describe::ended(how);
         }
         self.act(lane, ItemKind::Event, describe::ended(how), String::new());
         if let Some(since) = self.states[lane].paused.take() {

@@ -116,8 +116,8 @@ impl NoSplitBrain {
 
     fn decides(at: Time, by: &Identity, facts: &Facts) -> Result<(), Violation> {
         let is_server = facts
-            .life(by.incarnation)
-            .is_some_and(|life| life.role == Role::Server);
+            .process(by.incarnation)
+            .is_some_and(|process| process.role == Role::Server);
         let Some(roster) = facts.roster().filter(|_| is_server) else {
             return Ok(());
         };
@@ -145,26 +145,26 @@ impl NoSplitBrain {
 
     fn ends(&mut self, at: Time, facts: &Facts) -> Result<(), Violation> {
         self.left_out.retain(|incarnation, since| {
-            let life = facts.life(*incarnation);
-            let ended = life.and_then(|life| life.ended);
+            let process = facts.process(*incarnation);
+            let ended = process.and_then(|process| process.ended);
             // Most exit before the next sample.
             if ended.is_some_and(|ended| ended > *since && ended.since(*since) <= BOUND) {
                 judged!(NAME, "does not end");
             }
-            life.is_some_and(|life| life.lives())
+            process.is_some_and(|process| process.is_alive())
         });
         for (incarnation, since) in &self.left_out {
-            let Some(life) = facts.life(*incarnation) else {
+            let Some(process) = facts.process(*incarnation) else {
                 continue;
             };
             ensure_unless!(
-                !facts.sound(life.node, BOUND),
+                !facts.sound(process.node, BOUND),
                 NAME,
                 at,
                 at.since(*since) <= BOUND,
                 "does not end",
                 "{} was downed {:.3?} ago and is still running",
-                life.name,
+                process.name,
                 at.since(*since)
             );
         }

@@ -37,7 +37,7 @@ impl Oracle for SomeoneSurvives {
     }
 
     fn listens(&self) -> u32 {
-        kinds::STORE | kinds::FAULT | kinds::LIFE | kinds::VIEWS
+        kinds::STORE | kinds::FAULT | kinds::LIFECYCLE | kinds::VIEWS
     }
 
     fn seen(
@@ -53,8 +53,8 @@ impl Oracle for SomeoneSurvives {
                 hits,
             } => self.begun.push((*index, hits.len())),
             Observation::Ended { identity, how, .. } => {
-                let life = facts.life(identity.incarnation);
-                if life.is_some_and(|life| life.role == Role::Server)
+                let process = facts.process(identity.incarnation);
+                if process.is_some_and(|process| process.role == Role::Server)
                     && matches!(how, Ended::Stopped(StopReason::LeftOut { .. }))
                 {
                     self.left_out.insert(facts.name(identity));
@@ -69,17 +69,22 @@ impl Oracle for SomeoneSurvives {
                         let members = old.roster.listed.len();
                         self.lone_may_win |= new.roster.listed.len() < members
                             && !facts.strategies.spare_the_rest(&old.roster);
-                        let lives = |one| facts.life(one).is_some_and(|life| life.lives());
-                        let someone = new.roster.listed.iter().any(|one| lives(one.incarnation));
+                        let is_alive =
+                            |one| facts.process(one).is_some_and(|process| process.is_alive());
+                        let someone = new
+                            .roster
+                            .listed
+                            .iter()
+                            .any(|one| is_alive(one.incarnation));
                         let others = old
                             .roster
                             .listed
                             .iter()
-                            .any(|one| !new.roster.lists(one) && lives(one.incarnation));
+                            .any(|one| !new.roster.lists(one) && is_alive(one.incarnation));
                         // A leaving server removes itself, whoever remains.
                         let last = facts.leaves(written.by.incarnation);
                         ensure_unless!(
-                            !lives(written.by.incarnation),
+                            !is_alive(written.by.incarnation),
                             NAME,
                             at,
                             someone || last || !others,
@@ -120,10 +125,10 @@ impl SomeoneSurvives {
             list(&self.left_out)
         );
         let ended: BTreeSet<_> = facts
-            .lives()
+            .processes()
             .iter()
-            .filter(|life| life.role == Role::Server && !life.lives())
-            .map(|life| life.node)
+            .filter(|process| process.role == Role::Server && !process.is_alive())
+            .map(|process| process.node)
             .collect();
         let all = kind.is(Tag::Fatal);
         ensure_unless!(

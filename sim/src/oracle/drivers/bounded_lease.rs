@@ -93,7 +93,7 @@ impl BoundedLease {
         for change in &facts.changes {
             if let Change::Life(_, step) = change
                 && let Some(sent) = self.sent.remove(transaction)
-                && let Some(lease) = step.now().and_then(|life| life.lease())
+                && let Some(lease) = step.now().and_then(|process| process.lease())
             {
                 let expiry = self.expiries.entry(lease.driver).or_default();
                 *expiry = sent.after(lease.duration()).max(*expiry);
@@ -122,9 +122,10 @@ mod tests {
         ] {
             let mut history = History::cluster(BoundedLease::default(), vec![]);
             history.launches(1, "a", 1, 1);
-            let renewal = history
-                .transaction()
-                .create(layout().life(&ContextId::new("a")), leased_life(1, 10_000));
+            let renewal = history.transaction().create(
+                layout().life(&ContextId::new("a")),
+                leased_status(1, 10_000),
+            );
             let until = history.now().after(Duration::from_millis(millis));
             history.input(101, &Input::Timeout).sends(101, &renewal);
             history.wait(500).input(101, &Input::Timeout);
@@ -140,9 +141,9 @@ mod tests {
         }
     }
 
-    fn leased_life(number: u16, duration_ms: u64) -> Content {
+    fn leased_status(number: u16, duration_ms: u64) -> Content {
         let driver = driver(number).incarnation;
-        let mut life = LifeRecord {
+        let mut status = LifeRecord {
             driver: Some(driver),
             phase: DriverPhase::Starting,
             count: 1,
@@ -150,7 +151,7 @@ mod tests {
             rest: Default::default(),
         };
         let lease = serde_json::json!({ "driver": driver, "duration_ms": duration_ms });
-        life.rest.insert("lease".to_owned(), lease);
-        encode(&life)
+        status.rest.insert("lease".to_owned(), lease);
+        encode(&status)
     }
 }

@@ -90,8 +90,8 @@ impl Oracle for BrokenHostsAvoided {
                         let context = facts.records.contexts.get(context);
                         let is_placed =
                             context.is_none_or(|context| context.value.server().is_some());
-                        let life = facts.last_at_node(*node).filter(|_| is_placed);
-                        life.map(|life| life.identity.address.to_string())
+                        let process = facts.last_at_node(*node).filter(|_| is_placed);
+                        process.map(|process| process.identity.address.to_string())
                     }
                     _ => self.hosts.get(node).cloned().flatten(),
                 };
@@ -228,11 +228,11 @@ impl BrokenHostsAvoided {
         ["\"spread\"", "\"pack\""]
             .iter()
             .any(|word| context.settings.contains(word))
-            && facts.servers().any(|life| {
-                let joined = self.joined.get(&life.node);
+            && facts.servers().any(|process| {
+                let joined = self.joined.get(&process.node);
                 joined.is_some_and(|since| at.since(*since) > CONNECTED_AFTER)
-                    && !broken.contains(&&life.name)
-                    && !facts.is_drained(&life.identity)
+                    && !broken.contains(&&process.name)
+                    && !facts.is_drained(&process.identity)
             })
     }
 }

@@ -82,7 +82,9 @@ impl Oracle for DrainedServers {
                 node,
                 output: Output::Effect(Effect::StopEngine),
             } => {
-                let driver = facts.at_node(*node).map(|life| life.identity.incarnation);
+                let driver = facts
+                    .at_node(*node)
+                    .map(|process| process.identity.incarnation);
                 let runs_job = |driver: &Incarnation| facts.runs.values().any(|by| by == driver);
                 self.interrupters.extend(driver.filter(runs_job));
             }
@@ -144,20 +146,20 @@ impl DrainedServers {
 
     /// Whether the holder has named every host that could take this context as broken.
     fn has_no_target(&self, context: &ContextRecord, facts: &Facts) -> bool {
-        let Some(holder) = facts.holder().and_then(|it| facts.life(it.incarnation)) else {
+        let Some(holder) = facts.holder().and_then(|it| facts.process(it.incarnation)) else {
             return false;
         };
-        let is_open = |life: &&Process| {
+        let is_open = |process: &&Process| {
             facts
                 .drains
                 .drained
-                .since(&life.identity.address.to_string())
+                .since(&process.identity.address.to_string())
                 .is_none()
         };
-        let is_broken = |life: &Process| {
+        let is_broken = |process: &Process| {
             let named = self
                 .broken
-                .get(&(holder.node, life.identity.address.to_string()));
+                .get(&(holder.node, process.identity.address.to_string()));
             named.is_some_and(|at| (KNOWN_AFTER..REMEMBERED_FOR).contains(&facts.at.since(*at)))
         };
         let goes_anywhere = ["\"spread\"", "\"pack\""]
@@ -287,7 +289,7 @@ impl DrainedServers {
             "asked",
             "context {id} was asked to move without a drain or without a restart policy"
         );
-        let Some(status) = facts.records.lives.get(id).map(|life| &life.value) else {
+        let Some(status) = facts.records.driver_status(id).map(|status| &status.value) else {
             return Ok(());
         };
         let has_followed = matches!(&status.phase, DriverPhase::Ended { error: Some(error), .. }
@@ -324,17 +326,17 @@ impl DrainedServers {
 
     fn unfinished(&self, facts: &Facts) -> Option<String> {
         let record = self.record.as_ref()?;
-        let reports = |life: &&Process| {
+        let reports = |process: &&Process| {
             record
                 .broken
-                .contains_key(&life.identity.address.to_string())
+                .contains_key(&process.identity.address.to_string())
         };
-        if let Some(life) = facts.servers().find(reports) {
-            return Some(format!("{} still reports a broken host", life.name));
+        if let Some(process) = facts.servers().find(reports) {
+            return Some(format!("{} still reports a broken host", process.name));
         }
         let mut addresses = facts
             .servers()
-            .map(|life| life.identity.address.to_string());
+            .map(|process| process.identity.address.to_string());
         addresses.find(|address| !record.servers.contains_key(address))?;
         if record.confirmed_by != Some(facts.holder()?.incarnation) {
             return Some("the singleton holder has not confirmed the drains".to_owned());

@@ -73,7 +73,7 @@ impl Oracle for DriverSelfFencing {
 
     fn listens(&self) -> u32 {
         let outputs = kinds::EVENT | kinds::SEND | kinds::COMMIT | kinds::EFFECT | kinds::STOP;
-        kinds::INPUTS | kinds::LIFE | outputs | kinds::STORE
+        kinds::INPUTS | kinds::LIFECYCLE | outputs | kinds::STORE
     }
 
     fn seen(
@@ -141,8 +141,8 @@ impl Oracle for DriverSelfFencing {
                 }
             }
             Observation::Store(written) => {
-                let life = |change: &Change| matches!(change, Change::Life(..));
-                if facts.changes.iter().any(life) {
+                let is_status = |change: &Change| matches!(change, Change::Life(..));
+                if facts.changes.iter().any(is_status) {
                     let by = written.by.incarnation;
                     let mut drivers = self.drivers.values_mut();
                     if let Some(driver) = drivers.find(|one| one.who == by) {
@@ -158,8 +158,8 @@ impl Oracle for DriverSelfFencing {
 
 /// The time by a process's own clock, which may be frozen.
 fn clock_of(node: NodeId, facts: &Facts) -> Time {
-    let life = facts.last_at_node(node);
-    life.map(|life| life.clock).unwrap_or_default()
+    let process = facts.last_at_node(node);
+    process.map(|process| process.clock).unwrap_or_default()
 }
 
 impl Reachability {

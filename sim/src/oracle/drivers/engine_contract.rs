@@ -79,7 +79,7 @@ impl Oracle for EngineContract {
                 Ok(())
             }
             Observation::Store(written) => {
-                let writer = facts.life(written.by.incarnation);
+                let writer = facts.process(written.by.incarnation);
                 let engine = writer.and_then(|writer| self.engines.get(&writer.node));
                 engine.map_or(Ok(()), |engine| engine.check_commit(at, facts))
             }

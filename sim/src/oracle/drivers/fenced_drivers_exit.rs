@@ -77,10 +77,16 @@ impl Oracle for FencedDriversExit {
 
 impl FencedDriversExit {
     fn drivers(&mut self, at: Time, facts: &Facts) -> Result<(), Violation> {
-        self.without
-            .retain(|one, _| facts.life(*one).is_some_and(|life| life.lives()));
-        for life in facts.living().filter(|life| life.role == Role::Driver) {
-            let me = life.identity.incarnation;
+        self.without.retain(|one, _| {
+            facts
+                .process(*one)
+                .is_some_and(|process| process.is_alive())
+        });
+        for process in facts
+            .living()
+            .filter(|process| process.role == Role::Driver)
+        {
+            let me = process.identity.incarnation;
             let Some(launched) = facts.launched.get(&me) else {
                 continue;
             };
@@ -89,14 +95,14 @@ impl FencedDriversExit {
                 continue;
             }
             let since = *self.without.entry(me).or_insert(at);
-            let sound = facts.sound(life.node, BOUND);
+            let sound = facts.sound(process.node, BOUND);
             ensure!(
                 NAME,
                 at,
                 !sound || at.since(since) <= BOUND,
                 "goes on",
                 "{} has not owned context {} for {:.3?} and is still running",
-                life.name,
+                process.name,
                 launched.context,
                 at.since(since)
             );
@@ -110,8 +116,8 @@ impl FencedDriversExit {
             return Ok(());
         }
         for (driver, context) in &self.engines {
-            let life = facts.life(*driver);
-            let ended = life.and_then(|life| life.ended);
+            let process = facts.process(*driver);
+            let ended = process.and_then(|process| process.ended);
             ensure!(
                 NAME,
                 at,

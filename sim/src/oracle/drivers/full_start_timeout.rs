@@ -43,7 +43,7 @@ impl Oracle for FullStartTimeout {
     }
 
     fn listens(&self) -> u32 {
-        kinds::LIFE | kinds::EVENT | kinds::COMMIT
+        kinds::LIFECYCLE | kinds::EVENT | kinds::COMMIT
     }
 
     fn seen(
@@ -61,7 +61,7 @@ impl Oracle for FullStartTimeout {
                 node,
                 output: Output::Event(ClusterEvent::StoreReachable { reachable }),
             } => {
-                let clock = facts.last_at_node(*node).map(|life| life.clock);
+                let clock = facts.last_at_node(*node).map(|process| process.clock);
                 let back = self.back.insert(*node, clock.filter(|_| *reachable));
                 let graces = self.graces.entry(*node).or_default();
                 if *reachable {
@@ -108,7 +108,8 @@ impl FullStartTimeout {
         let starts = starts.is_some_and(|one| {
             one.value.state == ContextState::Started && one.value.ending.is_none()
         });
-        let (Some(life), Some(owner)) = (facts.at_node(node), facts.records.owners.get(id)) else {
+        let (Some(process), Some(owner)) = (facts.at_node(node), facts.records.owners.get(id))
+        else {
             return Ok(());
         };
         if !starts {
@@ -119,7 +120,8 @@ impl FullStartTimeout {
         let graces = self.graces.get(&node).into_iter().flatten();
         let parts = graces.map(|(began, part)| part.saturating_sub(timeout.since(*began)));
         let owed = MOMENT.min(MOMENT.saturating_mul(3).saturating_sub(parts.sum()));
-        let has_store = |back: &Option<Time>| back.is_some_and(|at| life.clock.since(at) >= owed);
+        let has_store =
+            |back: &Option<Time>| back.is_some_and(|at| process.clock.since(at) >= owed);
         ensure!(
             NAME,
             at,
@@ -127,7 +129,7 @@ impl FullStartTimeout {
             "without the store",
             "{} aborted the start of context {id} during or just after a store outage, before the \
              driver could report that it is ready",
-            life.name
+            process.name
         );
         let compiles = compiles.unwrap_or_default().min(compilation::TIMEOUT);
         let due = percent(facts.times.context_init.saturating_add(compiles), 95);
@@ -138,7 +140,7 @@ impl FullStartTimeout {
             waited >= due || !facts.true_times(),
             "too soon",
             "{} aborted the start of context {id} after {waited:.3?}, before context-init-timeout",
-            life.name
+            process.name
         );
         Ok(())
     }

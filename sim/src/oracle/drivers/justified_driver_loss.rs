@@ -106,9 +106,9 @@ impl Oracle for JustifiedDriverLoss {
                 node,
                 output: Output::Event(ClusterEvent::RosterChanged { listed, .. }),
             } => {
-                if let Some(life) = facts.last_at_node(*node) {
+                if let Some(process) = facts.last_at_node(*node) {
                     self.rosters
-                        .insert(life.identity.incarnation, listed.clone());
+                        .insert(process.identity.incarnation, listed.clone());
                 }
             }
             Observation::Output {
@@ -143,8 +143,9 @@ impl Oracle for JustifiedDriverLoss {
 impl JustifiedDriverLoss {
     /// Whether `other` is in the latest roster that the server at `node` has read.
     fn sees_listed(&self, node: NodeId, other: &Identity, facts: &Facts) -> bool {
-        let life = facts.last_at_node(node);
-        life.and_then(|life| self.rosters.get(&life.identity.incarnation))
+        let process = facts.last_at_node(node);
+        process
+            .and_then(|process| self.rosters.get(&process.identity.incarnation))
             .is_some_and(|listed| listed.contains(other))
     }
 
@@ -218,7 +219,7 @@ impl JustifiedDriverLoss {
         facts: &Facts,
     ) -> Duration {
         let heard = self.heard.get(&(node, driver)).copied();
-        let moved = facts.records.lives.get(id).map(|one| one.at);
+        let moved = facts.records.driver_status(id).map(|one| one.at);
         at.since(heard.max(moved).unwrap_or_default())
     }
 
@@ -235,17 +236,17 @@ impl JustifiedDriverLoss {
             return Ok(());
         };
         let ends = new.owner.is_none() && new.intent > old.value.intent;
-        let Some(life) = facts.life(by.incarnation).filter(|_| ends) else {
+        let Some(process) = facts.process(by.incarnation).filter(|_| ends) else {
             return Ok(());
         };
         match &old.value.owner {
             Some(owner) => {
                 let driver = owner.driver;
                 let silent =
-                    silent.unwrap_or_else(|| self.silence(at, life.node, id, driver, facts));
-                self.ended(at, life.node, id, driver, silent, facts)
+                    silent.unwrap_or_else(|| self.silence(at, process.node, id, driver, facts));
+                self.ended(at, process.node, id, driver, silent, facts)
             }
-            None => self.given_up(at, life.node, id, old.value.intent, old.at, facts),
+            None => self.given_up(at, process.node, id, old.value.intent, old.at, facts),
         }
     }
 
@@ -258,15 +259,15 @@ impl JustifiedDriverLoss {
         silent: Duration,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let life = facts.records.lives.get(id);
-        let said = life.is_some_and(|one| {
+        let status = facts.records.driver_status(id);
+        let said = status.is_some_and(|one| {
             one.value.driver == Some(driver) && matches!(one.value.phase, DriverPhase::Ended { .. })
         });
         let proved = self.proved.contains(&(holder, id.clone(), Some(driver)));
         if is_deleted_by_force(id, facts) {
             return Ok(());
         }
-        if let Some((lease, renewed)) = life.and_then(|one| Some((one.value.lease()?, one.at))) {
+        if let Some((lease, renewed)) = status.and_then(|one| Some((one.value.lease()?, one.at))) {
             let age = at.since(renewed);
             let due = lease.duration() + Lease::MARGIN;
             ensure!(
@@ -290,9 +291,11 @@ impl JustifiedDriverLoss {
              had been silent for only {silent:.3?}",
             facts
                 .at_node(holder)
-                .map_or("the singleton holder", |life| life.name.as_str())
+                .map_or("the singleton holder", |process| process.name.as_str())
         );
-        let lives = facts.life(driver).is_some_and(|life| life.lives());
+        let is_alive = facts
+            .process(driver)
+            .is_some_and(|process| process.is_alive());
         let spared = facts.launched.get(&driver).map(|_| {
             facts.envelope.free_of(
                 at,
@@ -303,7 +306,7 @@ impl JustifiedDriverLoss {
         ensure!(
             NAME,
             at,
-            said || proved || !(lives && spared == Some(true)),
+            said || proved || !(is_alive && spared == Some(true)),
             "lost in calm",
             "{driver} of context {id} was declared lost, though it is alive and there was no fault"
         );
@@ -425,8 +428,8 @@ fn is_deleted_by_force(id: &ContextId, facts: &Facts) -> bool {
 /// Whether most servers have not reached the store recently.
 fn are_storeless(views: &[(NodeId, ClusterView)], facts: &Facts) -> bool {
     let is_server = |view: &&ClusterView| {
-        let life = facts.life(view.identity.incarnation);
-        life.is_some_and(|life| life.role == Role::Server)
+        let process = facts.process(view.identity.incarnation);
+        process.is_some_and(|process| process.role == Role::Server)
     };
     let servers = views.iter().map(|(_, view)| view).filter(is_server);
     let without = servers.clone().filter(|view| {
@@ -440,7 +443,7 @@ fn are_storeless(views: &[(NodeId, ClusterView)], facts: &Facts) -> bool {
 mod tests {
     use super::*;
     use crate::oracle::support::history::{
-        History, context_record, driver, layout, life, owner, server,
+        History, context_record, driver, driver_status, layout, owner, server,
     };
     use doyen_core::records::cluster::Generation;
     use doyen_core::store::encode;
@@ -480,7 +483,7 @@ mod tests {
         };
         let say = history
             .transaction()
-            .put_any(layout().life(&id), life(Some(1), ended, 2));
+            .put_any(layout().life(&id), driver_status(Some(1), ended, 2));
         history.writes(&driver(1), &say);
         ends(&mut history);
         assert_eq!(history.verdict(), Ok(()));

@@ -50,8 +50,9 @@ impl Oracle for LaunchRecovery {
         let Some(office) = facts.records.singleton.as_ref() else {
             return Ok(());
         };
-        let life = facts.life(office.value.holder.incarnation);
-        let sound = life.is_some_and(|life| life.lives() && facts.sound(life.node, SOON));
+        let process = facts.process(office.value.holder.incarnation);
+        let sound =
+            process.is_some_and(|process| process.is_alive() && facts.sound(process.node, SOON));
         if !sound || facts.mixed {
             return Ok(());
         }
@@ -102,7 +103,10 @@ fn has_no_server(kind: &IntentKind, holder: &Identity, facts: &Facts) -> bool {
     let may_miss_one = !facts.envelope.free_of(facts.at, SOON, !envelope::LAUNCH);
     matches!(kind, IntentKind::Launch { launcher } if facts.is_drained(launcher))
         && facts.is_drained(holder)
-        && (may_miss_one || facts.servers().all(|life| facts.is_drained(&life.identity)))
+        && (may_miss_one
+            || facts
+                .servers()
+                .all(|process| facts.is_drained(&process.identity)))
 }
 
 #[cfg(test)]

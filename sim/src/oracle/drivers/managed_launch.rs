@@ -75,7 +75,9 @@ impl Oracle for ManagedLaunch {
             record.is_some_and(|record| record.owner.is_none() && record.intent == *intent)
         });
         for ((context, _), launch) in &self.launches {
-            let server = facts.life(launch.server).filter(|server| server.lives());
+            let server = facts
+                .process(launch.server)
+                .filter(|server| server.is_alive());
             let is_undisturbed = server.is_some_and(|server| facts.sound(server.node, SOON))
                 && facts.envelope.free_of(at, SOON, envelope::LAUNCH);
             ensure!(

@@ -101,9 +101,9 @@ impl Oracle for NoDoubleRun {
                 input: Input::EffectReport(report @ EffectReport::JobRefused { .. }),
                 ..
             } if host_error(report).is_some() => {
-                let life = facts.last_at_node(*node);
+                let process = facts.last_at_node(*node);
                 self.on_broken_host
-                    .extend(life.map(|life| life.identity.incarnation));
+                    .extend(process.map(|process| process.identity.incarnation));
                 return Ok(());
             }
             Observation::Views { .. } => return self.one_engine_each(at, facts),
@@ -154,14 +154,14 @@ impl NoDoubleRun {
             {
                 self.restartable.insert(context.id.clone());
             }
-            (Effect::StartEngine { context }, Some(life)) if context.is_spare() => {
-                self.of_spares.insert(life.identity.incarnation);
+            (Effect::StartEngine { context }, Some(process)) if context.is_spare() => {
+                self.of_spares.insert(process.identity.incarnation);
             }
-            (Effect::StartJob { job }, Some(life))
+            (Effect::StartJob { job }, Some(process))
                 if (!job.sync && self.restartable.contains(&job.context))
                     || job.supervision().is_some() =>
             {
-                let run = (job.id.clone(), life.identity.incarnation);
+                let run = (job.id.clone(), process.identity.incarnation);
                 self.attempts.insert(run, job.attempt());
             }
             _ => {}
@@ -252,8 +252,8 @@ impl NoDoubleRun {
 
     fn ended(&self, at: Time, by: &Identity, facts: &Facts) -> Result<(), Violation> {
         let is_driver = || {
-            let life = facts.life(by.incarnation);
-            life.is_some_and(|life| life.role == Role::Driver)
+            let process = facts.process(by.incarnation);
+            process.is_some_and(|process| process.role == Role::Driver)
         };
         for change in &facts.changes {
             let Change::Done(id, step) = change else {

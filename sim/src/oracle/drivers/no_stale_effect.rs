@@ -54,7 +54,7 @@ impl Oracle for NoStaleEffect {
                 node,
                 output: Output::Effect(effect),
             } => match facts.last_at_node(*node) {
-                Some(life) => self.wanted(at, life, effect, facts),
+                Some(process) => self.wanted(at, process, effect, facts),
                 None => Ok(()),
             },
             Observation::Deed {
@@ -66,8 +66,8 @@ impl Oracle for NoStaleEffect {
 }
 
 impl NoStaleEffect {
-    fn owned(&self, context: &ContextId, life: &Process) -> bool {
-        let driver = life.identity.incarnation;
+    fn owned(&self, context: &ContextId, process: &Process) -> bool {
+        let driver = process.identity.incarnation;
         self.owners.contains(&(context.clone(), driver))
     }
 
@@ -94,7 +94,7 @@ impl NoStaleEffect {
     fn wanted(
         &self,
         at: Time,
-        life: &Process,
+        process: &Process,
         effect: &Effect,
         facts: &Facts,
     ) -> Result<(), Violation> {
@@ -103,7 +103,7 @@ impl NoStaleEffect {
                 let recorded = self.intents.get(&(context.id.clone(), *intent));
                 let recorded = recorded.map(|(kind, _)| kind);
                 let mine = IntentKind::Launch {
-                    launcher: life.identity.clone(),
+                    launcher: process.identity.clone(),
                 };
                 ensure!(
                     NAME,
@@ -112,7 +112,7 @@ impl NoStaleEffect {
                     "launch",
                     "{} launched a driver for context {} under intent {}, which is not recorded \
                      as a launch by that server",
-                    life.name,
+                    process.name,
                     context.id,
                     intent.0
                 );
@@ -130,7 +130,7 @@ impl NoStaleEffect {
                     recorded && owned,
                     "kill",
                     "{} killed {} of context {context} under intent {}, but {}",
-                    life.name,
+                    process.name,
                     owner.driver,
                     intent.0,
                     if recorded {
@@ -143,22 +143,22 @@ impl NoStaleEffect {
                 let current = record.and_then(|record| record.value.owner.as_ref());
                 // A predecessor of the owner was declared lost.
                 if current.is_none_or(|current| current.driver == owner.driver) {
-                    self.had_its_time(at, life, context, *intent, facts)?;
+                    self.had_its_time(at, process, context, *intent, facts)?;
                 }
             }
-            Effect::StartJob { job } => self.starts_job(at, life, job, facts)?,
+            Effect::StartJob { job } => self.starts_job(at, process, job, facts)?,
             Effect::StartEngine { context } => {
-                let name = &life.name;
+                let name = &process.name;
                 ensure!(
                     NAME,
                     at,
-                    self.owned(&context.id, life),
+                    self.owned(&context.id, process),
                     "engine",
                     "{name} started the engine of context {}, which it never owned",
                     context.id
                 );
             }
-            Effect::KillJob { job } => kills(at, life, job, facts)?,
+            Effect::KillJob { job } => kills(at, process, job, facts)?,
             Effect::Verify { .. }
             | Effect::DeleteObjects { .. }
             | Effect::StopEngine
@@ -172,17 +172,17 @@ impl NoStaleEffect {
     fn starts_job(
         &self,
         at: Time,
-        life: &Process,
+        process: &Process,
         job: &JobRecord,
         facts: &Facts,
     ) -> Result<(), Violation> {
         let known =
             facts.records.jobs.contains_key(&job.id) || facts.records.done.contains_key(&job.id);
-        let name = &life.name;
+        let name = &process.name;
         ensure!(
             NAME,
             at,
-            known && self.owned(&job.context, life),
+            known && self.owned(&job.context, process),
             "job",
             "{name} started job {} of context {}, but {}",
             job.id,
@@ -200,7 +200,7 @@ impl NoStaleEffect {
     fn had_its_time(
         &self,
         at: Time,
-        life: &Process,
+        process: &Process,
         context: &ContextId,
         intent: IntentNumber,
         facts: &Facts,
@@ -224,7 +224,7 @@ impl NoStaleEffect {
             "kill too soon",
             "{} killed the driver of context {context} before it had had its time to stop (asked \
              to stop: {})",
-            life.name,
+            process.name,
             ago(told)
         );
         Ok(())
@@ -299,7 +299,7 @@ impl NoStaleEffect {
 }
 
 /// A job is killed only if its record asks for that, or was removed.
-fn kills(at: Time, life: &Process, job: &JobId, facts: &Facts) -> Result<(), Violation> {
+fn kills(at: Time, process: &Process, job: &JobId, facts: &Facts) -> Result<(), Violation> {
     let record = facts.records.jobs.get(job);
     ensure!(
         NAME,
@@ -307,7 +307,7 @@ fn kills(at: Time, life: &Process, job: &JobId, facts: &Facts) -> Result<(), Vio
         record.is_none_or(|record| record.value.kill),
         "job killed",
         "{} killed job {job} without a request to kill it",
-        life.name
+        process.name
     );
     Ok(())
 }

@@ -87,8 +87,8 @@ impl Oracle for PolicyCompliance {
                     }
                 }
                 Change::Done(_, step) => {
-                    let by = facts.life(written.by.incarnation);
-                    let by_driver = by.is_some_and(|life| life.role == Role::Driver);
+                    let by = facts.process(written.by.incarnation);
+                    let by_driver = by.is_some_and(|process| process.role == Role::Driver);
                     if let Some(job) = step.now().filter(|_| by_driver) {
                         job_ended(at, job, facts)?;
                     }
@@ -173,9 +173,8 @@ impl PolicyCompliance {
         let fails = new.ending.is_some_and(|end| end != ContextState::Finished);
         let lease = facts
             .records
-            .lives
-            .get(id)
-            .and_then(|life| life.value.lease());
+            .driver_status(id)
+            .and_then(|status| status.value.lease());
         let declined = lease.is_some_and(|lease| lease.declines_restart);
         let is_spent = policy.max_restarts.is_some_and(|max| count >= max);
         ensure!(
@@ -242,9 +241,8 @@ fn may_reset(policy: &RestartPolicy, facts: &Facts) -> bool {
 fn leaves_broken_host(old: &ContextRecord, new: &ContextRecord, facts: &Facts) -> bool {
     let phase = facts
         .records
-        .lives
-        .get(&new.id)
-        .map(|life| &life.value.phase);
+        .driver_status(&new.id)
+        .map(|status| &status.value.phase);
     new.adhoc
         && (old.state, new.state) == (ContextState::Running, ContextState::Restarting)
         && new.attempt() == old.attempt()
@@ -265,8 +263,8 @@ fn is_moved_by_drain(old: &ContextRecord, new: &ContextRecord, facts: &Facts) ->
             && after.retries == before.retries + 1
             && new.restarts().cause.contains(&blame);
     }
-    let status = facts.records.lives.get(&new.id);
-    let has_followed = status.is_some_and(|life| life.value.is_moving(old.attempt()));
+    let status = facts.records.driver_status(&new.id);
+    let has_followed = status.is_some_and(|status| status.value.is_moving(old.attempt()));
     before.attempt == old.attempt()
         && (has_followed || (before.deadline.is_some() && after.ended >= before.deadline))
 }

@@ -61,28 +61,30 @@ impl Oracle for SoundPlacement {
                 input: Input::Command(Command::Leave),
                 ..
             } => {
-                if let Some(life) = facts.at_node(*node) {
-                    self.leaving.entry(life.identity.incarnation).or_insert(at);
+                if let Some(process) = facts.at_node(*node) {
+                    self.leaving
+                        .entry(process.identity.incarnation)
+                        .or_insert(at);
                 }
             }
             Observation::Output {
                 node,
                 output: Output::Effect(Effect::Launch { context, intent }),
             } => {
-                let Some(life) = facts.last_at_node(*node) else {
+                let Some(process) = facts.last_at_node(*node) else {
                     return Ok(());
                 };
                 let by = self.recorded_by.get(&(context.id.clone(), *intent));
-                let me = &life.identity.incarnation;
+                let me = &process.identity.incarnation;
                 ensure!(
                     NAME,
                     at,
-                    !life.leaves
+                    !process.leaves
                         || by.is_none_or(|by| by == me)
                         || self.acting_holders.contains(me),
                     "launches",
                     "{} launched a driver of context {} for the holder while it was leaving",
-                    life.name,
+                    process.name,
                     context.id
                 );
             }
@@ -90,8 +92,8 @@ impl Oracle for SoundPlacement {
                 node,
                 output: Output::Event(ClusterEvent::SteppedDown { .. }),
             } => {
-                if let Some(life) = facts.at_node(*node) {
-                    self.acting_holders.remove(&life.identity.incarnation);
+                if let Some(process) = facts.at_node(*node) {
+                    self.acting_holders.remove(&process.identity.incarnation);
                 }
             }
             Observation::Store(written) => {
@@ -136,10 +138,12 @@ impl SoundPlacement {
         let left = self.leaving.get(&launcher.incarnation);
         let drains = left.is_some_and(|since| at.since(*since) > KNOWN_AFTER);
         let faults = envelope::ANY & !envelope::ORDERLY;
-        let is_available = |life: &Process| {
-            let is_member = facts.roster().is_some_and(|all| all.lists(&life.identity));
-            let is_drained = facts.is_drained(&life.identity);
-            is_member && !life.leaves && !is_drained && at.since(life.began) > CONNECTED_AFTER
+        let is_available = |process: &Process| {
+            let is_member = facts
+                .roster()
+                .is_some_and(|all| all.lists(&process.identity));
+            let is_drained = facts.is_drained(&process.identity);
+            is_member && !process.leaves && !is_drained && at.since(process.began) > CONNECTED_AFTER
         };
         ensure!(
             NAME,

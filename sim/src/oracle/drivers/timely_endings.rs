@@ -118,7 +118,7 @@ impl TimelyEndings {
                 "stop",
                 "the driver of context {id} has not stopped in time, and is not killed"
             );
-            let died = facts.life(owner.driver).and_then(|driver| driver.ended);
+            let died = facts.process(owner.driver).and_then(|driver| driver.ended);
             ensure!(
                 NAME,
                 at,
@@ -135,9 +135,9 @@ impl TimelyEndings {
 fn has_served(since: Time, facts: &Facts) -> bool {
     let span = facts.at.since(since) + SOON;
     let tenure = facts.records.singleton.as_ref().filter(|it| it.at < since);
-    let holder = tenure.and_then(|tenure| facts.life(tenure.value.holder.incarnation));
+    let holder = tenure.and_then(|tenure| facts.process(tenure.value.holder.incarnation));
     facts.true_times()
-        && holder.is_some_and(|holder| holder.lives() && facts.sound(holder.node, span))
+        && holder.is_some_and(|holder| holder.is_alive() && facts.sound(holder.node, span))
 }
 
 fn only_drivers_crashed(facts: &Facts) -> bool {

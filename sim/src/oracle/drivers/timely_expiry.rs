@@ -134,9 +134,9 @@ impl TimelyExpiry {
                     }
                 }
                 Change::Life(_, step) => {
-                    let phase = step.now().map(|life| &life.phase);
+                    let phase = step.now().map(|process| &process.phase);
                     if matches!(phase, Some(DriverPhase::Ended { orderly: true, .. }))
-                        && let Some(driver) = facts.life(written.by.incarnation)
+                        && let Some(driver) = facts.process(written.by.incarnation)
                         && let Some(attempt) = self.attempts.get(&driver.node)
                     {
                         attempt.check_graceful_end(at, written, facts)?;

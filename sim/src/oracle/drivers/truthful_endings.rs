@@ -128,11 +128,11 @@ impl TruthfulEndings {
         let Some(DriverPhase::Ended {
             orderly: false,
             error,
-        }) = step.now().map(|life| &life.phase)
+        }) = step.now().map(|process| &process.phase)
         else {
             return Ok(());
         };
-        let driver = facts.life(by.incarnation);
+        let driver = facts.process(by.incarnation);
         let engine = driver.and_then(|driver| self.engines.get(&driver.node));
         let context = facts.records.contexts.get(id);
         // E10, E20: it leaves its host, and gives that as the reason.
@@ -174,7 +174,10 @@ fn check_context(
     let id = &before.id;
     let is_deleted = before.state == ContextState::Stopping && before.error.is_none();
     if state == ContextState::Finished {
-        let phase = facts.records.lives.get(id).map(|life| &life.value.phase);
+        let phase = facts
+            .records
+            .driver_status(id)
+            .map(|status| &status.value.phase);
         ensure!(
             NAME,
             at,

@@ -48,7 +48,7 @@ impl Oracle for TruthfulSilence {
     }
 
     fn listens(&self) -> u32 {
-        kinds::LIFE | kinds::MESSAGE | kinds::EVENT | kinds::VIEWS
+        kinds::LIFECYCLE | kinds::MESSAGE | kinds::EVENT | kinds::VIEWS
     }
 
     fn seen(
@@ -132,13 +132,13 @@ impl TruthfulSilence {
         let records = &facts.records;
         let context = records.contexts.get(id)?;
         let owner = records.owners.get(id)?;
-        let status = records.lives.get(id)?;
+        let status = records.driver_status(id)?;
         let tenure = records.singleton.as_ref()?;
-        let holder = facts.life(tenure.value.holder.incarnation)?;
+        let holder = facts.process(tenure.value.holder.incarnation)?;
         let driver = owner.value.owner.as_ref()?.driver;
         let heard = self.heartbeats.get(&(holder.node, driver));
         let can_know =
-            |span| holder.lives() && facts.true_times() && facts.sound(holder.node, span);
+            |span| holder.is_alive() && facts.true_times() && facts.sound(holder.node, span);
         let recent = percent(timeout(facts), 95);
         let slack = SLACK + facts.times.store_heartbeat_interval();
         if let Some(heard) = heard.filter(|heard| at.since(heard.end) < recent) {

@@ -151,7 +151,7 @@ fn check_context(
     facts: &Facts,
 ) -> Result<(), Violation> {
     let context = &stored.value;
-    let Some(status) = facts.records.lives.get(&context.id) else {
+    let Some(status) = facts.records.driver_status(&context.id) else {
         return Ok(());
     };
     let waited = at.since(stored.at.max(status.at));

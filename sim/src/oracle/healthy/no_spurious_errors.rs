@@ -122,11 +122,11 @@ fn is_alarm(node: NodeId, event: &ClusterEvent, facts: &Facts) -> bool {
         // A joiner that restarts as a new incarnation closes the connections of its drivers.
         ClusterEvent::StoreReachable { .. } if facts.relayed.contains(&node) => {
             let servers = facts
-                .lives()
+                .processes()
                 .iter()
-                .filter(|life| life.role == Role::Server);
+                .filter(|process| process.role == Role::Server);
             servers
-                .filter_map(|life| life.ended)
+                .filter_map(|process| process.ended)
                 .all(|ended| facts.at.since(ended) > facts.times.driver_heartbeat_interval())
         }
         // The silence of S5 includes the time as a joiner, to which the holder owes no heartbeats.

@@ -5,7 +5,7 @@ use super::no_spurious_errors::NoSpuriousErrors;
 use super::prompt_formation::PromptFormation;
 use crate::oracle::Oracle;
 use crate::oracle::support::history::{
-    History, context_record, driver, layout, life, server, view,
+    History, context_record, driver, driver_status, layout, server, view,
 };
 use crate::schedule::model::FaultKind;
 use crate::trace::observation::{NodeId, Observation, PerformedEffect, TaskObservation};
@@ -132,7 +132,7 @@ fn nothing_fails_without_a_cause() {
     });
     check::<NoSpuriousErrors>("conflict", |history| {
         submit_job(history);
-        let status = life(Some(1), DriverPhase::Starting, 2);
+        let status = driver_status(Some(1), DriverPhase::Starting, 2);
         let stale =
             history
                 .transaction()

@@ -63,8 +63,8 @@ impl Oracle for Convergence {
                 node,
                 output: Output::Event(ClusterEvent::OfficeReady { epoch }),
             } => {
-                if let Some(life) = facts.at_node(*node) {
-                    self.ready.insert(life.identity.incarnation, *epoch);
+                if let Some(process) = facts.at_node(*node) {
+                    self.ready.insert(process.identity.incarnation, *epoch);
                 }
                 Ok(())
             }
@@ -144,7 +144,7 @@ impl Convergence {
         let Some(roster) = facts.roster() else {
             return Some("there is no cluster".to_owned());
         };
-        let live: BTreeSet<&Identity> = facts.servers().map(|life| &life.identity).collect();
+        let live: BTreeSet<&Identity> = facts.servers().map(|process| &process.identity).collect();
         let listed: BTreeSet<&Identity> = roster.listed.iter().collect();
         if live != listed {
             return Some(format!(
@@ -169,8 +169,10 @@ impl Convergence {
             ));
         }
         let of_server = |(node, view): &&(NodeId, ClusterView)| {
-            let life: Option<&Process> = facts.at_node(*node);
-            life.is_some_and(|life| life.role == Role::Server && life.identity == view.identity)
+            let process: Option<&Process> = facts.at_node(*node);
+            process.is_some_and(|process| {
+                process.role == Role::Server && process.identity == view.identity
+            })
         };
         let mut servers = views.iter().filter(of_server);
         servers.find_map(|(_, view)| disagrees(view, roster, office.epoch, facts))
@@ -204,8 +206,8 @@ fn disagrees(
     }
     // A vanished joiner is forgotten only with the next generation.
     let gone = |one: &MemberView| {
-        let life = facts.life(one.identity.incarnation);
-        one.status == Status::Joining && life.is_none_or(|life| !life.lives())
+        let process = facts.process(one.identity.incarnation);
+        one.status == Status::Joining && process.is_none_or(|process| !process.is_alive())
     };
     let servers = view.members.iter();
     let servers = servers.filter(|one| one.role == Role::Server && !gone(one));
@@ -257,14 +259,14 @@ fn records(views: &[(NodeId, ClusterView)], facts: &Facts) -> Option<String> {
             .owners
             .get(id)
             .and_then(|one| one.value.owner.as_ref());
-        let life = owner
-            .and_then(|one| facts.life(one.driver))
-            .filter(|life| life.lives());
+        let process = owner
+            .and_then(|one| facts.process(one.driver))
+            .filter(|process| process.is_alive());
         let idle = context.intent.is_none() && context.ending.is_none();
-        let status = records.lives.get(id);
+        let status = records.driver_status(id);
         let is_steady = (idle && context.state == ContextState::Running)
             || status.is_some_and(|status| context.is_ready_spare(&status.value));
-        let Some(life) = life.filter(|_| is_steady) else {
+        let Some(process) = process.filter(|_| is_steady) else {
             return Some(format!(
                 "context {id} is {} and {} (owner: {})",
                 context.state.name(),
@@ -278,7 +280,7 @@ fn records(views: &[(NodeId, ClusterView)], facts: &Facts) -> Option<String> {
         };
         let shows = |view: &ClusterView| {
             view.members.iter().any(|one| {
-                one.identity.incarnation == life.identity.incarnation && one.status == Status::Up
+                one.identity.incarnation == process.identity.incarnation && one.status == Status::Up
             })
         };
         let is_server =
@@ -290,7 +292,7 @@ fn records(views: &[(NodeId, ClusterView)], facts: &Facts) -> Option<String> {
             return Some(format!(
                 "{} does not show {} as Up",
                 facts.name(&view.identity),
-                life.name
+                process.name
             ));
         }
     }

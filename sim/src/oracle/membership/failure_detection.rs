@@ -67,7 +67,7 @@ impl Oracle for FailureDetection {
     }
 
     fn listens(&self) -> u32 {
-        kinds::LIFE | kinds::BEAT | kinds::LINK | kinds::EVENT | kinds::PLAN
+        kinds::LIFECYCLE | kinds::BEAT | kinds::LINK | kinds::EVENT | kinds::PLAN
     }
 
     fn seen(
@@ -85,7 +85,7 @@ impl Oracle for FailureDetection {
                 } else if let Some(since) = observer.stopped.take()
                     && at.since(since) >= LONG
                 {
-                    let slept = facts.last_at_node(*node).map(|life| life.clock);
+                    let slept = facts.last_at_node(*node).map(|process| process.clock);
                     observer.woke = Some((at, slept.unwrap_or_default()));
                 }
             }
@@ -103,14 +103,14 @@ impl Oracle for FailureDetection {
                 }
             }
             Observation::Output { node, output } => {
-                let Some(life) = facts.last_at_node(*node) else {
+                let Some(process) = facts.last_at_node(*node) else {
                     return Ok(());
                 };
                 match output {
-                    Output::Event(event) => self.of(*node).says(at, life, event, facts)?,
+                    Output::Event(event) => self.of(*node).says(at, process, event, facts)?,
                     Output::Beat(plan) => {
                         if let Some(beat) = &plan.beat {
-                            self.of(*node).beats(at, life, beat, facts)?;
+                            self.of(*node).beats(at, process, beat, facts)?;
                         }
                     }
                     _ => {}
@@ -167,13 +167,17 @@ impl Observer {
     fn says(
         &mut self,
         at: Time,
-        life: &Process,
+        process: &Process,
         event: &ClusterEvent,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let clock = life.clock;
+        let clock = process.clock;
         let span = facts.times.unreachable_after().saturating_mul(2);
-        let true_clock = || facts.envelope.spared(at, span, envelope::CLOCK, life.node);
+        let true_clock = || {
+            facts
+                .envelope
+                .spared(at, span, envelope::CLOCK, process.node)
+        };
         match event {
             ClusterEvent::RosterChanged { .. } | ClusterEvent::SingletonMoved { .. } => {
                 for one in &mut self.heard {
@@ -194,11 +198,14 @@ impl Observer {
                     proved || silent.is_none_or(|silent| silent >= detection),
                     "heard lately",
                     "{} marked {member} unreachable, though its last heartbeat arrived {}",
-                    life.name,
+                    process.name,
                     ago(silent)
                 );
                 // A member that was already silent before the pause stays silent.
-                let heard = self.last(member).map(|last| last.at).or(life.began_clock);
+                let heard = self
+                    .last(member)
+                    .map(|last| last.at)
+                    .or(process.began_clock);
                 let missed = |slept: Time| slept.since(heard.unwrap_or_default()) >= detection;
                 let woke = self.woke.filter(|(_, slept)| !missed(*slept));
                 let woke = woke.map(|(woke, _)| at.since(woke));
@@ -211,7 +218,7 @@ impl Observer {
                         "own standstill",
                         "{} marked {member} unreachable, though it had itself been paused until {} \
                          (rule S5)",
-                        life.name,
+                        process.name,
                         ago(woke)
                     );
                 }
@@ -231,7 +238,7 @@ impl Observer {
                     !missed,
                     "no new beat",
                     "{} marked {member} reachable again without a new heartbeat from it",
-                    life.name
+                    process.name
                 );
             }
             _ => {}
@@ -239,21 +246,27 @@ impl Observer {
         Ok(())
     }
 
-    fn beats(&self, at: Time, life: &Process, beat: &Beat, facts: &Facts) -> Result<(), Violation> {
+    fn beats(
+        &self,
+        at: Time,
+        process: &Process,
+        beat: &Beat,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
         let bound = facts.times.unreachable_after().saturating_add(SLACK);
         let silent = |one: &&Identity| {
             let last = self.last(one);
-            last.is_none_or(|last| life.clock.since(last.perhaps) > bound)
+            last.is_none_or(|last| process.clock.since(last.perhaps) > bound)
         };
         let silent = beat.hears.iter().find(silent);
         ensure_unless!(
-            facts.mixed || !runs(at, life, facts),
+            facts.mixed || !runs(at, process, facts),
             NAME,
             at,
             silent.is_none(),
             "silent",
             "{} reports {} as reachable, without a new heartbeat from it for more than {bound:.3?}",
-            life.name,
+            process.name,
             or_none(silent)
         );
         Ok(())
@@ -261,10 +274,10 @@ impl Observer {
 }
 
 /// Whether a process had no pause and no clock fault recently enough to matter.
-fn runs(at: Time, life: &Process, facts: &Facts) -> bool {
+fn runs(at: Time, process: &Process, facts: &Facts) -> bool {
     let span = facts.times.unreachable_after().saturating_mul(2);
     let classes = envelope::STOPPED | envelope::CLOCK;
-    facts.envelope.spared(at, span, classes, life.node)
+    facts.envelope.spared(at, span, classes, process.node)
 }
 
 #[cfg(test)]

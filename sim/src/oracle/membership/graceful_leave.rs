@@ -52,7 +52,7 @@ impl Oracle for GracefulLeave {
     }
 
     fn listens(&self) -> u32 {
-        kinds::COMMAND | kinds::LIFE | kinds::STORE | kinds::VIEWS
+        kinds::COMMAND | kinds::LIFECYCLE | kinds::STORE | kinds::VIEWS
     }
 
     fn seen(
@@ -68,14 +68,14 @@ impl Oracle for GracefulLeave {
                 input: Input::Command(Command::Leave),
             } => {
                 // Drivers are exempt: they store the results of their jobs first.
-                let life = facts.at_node(*node);
-                if let Some(life) = life.filter(|life| life.role == Role::Server) {
+                let process = facts.at_node(*node);
+                if let Some(process) = process.filter(|process| process.role == Role::Server) {
                     let listed = facts.roster().map_or(0, |roster| roster.listed.len());
                     // The response to the commit that added a member may still be in flight.
                     let call = facts.times.store_timeout();
                     let lately = self.accompanied.is_some_and(|when| at.since(when) <= call);
                     self.told.entry(*node).or_insert(Leaver {
-                        incarnation: life.identity.incarnation,
+                        incarnation: process.identity.incarnation,
                         clock: *clock,
                         at,
                         is_alone: listed <= 1 || lately,
@@ -104,16 +104,16 @@ impl Oracle for GracefulLeave {
             }
             Observation::Views { views } => {
                 for (node, told) in &self.told {
-                    let life = facts.at_node(*node);
-                    let Some(life) =
-                        life.filter(|one| one.identity.incarnation == told.incarnation)
+                    let process = facts.at_node(*node);
+                    let Some(process) =
+                        process.filter(|one| one.identity.incarnation == told.incarnation)
                     else {
                         continue;
                     };
                     let bound = facts.times.shutdown_timeout().saturating_add(SLACK);
                     let classes = envelope::STOPPED | envelope::CLOCK;
                     let runs = facts.envelope.spared(at, SLACK, classes, *node);
-                    let took = life.clock.since(told.clock);
+                    let took = process.clock.since(told.clock);
                     ensure_unless!(
                         !runs || facts.mixed,
                         NAME,
@@ -121,10 +121,10 @@ impl Oracle for GracefulLeave {
                         took <= bound,
                         "stays",
                         "{} was asked to leave {took:.3?} ago and is still running",
-                        life.name
+                        process.name
                     );
                     if let Some((_, view)) = views.iter().find(|(of, _)| of == node) {
-                        shows_it(at, life, view)?;
+                        shows_it(at, process, view)?;
                     }
                 }
             }
@@ -135,11 +135,11 @@ impl Oracle for GracefulLeave {
 }
 
 /// Checks what a leaving server reports about itself.
-fn shows_it(at: Time, life: &Process, view: &ClusterView) -> Result<(), Violation> {
+fn shows_it(at: Time, process: &Process, view: &ClusterView) -> Result<(), Violation> {
     let own = view
         .members
         .iter()
-        .find(|one| one.identity == life.identity);
+        .find(|one| one.identity == process.identity);
     let status = own.map(|one| one.status);
     ensure!(
         NAME,
@@ -147,7 +147,7 @@ fn shows_it(at: Time, life: &Process, view: &ClusterView) -> Result<(), Violatio
         !view.ready && status != Some(Status::Up),
         "forgotten",
         "{} was asked to leave, but still reports itself as {}",
-        life.name,
+        process.name,
         if view.ready { "ready" } else { "Up" }
     );
     Ok(())
@@ -205,11 +205,12 @@ fn left_in_order(
     facts: &Facts,
 ) -> Result<(), Violation> {
     let holds = facts.holder() == Some(identity);
-    let since_long =
-        |life: &Process| life.lives() && life.began.after(facts.times.unreachable_after()) < since;
+    let since_long = |process: &Process| {
+        process.is_alive() && process.began.after(facts.times.unreachable_after()) < since
+    };
     let heir = facts.roster().is_some_and(|roster| {
         let mut others = roster.listed.iter().filter(|one| *one != identity);
-        others.any(|one| facts.life(one.incarnation).is_some_and(since_long))
+        others.any(|one| facts.process(one.incarnation).is_some_and(since_long))
     });
     let span = at
         .since(since)

@@ -38,13 +38,20 @@ impl Oracle for JoinLiveness {
             return Ok(());
         };
         let span = facts.times.unreachable_after();
-        let has_store =
-            |life: &&Process| facts.envelope.spared(at, span, envelope::STORE, life.node);
+        let has_store = |process: &&Process| {
+            facts
+                .envelope
+                .spared(at, span, envelope::STORE, process.node)
+        };
         let able = facts.servers().filter(has_store);
-        let (listed, new): (Vec<_>, Vec<_>) = able.partition(|life| roster.lists(&life.identity));
+        let (listed, new): (Vec<_>, Vec<_>) =
+            able.partition(|process| roster.lists(&process.identity));
         let bound = facts.times.join_retry.saturating_add(SLACK);
         let is_excused = listed.is_empty() || facts.mixed || !only_the_store(at, span, facts);
-        for joiner in facts.servers().filter(|life| !roster.lists(&life.identity)) {
+        for joiner in facts
+            .servers()
+            .filter(|process| !roster.lists(&process.identity))
+        {
             if is_excused || !has_store(&joiner) {
                 excused!(NAME, "kept out");
             }
@@ -54,18 +61,18 @@ impl Oracle for JoinLiveness {
             return Ok(());
         }
         self.waits
-            .retain(|node, _| new.iter().any(|life| life.node == *node));
-        for life in new {
-            let since = *self.waits.entry(life.node).or_insert(at);
+            .retain(|node, _| new.iter().any(|process| process.node == *node));
+        for process in new {
+            let since = *self.waits.entry(process.node).or_insert(at);
             ensure_unless!(
-                life.leaves,
+                process.leaves,
                 NAME,
                 at,
                 at.since(since) <= bound,
                 "kept out",
                 "{} has been trying to join for {:.3?}, though the only fault is that other \
                  servers lack the store",
-                life.name,
+                process.name,
                 at.since(since)
             );
         }

@@ -70,8 +70,8 @@ impl Oracle for JoinSafety {
                 clock,
                 input: Input::Beat(beat),
             } => {
-                if let Some(life) = facts.at_node(*node) {
-                    self.beat(life, *clock, beat);
+                if let Some(process) = facts.at_node(*node) {
+                    self.beat(process, *clock, beat);
                 }
                 Ok(())
             }
@@ -84,8 +84,8 @@ impl Oracle for JoinSafety {
                     },
                 ..
             } => {
-                if let Some(life) = facts.at_node(*node) {
-                    let pair = (life.identity.incarnation, from.incarnation);
+                if let Some(process) = facts.at_node(*node) {
+                    let pair = (process.identity.incarnation, from.incarnation);
                     self.asked.insert(pair, *generation);
                 }
                 Ok(())
@@ -94,8 +94,9 @@ impl Oracle for JoinSafety {
                 node,
                 output: Output::Event(event),
             } => {
-                let life = facts.at_node(*node);
-                let told = life.and_then(|life| self.told.get_mut(&life.identity.incarnation));
+                let process = facts.at_node(*node);
+                let told =
+                    process.and_then(|process| self.told.get_mut(&process.identity.incarnation));
                 told.into_iter().for_each(|told| forget(told, event));
                 Ok(())
             }
@@ -103,8 +104,8 @@ impl Oracle for JoinSafety {
                 node,
                 output: Output::Commit { transaction, .. },
             } => {
-                if let Some(life) = facts.at_node(*node).filter(|_| !facts.mixed)
-                    && let Some(wrong) = self.lists(life, transaction, facts)
+                if let Some(process) = facts.at_node(*node).filter(|_| !facts.mixed)
+                    && let Some(wrong) = self.lists(process, transaction, facts)
                 {
                     self.doubtful.insert(transaction.id.clone(), wrong);
                 }
@@ -129,8 +130,8 @@ impl Heartbeat {
 }
 
 impl JoinSafety {
-    fn beat(&mut self, life: &Process, clock: Time, beat: &Beat) {
-        let told = self.told.entry(life.identity.incarnation).or_default();
+    fn beat(&mut self, process: &Process, clock: Time, beat: &Beat) {
+        let told = self.told.entry(process.identity.incarnation).or_default();
         let Some(last) = told.get_mut(&beat.from.incarnation) else {
             let first = Heartbeat {
                 sequence: beat.sequence,
@@ -252,8 +253,10 @@ fn apart(
     };
     let is_apart = |one: &&Identity| {
         // The admitting server may have proof that a dead member is dead.
-        let lives = facts.life(one.incarnation).is_some_and(Process::lives);
-        let Some(of_one) = told.get(&one.incarnation).filter(|_| lives) else {
+        let is_alive = facts
+            .process(one.incarnation)
+            .is_some_and(Process::is_alive);
+        let Some(of_one) = told.get(&one.incarnation).filter(|_| is_alive) else {
             return false;
         };
         let both = of_joiner.is_some_and(|of_joiner| of_joiner.may_hear(one))

@@ -104,7 +104,7 @@ impl OneCluster {
             );
             return Ok(());
         };
-        let Some(life) = facts.life(by.incarnation) else {
+        let Some(process) = facts.process(by.incarnation) else {
             return Ok(());
         };
         let turn = u32::try_from(turn).unwrap_or(u32::MAX);
@@ -113,10 +113,10 @@ impl OneCluster {
             !facts.true_times(),
             NAME,
             at,
-            at.since(life.began) >= wait,
+            at.since(process.began) >= wait,
             "too early",
             "{name} bootstrapped the cluster {:.3?} after its start, before its turn at {wait:.3?}",
-            at.since(life.began)
+            at.since(process.began)
         );
         Ok(())
     }

@@ -63,7 +63,7 @@ impl Oracle for Stability {
             } => {
                 let server = facts
                     .last_at_node(*node)
-                    .filter(|life| life.role == Role::Server);
+                    .filter(|process| process.role == Role::Server);
                 let goes = server.is_some() && *reason != StopReason::Left;
                 ensure_unless!(
                     !self.is_calm(at, facts),

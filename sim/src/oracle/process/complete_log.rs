@@ -70,7 +70,7 @@ impl Oracle for CompleteLog {
     }
 
     fn listens(&self) -> u32 {
-        kinds::LIFE | kinds::LINK | kinds::SNAPSHOT | kinds::EVENT | kinds::SEND | kinds::VIEWS
+        kinds::LIFECYCLE | kinds::LINK | kinds::SNAPSHOT | kinds::EVENT | kinds::SEND | kinds::VIEWS
     }
 
     fn seen(

@@ -94,17 +94,17 @@ impl Oracle for JustifiedExit {
                 node,
                 output: Output::Event(ClusterEvent::Listed { .. }),
             } => {
-                let life = facts.last_at_node(*node);
+                let process = facts.last_at_node(*node);
                 self.knows
-                    .extend(life.map(|life| life.identity.incarnation));
+                    .extend(process.map(|process| process.identity.incarnation));
             }
             Observation::Output {
                 node,
                 output: Output::Effect(Effect::StopEngine),
             } => {
-                if let Some(life) = facts.last_at_node(*node) {
-                    let alone = self.alone(life, life.clock);
-                    self.ending.insert(life.identity.incarnation, alone);
+                if let Some(process) = facts.last_at_node(*node) {
+                    let alone = self.alone(process, process.clock);
+                    self.ending.insert(process.identity.incarnation, alone);
                 }
             }
             Observation::Output {
@@ -121,8 +121,8 @@ impl Oracle for JustifiedExit {
                 node,
                 output: Output::Stop(reason),
             } => {
-                if let Some(life) = facts.last_at_node(*node) {
-                    return self.stops(at, life, reason, facts);
+                if let Some(process) = facts.last_at_node(*node) {
+                    return self.stops(at, process, reason, facts);
                 }
             }
             _ => {}
@@ -156,9 +156,9 @@ impl JustifiedExit {
         if !confirms {
             return;
         }
-        if let Some(life) = facts.last_at_node(node).filter(|_| !self.ending.is_empty()) {
-            let alone = self.alone(life, clock);
-            if let Some(longest) = self.ending.get_mut(&life.identity.incarnation) {
+        if let Some(process) = facts.last_at_node(node).filter(|_| !self.ending.is_empty()) {
+            let alone = self.alone(process, clock);
+            if let Some(longest) = self.ending.get_mut(&process.identity.incarnation) {
                 *longest = alone.max(*longest);
             }
         }
@@ -166,9 +166,9 @@ impl JustifiedExit {
     }
 
     /// How long a driver has had no acknowledgement, by its own clock.
-    fn alone(&self, life: &Process, clock: Time) -> Duration {
-        let last = self.confirmed.get(&life.node).copied();
-        clock.since(last.or(life.began_clock).unwrap_or_default())
+    fn alone(&self, process: &Process, clock: Time) -> Duration {
+        let last = self.confirmed.get(&process.node).copied();
+        clock.since(last.or(process.began_clock).unwrap_or_default())
     }
 
     fn store(&mut self, facts: &Facts) {
@@ -183,8 +183,8 @@ impl JustifiedExit {
                 Change::Life(_, step) => {
                     let ended = step
                         .now()
-                        .filter(|life| matches!(life.phase, DriverPhase::Ended { .. }));
-                    self.said.extend(ended.and_then(|life| life.driver));
+                        .filter(|process| matches!(process.phase, DriverPhase::Ended { .. }));
+                    self.said.extend(ended.and_then(|process| process.driver));
                 }
                 _ => {}
             }
@@ -194,18 +194,18 @@ impl JustifiedExit {
     fn stops(
         &self,
         at: Time,
-        life: &Process,
+        process: &Process,
         reason: &StopReason,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let me = life.identity.incarnation;
-        let name = &life.name;
+        let me = process.identity.incarnation;
+        let name = &process.name;
         match reason {
             StopReason::LeftOut { generation } => {
                 let listed = self.listed.get(&me);
                 let roster = facts.roster();
                 let out = roster.is_some_and(|roster| {
-                    roster.generation >= *generation && !roster.lists(&life.identity)
+                    roster.generation >= *generation && !roster.lists(&process.identity)
                 });
                 ensure!(
                     NAME,
@@ -259,13 +259,19 @@ impl JustifiedExit {
                     "{name} stopped as finished before its final status was stored"
                 );
             }
-            StopReason::DriverFenced { what } => self.fenced(at, life, what, facts)?,
+            StopReason::DriverFenced { what } => self.fenced(at, process, what, facts)?,
         }
         Ok(())
     }
 
-    fn fenced(&self, at: Time, life: &Process, what: &str, facts: &Facts) -> Result<(), Violation> {
-        let me = life.identity.incarnation;
+    fn fenced(
+        &self,
+        at: Time,
+        process: &Process,
+        what: &str,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let me = process.identity.incarnation;
         let Some(launched) = facts.launched.get(&me) else {
             return Ok(());
         };
@@ -278,9 +284,11 @@ impl JustifiedExit {
             return Ok(());
         }
         // Its age counts from its first input, which may be a store timeout.
-        let waited = life.age().saturating_add(facts.store_timeout(life.node));
+        let waited = process
+            .age()
+            .saturating_add(facts.store_timeout(process.node));
         let late = waited >= percent(facts.times.driver_take, 98);
-        if late && !self.committed.contains(&life.node) {
+        if late && !self.committed.contains(&process.node) {
             // It took its context, but the response came too late.
             judged!(NAME, "gave up");
             return Ok(());
@@ -290,7 +298,7 @@ impl JustifiedExit {
             let span = facts.times.driver_take;
             let slept = !facts
                 .envelope
-                .spared(at, span, envelope::STOPPED, life.node);
+                .spared(at, span, envelope::STOPPED, process.node);
             ensure_unless!(
                 slept || facts.mixed,
                 NAME,
@@ -298,25 +306,25 @@ impl JustifiedExit {
                 late || facts.leaves(me),
                 "gave up",
                 "{} gave up after {waited:.3?} on a context that it could still take: {what}",
-                life.name
+                process.name
             );
             return Ok(());
         }
-        let lease = self.leases.get(&life.node);
-        if facts.restart_policy(&launched.context).is_some() && lease <= Some(&life.clock) {
+        let lease = self.leases.get(&process.node);
+        if facts.restart_policy(&launched.context).is_some() && lease <= Some(&process.clock) {
             return Ok(());
         }
-        let alone = self.alone(life, life.clock);
+        let alone = self.alone(process, process.clock);
         let alone = alone.max(self.ending.get(&me).copied().unwrap_or_default());
         // The driver counts from when it sent the heartbeat: just before the acknowledgement, or
         // long before if the network delayed either.
         let bound = percent(facts.times.driver_lost_after, 72);
         let span = bound.saturating_add(ANSWERS_LATE);
-        let soon = facts.envelope.links_spared(at, span, life.node);
+        let soon = facts.envelope.links_spared(at, span, process.node);
         let alone = alone.saturating_add(if soon { Duration::ZERO } else { ANSWERS_LATE });
         // After a host suspend the last acknowledgement is long past.
         let classes = envelope::CLOCK | envelope::STOPPED;
-        let true_clock = facts.envelope.spared(at, bound, classes, life.node);
+        let true_clock = facts.envelope.spared(at, bound, classes, process.node);
         // A paused server also delays its acknowledgement.
         let answered = facts.envelope.free_of(at, bound, envelope::STOPPED);
         ensure_unless!(
@@ -327,7 +335,7 @@ impl JustifiedExit {
             "fenced",
             "{} fenced itself, though it owns context {} and was acknowledged {alone:.3?} ago: \
              {what}",
-            life.name,
+            process.name,
             launched.context
         );
         Ok(())
@@ -390,8 +398,8 @@ mod tests {
     /// A driver that owns its context and has written a store heartbeat.
     fn owned() -> History {
         let mut history = taken();
-        let life = layout().life(&ContextId::new("a"));
-        commits(&mut history, bare().put_any(life, "{}".into()));
+        let status_key = layout().life(&ContextId::new("a"));
+        commits(&mut history, bare().put_any(status_key, "{}".into()));
         history
     }
 

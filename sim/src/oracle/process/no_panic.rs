@@ -40,8 +40,11 @@ impl Oracle for NoPanic {
         facts: &Facts,
     ) -> Result<(), Violation> {
         let name = |node: &NodeId| {
-            let life = facts.last_at_node(*node);
-            life.map_or_else(|| format!("node {}", node.0), |life| life.name.clone())
+            let process = facts.last_at_node(*node);
+            process.map_or_else(
+                || format!("node {}", node.0),
+                |process| process.name.clone(),
+            )
         };
         match observation {
             Observation::Spins { node } => {

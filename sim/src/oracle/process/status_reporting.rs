@@ -106,7 +106,9 @@ impl Oracle for StatusReporting {
 /// stopping or has another owner.
 fn has_said(node: NodeId, engine: Engine, facts: &Facts) -> bool {
     let records = &facts.records;
-    let me = facts.at_node(node).map(|life| life.identity.incarnation);
+    let me = facts
+        .at_node(node)
+        .map(|process| process.identity.incarnation);
     let context = me.and_then(|me| facts.launched.get(&me));
     let Some(context) = context.map(|one| &one.context) else {
         return true;
@@ -114,8 +116,7 @@ fn has_said(node: NodeId, engine: Engine, facts: &Facts) -> bool {
     let runs = records.contexts.get(context);
     let runs = runs.is_some_and(|one| one.value.state != ContextState::Stopping);
     let said = records
-        .lives
-        .get(context)
+        .driver_status(context)
         .filter(|said| said.value.driver == me);
     said.is_none_or(|said| match &said.value.phase {
         DriverPhase::Ended { .. } => true,
@@ -175,18 +176,18 @@ fn ready(
     let may_have_backlog = |outage: Duration| {
         facts.load.promised_rate > 0 && !facts.envelope.free_of(at, outage / 2, envelope::STORE)
     };
-    let still_waits = |life: &Process| {
-        let theirs = views.iter().find(|(node, _)| *node == life.node);
+    let still_waits = |process: &Process| {
+        let theirs = views.iter().find(|(node, _)| *node == process.node);
         let theirs = theirs.and_then(|(_, view)| view.store_age_ms.map(Duration::from_millis));
         theirs.is_some_and(|theirs| theirs > bound && may_have_backlog(theirs.max(age)))
     };
-    let has_store = |life: &&Process| {
+    let has_store = |process: &&Process| {
         let hits = still | envelope::STORE | envelope::DEATH;
-        life.node != node
-            && !still_waits(life)
-            && roster.lists(&life.identity)
-            && at.since(life.began) > bound
-            && facts.envelope.spared(at, bound, hits, life.node)
+        process.node != node
+            && !still_waits(process)
+            && roster.lists(&process.identity)
+            && at.since(process.began) > bound
+            && facts.envelope.spared(at, bound, hits, process.node)
     };
     let other = facts.servers().find(has_store);
     ensure!(
@@ -231,7 +232,7 @@ fn lists(at: Time, node: NodeId, facts: &Facts) -> Result<(), Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::support::history::{History, driver, layout, life, server, view};
+    use crate::oracle::support::history::{History, driver, driver_status, layout, server, view};
     use doyen_core::identity::ContextId;
     use doyen_core::records::cluster::Generation;
 
@@ -257,7 +258,9 @@ mod tests {
                     url: None,
                 };
                 let key = layout().life(&ContextId::new("a"));
-                let put = history.transaction().put_any(key, life(Some(9), ready, 2));
+                let put = history
+                    .transaction()
+                    .put_any(key, driver_status(Some(9), ready, 2));
                 history.commits(&driver(9), &put);
             }
             history.wait(waits).looks();

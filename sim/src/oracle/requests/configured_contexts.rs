@@ -46,7 +46,7 @@ impl Oracle for ConfiguredContexts {
     }
 
     fn listens(&self) -> u32 {
-        kinds::STORE | kinds::LIFE
+        kinds::STORE | kinds::LIFECYCLE
     }
 
     fn seen(

@@ -37,7 +37,7 @@ impl Oracle for ExactResets {
     }
 
     fn listens(&self) -> u32 {
-        kinds::STORE | kinds::LIFE
+        kinds::STORE | kinds::LIFECYCLE
     }
 
     fn seen(

@@ -109,8 +109,8 @@ impl Oracle for JobAdmission {
                 ..
             } => self.waits(at, *request, job, facts),
             Observation::Store(written) => {
-                let writer = facts.life(written.by.incarnation);
-                let is_server = writer.is_some_and(|life| life.role == Role::Server);
+                let writer = facts.process(written.by.incarnation);
+                let is_server = writer.is_some_and(|process| process.role == Role::Server);
                 for change in &facts.changes {
                     if let Change::Job(id, step) = change {
                         let was_queued = step.was().is_some_and(|job| job.queued);

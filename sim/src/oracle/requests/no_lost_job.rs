@@ -112,18 +112,20 @@ impl Oracle for NoLostJob {
                 Ok(())
             }
             Observation::Store(written) => {
-                let writer = facts.life(written.by.incarnation);
-                let driver = writer.filter(|life| life.role == Role::Driver);
+                let writer = facts.process(written.by.incarnation);
+                let driver = writer.filter(|process| process.role == Role::Driver);
                 for change in &facts.changes {
                     match change {
-                        Change::Job(id, step) => self.lives(at, id, step, written.by, facts)?,
+                        Change::Job(id, step) => {
+                            self.check_unfinished(at, id, step, written.by, facts)?
+                        }
                         Change::Life(id, step) => {
                             self.concludes(at, id, step, written.by, facts)?;
                         }
                         Change::Done(id, step) => {
                             if let Some(record) = step.now() {
                                 self.open.remove(id);
-                                self.ended(at, id, record, driver.map(|life| life.node))?;
+                                self.ended(at, id, record, driver.map(|process| process.node))?;
                             }
                         }
                         _ => {}
@@ -206,7 +208,7 @@ impl NoLostJob {
     }
 
     /// Checks a write or removal of an unfinished job.
-    fn lives(
+    fn check_unfinished(
         &mut self,
         at: Time,
         id: &JobId,
@@ -250,18 +252,18 @@ impl NoLostJob {
         by: &Identity,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let ended = |life: &LifeRecord| matches!(life.phase, DriverPhase::Ended { .. });
-        let Some(life) = facts.life(by.incarnation) else {
+        let ended = |status: &LifeRecord| matches!(status.phase, DriverPhase::Ended { .. });
+        let Some(process) = facts.process(by.incarnation) else {
             return Ok(());
         };
-        if life.role != Role::Driver || !step.now().is_some_and(ended) {
+        if process.role != Role::Driver || !step.now().is_some_and(ended) {
             return Ok(());
         }
         let is_open = |id: &JobId, report: &Report| {
             let record = facts.records.jobs.get(id).map(|job| &job.value);
             record.is_some_and(|job| job.context == *context && report.is_missing_from(job))
         };
-        let is_due = |report: &Report| report.node == life.node && !report.may_resume;
+        let is_due = |report: &Report| report.node == process.node && !report.may_resume;
         let mut known = self.reports.iter().filter(|(_, report)| is_due(report));
         let left = known.find(|((id, _), report)| is_open(id, report));
         ensure!(
@@ -270,7 +272,7 @@ impl NoLostJob {
             left.is_none(),
             "left behind",
             "{} recorded its own end before the result of job {} (rule J4)",
-            life.name,
+            process.name,
             or_none(left.map(|((job, _), _)| job))
         );
         Ok(())
@@ -377,14 +379,14 @@ impl NoLostJob {
             self.unsure = Some(id.clone());
             return Ok(());
         }
-        let life = facts.last_at_node(node);
+        let process = facts.last_at_node(node);
         ensure!(
             NAME,
             at,
             matches!(found, Some(Some(_))),
             "not readable",
             "job {id} cannot be read at {}: {}",
-            life.map_or("", |life| life.name.as_str()),
+            process.map_or("", |process| process.name.as_str()),
             if found.is_some() {
                 "it is not found"
             } else {
@@ -420,7 +422,9 @@ impl NoLostJob {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::support::history::{History, driver, job_record, layout, life, server};
+    use crate::oracle::support::history::{
+        History, driver, driver_status, job_record, layout, server,
+    };
     use doyen_core::input::RequestId;
     use doyen_core::records::job::JobError;
 
@@ -550,7 +554,9 @@ mod tests {
                 error: None,
             };
             let key = layout().life(&ContextId::new("a"));
-            let last = history.transaction().put_any(key, life(Some(1), ended, 9));
+            let last = history
+                .transaction()
+                .put_any(key, driver_status(Some(1), ended, 9));
             history.writes(&driver(1), &last);
             assert_eq!(history.verdict().is_ok(), good);
         }

@@ -57,8 +57,8 @@ impl Oracle for TimelyWork {
         // Older work counts from when membership had converged.
         let age = |since: Time| at.since(since.max(settled));
         let serves = facts.records.singleton.as_ref().is_some_and(|office| {
-            let life = facts.life(office.value.holder.incarnation);
-            life.is_some_and(|life| life.lives() && age(office.at) >= SOON)
+            let process = facts.process(office.value.holder.incarnation);
+            process.is_some_and(|process| process.is_alive() && age(office.at) >= SOON)
         });
         // `timely_failover` checks how soon a dead holder is replaced.
         if serves {
@@ -67,9 +67,9 @@ impl Oracle for TimelyWork {
         }
         for (_, view) in *views {
             let live = facts
-                .life(view.identity.incarnation)
-                .filter(|life| life.lives() && life.role == Role::Server);
-            let old = live.is_none_or(|life| age(life.began) < SOON);
+                .process(view.identity.incarnation)
+                .filter(|process| process.is_alive() && process.role == Role::Server);
+            let old = live.is_none_or(|process| age(process.began) < SOON);
             ensure!(
                 NAME,
                 at,
@@ -87,8 +87,8 @@ impl Oracle for TimelyWork {
 fn office(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> Result<(), Violation> {
     let records = &facts.records;
     let holder = records.singleton.as_ref().and_then(|one| {
-        let life = facts.life(one.value.holder.incarnation)?;
-        (life.lives() && age(one.at) >= SOON).then_some(life)
+        let process = facts.process(one.value.holder.incarnation)?;
+        (process.is_alive() && age(one.at) >= SOON).then_some(process)
     });
     let Some(holder) = holder else {
         return Ok(());
@@ -154,19 +154,19 @@ fn work(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> Result<(), V
         );
     }
     for (id, job) in &records.jobs {
-        let lives = records.owners.get(&job.value.context).is_some_and(|owner| {
+        let is_alive = records.owners.get(&job.value.context).is_some_and(|owner| {
             let driver = owner
                 .value
                 .owner
                 .as_ref()
-                .and_then(|one| facts.life(one.driver));
-            driver.is_some_and(|life| life.lives() && age(life.began) > KILL_SOON)
+                .and_then(|one| facts.process(one.driver));
+            driver.is_some_and(|process| process.is_alive() && age(process.began) > KILL_SOON)
         });
         let waits = job.value.kill && !job.value.state.is_final() && age(job.at) > KILL_SOON;
         ensure!(
             NAME,
             at,
-            !(waits && lives),
+            !(waits && is_alive),
             "kill",
             "the kill of job {id} has been pending for {:.3?}, though its driver is alive",
             at.since(job.at)
@@ -200,12 +200,12 @@ fn could_run(job: &JobRecord, facts: &Facts, age: &impl Fn(Time) -> Duration) ->
     let context = records.contexts.get(&job.context);
     let owner = records.owners.get(&job.context);
     let driver = owner.and_then(|one| one.value.owner.as_ref());
-    let lives = driver
-        .and_then(|one| facts.life(one.driver))
-        .is_some_and(|life| life.lives());
+    let is_alive = driver
+        .and_then(|one| facts.process(one.driver))
+        .is_some_and(|process| process.is_alive());
     let runs = context
         .is_some_and(|one| one.value.state == ContextState::Running && age(one.at) > JOB_SOON);
-    lives && runs
+    is_alive && runs
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ impl Oracle for TruthfulAnswers {
             | kinds::COMMAND
             | kinds::ANSWER
             | kinds::PERFORMED
-            | kinds::LIFE
+            | kinds::LIFECYCLE
             | kinds::STORE
     }
 

@@ -44,7 +44,7 @@ impl Oracle for FastTakeover {
     }
 
     fn listens(&self) -> u32 {
-        kinds::LIFE | kinds::EVENT | kinds::COMMIT | kinds::COMMITTED
+        kinds::LIFECYCLE | kinds::EVENT | kinds::COMMIT | kinds::COMMITTED
     }
 
     fn seen(
@@ -71,7 +71,7 @@ impl Oracle for FastTakeover {
                 output: Output::Event(event),
             } => {
                 let one = self.nodes.entry(*node).or_default();
-                let clock = facts.at_node(*node).map(|life| life.clock);
+                let clock = facts.at_node(*node).map(|process| process.clock);
                 match event {
                     ClusterEvent::ProofOfDeath { .. } => {
                         one.since = clock.filter(|_| one.busy.is_none());
@@ -106,8 +106,8 @@ impl Oracle for FastTakeover {
                 let since = one.since.take();
                 // A take-over with a roster change has other reasons (F4, R5).
                 let since = since.filter(|_| claims && !shape.puts(Kind::Cluster));
-                if let (Some(since), Some(life)) = (since, facts.at_node(*node)) {
-                    in_turn(at, since, one.listed, life, facts)?;
+                if let (Some(since), Some(process)) = (since, facts.at_node(*node)) {
+                    in_turn(at, since, one.listed, process, facts)?;
                 }
             }
             _ => {}
@@ -121,24 +121,24 @@ fn in_turn(
     at: Time,
     since: Time,
     listed: usize,
-    life: &Process,
+    process: &Process,
     facts: &Facts,
 ) -> Result<(), Violation> {
     // The holder is no candidate, and the first candidate does not wait.
     let others = u32::try_from(listed.saturating_sub(2)).unwrap_or(u32::MAX);
     let turn = facts.times.candidate_delay().saturating_mul(others);
-    let waited = life.clock.since(since);
+    let waited = process.clock.since(since);
     let span = facts.times.store_unreachable_after().saturating_add(waited);
     let leaves = facts.servers().any(|one| one.leaves);
     let classes = envelope::STOPPED | envelope::CLOCK | envelope::STORE;
     ensure_unless!(
-        facts.mixed || leaves || !facts.envelope.spared(at, span, classes, life.node),
+        facts.mixed || leaves || !facts.envelope.spared(at, span, classes, process.node),
         NAME,
         at,
         waited <= turn.saturating_add(PAUSE),
         "late",
         "{} claimed the singleton only {waited:.3?} after it had proof that the holder was dead",
-        life.name
+        process.name
     );
     Ok(())
 }

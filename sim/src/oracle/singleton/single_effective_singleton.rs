@@ -98,8 +98,8 @@ impl Oracle for SingleEffectiveSingleton {
                 node,
                 output: Output::Event(ClusterEvent::OfficeReady { epoch }),
             } => {
-                if let Some(life) = facts.last_at_node(*node) {
-                    self.ready.insert(life.identity.incarnation, *epoch);
+                if let Some(process) = facts.last_at_node(*node) {
+                    self.ready.insert(process.identity.incarnation, *epoch);
                 }
                 Ok(())
             }
@@ -139,8 +139,8 @@ impl SingleEffectiveSingleton {
             }
         }
         let is_server = facts
-            .life(by.incarnation)
-            .is_some_and(|life| life.role == Role::Server);
+            .process(by.incarnation)
+            .is_some_and(|process| process.role == Role::Server);
         let authority = facts.changes.iter().map(authority).max();
         if !is_server || authority.is_none_or(|one| one == Authority::Nothing) {
             return Ok(());

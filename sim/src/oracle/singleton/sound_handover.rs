@@ -68,7 +68,7 @@ impl Oracle for SoundHandover {
     }
 
     fn listens(&self) -> u32 {
-        kinds::LIFE | kinds::BEAT | kinds::EVENT | kinds::COMMIT | kinds::VIEWS
+        kinds::LIFECYCLE | kinds::BEAT | kinds::EVENT | kinds::COMMIT | kinds::VIEWS
     }
 
     fn seen(
@@ -222,9 +222,9 @@ impl Knowledge {
         );
         let is_fit = |member: &&Identity| {
             let heard = self.peer(member).and_then(|peer| peer.has_store);
-            let process = facts.life(member.incarnation);
+            let process = facts.process(member.incarnation);
             heard.is_some_and(|heard| heard > self.changed && is_recent(heard))
-                && process.is_some_and(|process| process.lives() && !process.leaves)
+                && process.is_some_and(|process| process.is_alive() && !process.leaves)
         };
         let candidates = self.members.iter().take(CANDIDATES);
         let older = candidates

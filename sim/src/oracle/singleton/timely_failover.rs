@@ -53,8 +53,8 @@ impl Oracle for TimelyFailover {
                 node,
                 output: Output::Event(ClusterEvent::OfficeReady { epoch }),
             } => {
-                if let Some(life) = facts.at_node(*node) {
-                    self.ready.insert(life.identity.incarnation, *epoch);
+                if let Some(process) = facts.at_node(*node) {
+                    self.ready.insert(process.identity.incarnation, *epoch);
                 }
                 Ok(())
             }
@@ -74,14 +74,14 @@ impl TimelyFailover {
             return Ok(());
         };
         let holder = office.value.holder.incarnation;
-        let Some(life) = facts.life(holder) else {
+        let Some(process) = facts.process(holder) else {
             return Ok(());
         };
-        let Some(died) = life.ended else {
+        let Some(died) = process.ended else {
             self.gather(at, facts);
             let ready = self.ready.get(&holder) == Some(&office.value.epoch);
             let span = bound(facts);
-            let sound = facts.sound(life.node, span) && !facts.mixed;
+            let sound = facts.sound(process.node, span) && !facts.mixed;
             ensure_unless!(
                 !sound,
                 NAME,
@@ -89,13 +89,13 @@ impl TimelyFailover {
                 ready || at.since(office.at) <= span,
                 "not served",
                 "{} took the singleton in epoch {} {:.3?} ago and still does not serve",
-                life.name,
+                process.name,
                 office.value.epoch,
                 at.since(office.at)
             );
             return Ok(());
         };
-        self.check_vacancy(at, life, died, facts)
+        self.check_vacancy(at, process, died, facts)
     }
 
     /// Judges a take-over at its commit: a timely one is usually over before the next sample.
@@ -109,7 +109,7 @@ impl TimelyFailover {
                 _ => {}
             }
         }
-        if let Some(holder) = former.and_then(|record| facts.life(record.holder.incarnation))
+        if let Some(holder) = former.and_then(|record| facts.process(record.holder.incarnation))
             && let Some(died) = holder.ended
         {
             self.check_vacancy(at, holder, died, facts)?;
@@ -120,19 +120,19 @@ impl TimelyFailover {
     fn check_vacancy(
         &self,
         at: Time,
-        life: &Process,
+        process: &Process,
         died: Time,
         facts: &Facts,
     ) -> Result<(), Violation> {
         let lasted = at.since(died);
         ensure_unless!(
-            facts.mixed || !self.can_move(life, died, facts),
+            facts.mixed || !self.can_move(process, died, facts),
             NAME,
             at,
             lasted <= bound(facts),
             "late",
             "the singleton holder {} died {lasted:.3?} ago, and no member took over in time",
-            life.name
+            process.name
         );
         Ok(())
     }
@@ -155,16 +155,20 @@ impl TimelyFailover {
             whole.filter(|since| since.after(facts.times.store_heartbeat_interval()) <= died);
         let is_old = |at: Time| whole.is_some_and(|whole| at <= whole);
         let others_hit = facts.envelope.troubles().iter().any(|one| {
-            let of_life = one.hits == [holder.node] && one.classes & envelope::DEATH != 0;
+            let is_holder_death = one.hits == [holder.node] && one.classes & envelope::DEATH != 0;
             let recent = one
                 .until
                 .is_none_or(|until| until.after(calm_before(facts)) >= died);
-            recent && !of_life && !(is_old(one.from) && is_first_start(one, facts))
+            recent && !is_holder_death && !(is_old(one.from) && is_first_start(one, facts))
         });
         let candidate = facts.roster().is_some_and(|roster| {
             roster.listed.iter().any(|one| {
-                let life = facts.life(one.incarnation).filter(|life| life.lives());
-                life.is_some_and(|life| life.began.after(bound(facts)) < died || is_old(life.began))
+                let process = facts
+                    .process(one.incarnation)
+                    .filter(|process| process.is_alive());
+                process.is_some_and(|process| {
+                    process.began.after(bound(facts)) < died || is_old(process.began)
+                })
             })
         });
         candidate && !others_hit
@@ -174,10 +178,15 @@ impl TimelyFailover {
 /// Whether a disruption is only a server's first start, or its reincarnation while joining (F2).
 fn is_first_start(one: &Disruption, facts: &Facts) -> bool {
     let own = envelope::ORDERLY | envelope::SELF;
-    let mut lives = facts.lives().iter().filter(|life| one.hits == [life.node]);
+    let mut processes = facts
+        .processes()
+        .iter()
+        .filter(|process| one.hits == [process.node]);
     one.index.is_none()
         && one.classes & !own == 0
-        && lives.all(|life| life.began >= one.from || life.stopped == Some(StopReason::Reincarnate))
+        && processes.all(|process| {
+            process.began >= one.from || process.stopped == Some(StopReason::Reincarnate)
+        })
 }
 
 /// S6: a member that sees `pulse` stalled for `hung-after` challenges the holder, heartbeats or
@@ -197,10 +206,13 @@ fn stands_still(at: Time, facts: &Facts) -> Result<(), Violation> {
         return Ok(());
     }
     let able = cluster.value.roster.listed.iter().find(|one| {
-        let life = facts.life(one.incarnation).filter(|life| life.lives());
-        life.is_some_and(|life| {
-            let since = at.since(life.began) > span.saturating_add(facts.times.unreachable_after());
-            **one != office.value.holder && since && facts.sound(life.node, span)
+        let process = facts
+            .process(one.incarnation)
+            .filter(|process| process.is_alive());
+        process.is_some_and(|process| {
+            let since =
+                at.since(process.began) > span.saturating_add(facts.times.unreachable_after());
+            **one != office.value.holder && since && facts.sound(process.node, span)
         })
     });
     ensure_unless!(

@@ -65,7 +65,9 @@ impl Oracle for KeptPools {
                 input: Input::Command(Command::KeepPools { pools }),
                 ..
             } => {
-                let server = facts.at_node(*node).map(|life| life.identity.incarnation);
+                let server = facts
+                    .at_node(*node)
+                    .map(|process| process.identity.incarnation);
                 self.pools
                     .extend(server.map(|server| (server, pools.clone())));
             }
@@ -171,9 +173,13 @@ impl KeptPools {
             .collect();
         let span = STOPPED_WITHIN.saturating_add(liveness::membership_bound(facts));
         // The record names a dead holder for as long as no server runs.
-        let holder_lives = facts.life(holder).is_some_and(|life| life.lives());
-        let had_time =
-            holder_lives && at.since(singleton.at) > span && facts.calm_for(span) && !facts.mixed;
+        let is_holder_alive = facts
+            .process(holder)
+            .is_some_and(|process| process.is_alive());
+        let had_time = is_holder_alive
+            && at.since(singleton.at) > span
+            && facts.calm_for(span)
+            && !facts.mixed;
         self.awaited = None;
         for (id, stored) in &records.contexts {
             let (context, Some(spare)) = (&stored.value, stored.value.spare()) else {

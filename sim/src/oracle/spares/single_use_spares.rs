@@ -43,7 +43,7 @@ impl Oracle for SingleUseSpares {
                 check_hand_out(at, old, new, facts)?;
             }
             // Jobs are written only for a running context (J1).
-            let status = facts.records.lives.get(id);
+            let status = facts.records.driver_status(id);
             let is_unclaimed = new.is_spare() || status.is_some_and(|s| s.value.is_unclaimed());
             ensure!(
                 NAME,

@@ -43,7 +43,7 @@ impl Oracle for GuardedWrites {
         let Observation::Store(written) = observation else {
             return Ok(());
         };
-        let Some(life) = facts.life(written.by.incarnation) else {
+        let Some(process) = facts.process(written.by.incarnation) else {
             return Ok(());
         };
         if let CommitOutcome::NotSent { reason } = written.outcome {
@@ -53,11 +53,11 @@ impl Oracle for GuardedWrites {
                 !reason.contains("over the bound"),
                 "too large",
                 "{} sent a transaction that is too large: {reason} (rule W6)",
-                life.name
+                process.name
             );
         }
         let shape = Shape::new(written.transaction, facts);
-        let broken = match life.role {
+        let broken = match process.role {
             Role::Driver => {
                 let launched = facts.launched.get(&written.by.incarnation);
                 driver(&shape, launched.map(|one| &one.context))
@@ -76,7 +76,7 @@ impl Oracle for GuardedWrites {
         if let Some((rule, what)) = broken {
             let text = format!(
                 "{} {what}; it {}",
-                life.name,
+                process.name,
                 describe::transaction(written)
             );
             return Err(crate::oracle::support::report::violation(

@@ -55,7 +55,7 @@ impl Oracle for ReadYourWrites {
                 let asked = self.asked.get(request).copied().unwrap_or(at);
                 if let Some(found) = found {
                     let found = found.map(|stored| content(&stored.value));
-                    let life = facts.last_at_node(*node);
+                    let process = facts.last_at_node(*node);
                     ensure!(
                         NAME,
                         at,
@@ -63,7 +63,7 @@ impl Oracle for ReadYourWrites {
                         "old",
                         "{} answered a read of `{key}`, requested at {asked}, with {} that was \
                          already outdated then",
-                        life.map_or("", |life| life.name.as_str()),
+                        process.map_or("", |process| process.name.as_str()),
                         found.map_or("an absence", |_| "a value")
                     );
                 }

@@ -95,7 +95,7 @@ impl Oracle for ValidTimestamps {
     }
 
     fn listens(&self) -> u32 {
-        kinds::LIFE | kinds::COMMITTED | kinds::SNAPSHOT | kinds::STORE
+        kinds::LIFECYCLE | kinds::COMMITTED | kinds::SNAPSHOT | kinds::STORE
     }
 
     fn seen(
@@ -140,14 +140,17 @@ impl ValidTimestamps {
 
     fn written(&self, at: Time, by: &Identity, facts: &Facts) -> Result<(), Violation> {
         // A commit that outlives its writer was decided long before.
-        let Some(life) = facts.life(by.incarnation).filter(|life| life.lives()) else {
+        let Some(process) = facts
+            .process(by.incarnation)
+            .filter(|process| process.is_alive())
+        else {
             return Ok(());
         };
-        let Some(estimate) = self.nodes.get(usize::from(life.node.0)) else {
+        let Some(estimate) = self.nodes.get(usize::from(process.node.0)) else {
             return Ok(());
         };
-        let latest = estimate.latest(life.clock);
-        let present = estimate.present(life.clock);
+        let latest = estimate.latest(process.clock);
+        let present = estimate.present(process.clock);
         let ended = facts.changes.iter().find_map(|change| match change {
             Change::Done(_, step) => step.now().and_then(|job| job.ended),
             Change::Ended(_, step) => step.now().and_then(|context| context.ended),
@@ -160,7 +163,7 @@ impl ValidTimestamps {
             "future",
             "{} recorded an end at {} ms, in the future: its estimate of the store's clock is at \
              most {latest} ms",
-            life.name,
+            process.name,
             or_none(ended.map(|ended| ended.0))
         );
         let expires = facts.changes.iter().any(|change| match change {
@@ -184,7 +187,7 @@ impl ValidTimestamps {
             "early",
             "{} expired a context operation before its deadline of {} ms: its estimate of the \
              store's clock is at most {present} ms (rule C4)",
-            life.name,
+            process.name,
             or_none(deadline)
         );
         Ok(())

@@ -58,7 +58,7 @@ pub struct Process {
 impl Process {
     /// Whether it is still running.
     #[must_use]
-    pub const fn lives(&self) -> bool {
+    pub const fn is_alive(&self) -> bool {
         self.ended.is_none()
     }
 
@@ -142,7 +142,7 @@ pub struct Facts {
     pub(crate) members_since: BTreeMap<Incarnation, Time>,
     /// The true state of links, store access and stalls.
     pub(crate) truth: GroundTruth,
-    lives: Vec<Process>,
+    processes: Vec<Process>,
     by_incarnation: BTreeMap<Incarnation, usize>,
     /// The index of each node's latest incarnation.
     by_node: Vec<Option<usize>>,
@@ -196,7 +196,7 @@ impl Facts {
             flooding: BTreeSet::new(),
             members_since: BTreeMap::new(),
             truth: GroundTruth::new(schedule),
-            lives: Vec::new(),
+            processes: Vec::new(),
             by_incarnation: BTreeMap::new(),
             by_node: Vec::new(),
         }
@@ -219,10 +219,10 @@ impl Facts {
         self.at = at;
         match observation {
             Observation::Input { node, clock, input } => {
-                if let Some(life) = self.last_at_node_mut(*node) {
-                    life.clock = *clock;
-                    life.began_clock.get_or_insert(*clock);
-                    life.leaves |= matches!(input, Input::Command(Command::Leave));
+                if let Some(process) = self.last_at_node_mut(*node) {
+                    process.clock = *clock;
+                    process.began_clock.get_or_insert(*clock);
+                    process.leaves |= matches!(input, Input::Command(Command::Leave));
                 }
                 if let Input::Read {
                     outcome: ReadOutcome::Snapshot(found),
@@ -283,32 +283,33 @@ impl Facts {
     /// The running incarnation at a node.
     #[must_use]
     pub fn at_node(&self, node: NodeId) -> Option<&Process> {
-        self.last_at_node(node).filter(|life| life.lives())
+        self.last_at_node(node).filter(|process| process.is_alive())
     }
 
     /// The latest incarnation at a node, running or not.
     #[must_use]
     pub fn last_at_node(&self, node: NodeId) -> Option<&Process> {
         let index = *self.by_node.get(usize::from(node.0))?;
-        self.lives.get(index?)
+        self.processes.get(index?)
     }
 
     fn last_at_node_mut(&mut self, node: NodeId) -> Option<&mut Process> {
         let index = *self.by_node.get(usize::from(node.0))?;
-        self.lives.get_mut(index?)
+        self.processes.get_mut(index?)
     }
 
     /// An incarnation, running or not.
     #[must_use]
-    pub fn life(&self, incarnation: Incarnation) -> Option<&Process> {
+    pub fn process(&self, incarnation: Incarnation) -> Option<&Process> {
         let index = self.by_incarnation.get(&incarnation)?;
-        self.lives.get(*index)
+        self.processes.get(*index)
     }
 
     /// Whether this incarnation was asked to leave gracefully.
     #[must_use]
     pub fn leaves(&self, incarnation: Incarnation) -> bool {
-        self.life(incarnation).is_some_and(|life| life.leaves)
+        self.process(incarnation)
+            .is_some_and(|process| process.leaves)
     }
 
     /// All running processes.
@@ -316,33 +317,33 @@ impl Facts {
         self.by_node
             .iter()
             .flatten()
-            .filter_map(|one| self.lives.get(*one))
-            .filter(|life| life.lives())
+            .filter_map(|one| self.processes.get(*one))
+            .filter(|process| process.is_alive())
     }
 
     /// All running servers.
     pub fn servers(&self) -> impl Iterator<Item = &Process> {
-        self.living().filter(|life| life.role == Role::Server)
+        self.living().filter(|process| process.role == Role::Server)
     }
 
     /// All incarnations so far.
     #[must_use]
-    pub fn lives(&self) -> &[Process] {
-        &self.lives
+    pub fn processes(&self) -> &[Process] {
+        &self.processes
     }
 
     /// A process's name in messages: that of its node, or else its identity.
     #[must_use]
     pub fn name(&self, identity: &Identity) -> String {
-        self.life(identity.incarnation)
-            .map_or_else(|| identity.to_string(), |life| life.name.clone())
+        self.process(identity.incarnation)
+            .map_or_else(|| identity.to_string(), |process| process.name.clone())
     }
 
     /// The name of a node; empty before its first process starts.
     #[must_use]
     pub fn name_at(&self, node: NodeId) -> &str {
         self.last_at_node(node)
-            .map_or("", |life| life.name.as_str())
+            .map_or("", |process| process.name.as_str())
     }
 
     /// The current roster.
@@ -415,10 +416,10 @@ impl Facts {
     fn began(&mut self, at: Time, node: NodeId, name: &str, identity: &Identity, role: Role) {
         let before = self
             .last_at_node(node)
-            .and_then(|life| life.stopped.as_ref());
+            .and_then(|process| process.stopped.as_ref());
         let again = before.is_some_and(by_itself);
-        let index = self.lives.len();
-        self.lives.push(Process {
+        let index = self.processes.len();
+        self.processes.push(Process {
             node,
             identity: identity.clone(),
             role,
@@ -446,14 +447,14 @@ impl Facts {
 
     fn ended(&mut self, at: Time, node: NodeId, identity: &Identity, how: &Ended) {
         let index = self.by_incarnation.get(&identity.incarnation);
-        let Some(life) = index.and_then(|one| self.lives.get_mut(*one)) else {
+        let Some(process) = index.and_then(|one| self.processes.get_mut(*one)) else {
             return;
         };
-        life.ended = Some(at);
+        process.ended = Some(at);
         if let Ended::Stopped(reason) = how {
-            life.stopped = Some(reason.clone());
+            process.stopped = Some(reason.clone());
         }
-        let classes = match (life.role, how) {
+        let classes = match (process.role, how) {
             (Role::Driver, Ended::Stopped(_)) => return,
             (_, Ended::Killed) => envelope::DEATH,
             (Role::Server, Ended::Stopped(reason)) if by_itself(reason) => {

@@ -7,7 +7,7 @@ use doyen_core::output::Output;
 /// A phase began.
 pub const PHASE: u32 = 1;
 /// A process started, ended, was paused or resumed.
-pub const LIFE: u32 = 1 << 1;
+pub const LIFECYCLE: u32 = 1 << 1;
 /// A process got a heartbeat.
 pub const BEAT: u32 = 1 << 2;
 /// A process got a message.
@@ -65,7 +65,9 @@ pub const INPUTS: u32 =
 pub const fn of(observation: &Observation<'_>) -> u32 {
     match observation {
         Observation::Phase(_) => PHASE,
-        Observation::Began { .. } | Observation::Ended { .. } | Observation::Paused { .. } => LIFE,
+        Observation::Began { .. } | Observation::Ended { .. } | Observation::Paused { .. } => {
+            LIFECYCLE
+        }
         Observation::Input { input, .. } => match input {
             Input::Beat(_) => BEAT,
             Input::Message { .. } => MESSAGE,
@@ -100,4 +102,4 @@ pub const fn of(observation: &Observation<'_>) -> u32 {
 }
 
 #[doc(hidden)]
-pub use PERFORMED as DEED;
+pub use {LIFECYCLE as LIFE, PERFORMED as DEED};

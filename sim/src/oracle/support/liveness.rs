@@ -62,7 +62,7 @@ pub fn excuse(facts: &Facts) -> Option<String> {
             .get(name)
             .is_none_or(|seeds| seeds.contains(name))
     };
-    if facts.records.cluster.is_none() && !facts.servers().any(|life| is_seed(&life.name)) {
+    if facts.records.cluster.is_none() && !facts.servers().any(|process| is_seed(&process.name)) {
         return Some("there is no cluster, and no running server is a seed node".to_owned());
     }
     None
@@ -103,7 +103,10 @@ pub fn membership_bound(facts: &Facts) -> Duration {
         let seeds = facts.seeds.get(name)?;
         seeds.iter().position(|seed| seed == name)
     };
-    let turn = facts.servers().filter_map(|life| turn(&life.name)).min();
+    let turn = facts
+        .servers()
+        .filter_map(|process| turn(&process.name))
+        .min();
     let turn = u32::try_from(turn.unwrap_or_default()).unwrap_or(u32::MAX);
     let found = times
         .rebootstrap_after()
@@ -162,7 +165,9 @@ fn unproved(facts: &Facts) -> bool {
         let Some(owner) = owner.value.owner.as_ref() else {
             return false;
         };
-        let dead = facts.life(owner.driver).is_none_or(|life| !life.lives());
+        let dead = facts
+            .process(owner.driver)
+            .is_none_or(|process| !process.is_alive());
         dead && (without_locks || !owner.process.host.ends_with(&holder))
     })
 }

@@ -40,7 +40,7 @@ impl Names {
     /// job keeps its id, by which it is found in a trace and on the explain page.
     pub(crate) fn apply(&self, text: &str, facts: &Facts) -> String {
         let mut text = text.to_owned();
-        for process in facts.lives() {
+        for process in facts.processes() {
             let name = process_name(process, facts);
             text = text.replace(&process.identity.to_string(), &name);
             text = text.replace(&process.identity.incarnation.to_string(), &name);
@@ -69,7 +69,7 @@ impl Names {
 fn process_name(process: &Process, facts: &Facts) -> String {
     let at_node = || {
         facts
-            .lives()
+            .processes()
             .iter()
             .filter(|other| other.node == process.node)
     };

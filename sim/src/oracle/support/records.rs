@@ -249,6 +249,11 @@ enum Damage {
 }
 
 impl Records {
+    /// The driver status of a context.
+    pub(crate) fn driver_status(&self, id: &ContextId) -> Option<&Rc<StoredRecord<LifeRecord>>> {
+        self.lives.get(id)
+    }
+
     /// Applies a committed transaction and returns its changes in order.
     pub fn commit(
         &mut self,

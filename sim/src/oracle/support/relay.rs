@@ -47,11 +47,11 @@ pub(crate) fn time_to_move(facts: &Facts, driver: NodeId, span: Duration) -> Opt
     for trouble in recent {
         let is_hit = |node| trouble.hits.contains(&node);
         let servers = facts
-            .lives()
+            .processes()
             .iter()
-            .filter(|life| life.role == Role::Server);
+            .filter(|process| process.role == Role::Server);
         let hit: BTreeSet<_> = servers
-            .map(|life| life.node)
+            .map(|process| process.node)
             .filter(|node| is_hit(*node))
             .collect();
         let each = match trouble.index.and_then(|index| facts.faults.get(index)) {

@@ -95,10 +95,10 @@ impl Connectivity {
 
     /// Records a received heartbeat.
     pub(super) fn beat(&mut self, at: Time, node: NodeId, clock: Time, beat: &Beat, facts: &Facts) {
-        let (Some(life), Some(roster)) = (facts.at_node(node), facts.roster()) else {
+        let (Some(process), Some(roster)) = (facts.at_node(node), facts.roster()) else {
             return;
         };
-        let me = &life.identity;
+        let me = &process.identity;
         let heard = self.heard.entry(me.incarnation).or_default();
         let taken = Heartbeat {
             sequence: beat.sequence,
@@ -178,12 +178,12 @@ impl Connectivity {
     /// Records that a server marked `member` unreachable, for silence or on proof of its death. In
     /// a large cluster this can come late: once a smaller roster makes the server monitor it.
     pub(super) fn forget(&mut self, node: NodeId, member: &Identity, facts: &Facts) {
-        let Some(life) = facts.at_node(node) else {
+        let Some(process) = facts.at_node(node) else {
             return;
         };
-        let heard = self.heard.get_mut(&life.identity.incarnation);
+        let heard = self.heard.get_mut(&process.identity.incarnation);
         if let Some(last) = heard.and_then(|heard| heard.get_mut(&member.incarnation)) {
-            let silent = life.clock.since(last.clock);
+            let silent = process.clock.since(last.clock);
             let apart = silent.saturating_sub(facts.times.unreachable_after());
             last.mutual = false;
             last.apart.get_or_insert(facts.at.before(apart));

@@ -32,21 +32,21 @@ pub(super) fn dead_are_taken_off(at: Time, facts: &Facts) -> Result<(), Violatio
         return Ok(());
     };
     for one in &roster.listed {
-        let Some(life) = facts.life(one.incarnation) else {
+        let Some(process) = facts.process(one.incarnation) else {
             continue;
         };
-        let Some(died) = life.ended else {
+        let Some(died) = process.ended else {
             continue;
         };
         // Any other disruption restarts the decision.
         let others = facts.envelope.troubles().iter();
-        let others = others.filter(|trouble| trouble.hits != [life.node]);
+        let others = others.filter(|trouble| trouble.hits != [process.node]);
         let mut ends = others.map(|trouble| trouble.until.map(|until| until.after(SLACK)));
         let last = ends.try_fold(died, |last, end| Some(last.max(end?)));
         let alone = last.is_some_and(|last| at.since(last) > bound(facts));
         let someone = roster.listed.iter().any(|one| {
-            let other = facts.life(one.incarnation);
-            other.is_some_and(|other| other.lives() && other.began < died)
+            let other = facts.process(one.incarnation);
+            other.is_some_and(|other| other.is_alive() && other.began < died)
         });
         ensure_unless!(
             facts.mixed || !someone || last.is_none_or(|last| last > at),
@@ -55,7 +55,7 @@ pub(super) fn dead_are_taken_off(at: Time, facts: &Facts) -> Result<(), Violatio
             !alone,
             "the dead stay",
             "{} died {:.3?} ago and is still a member of generation {}",
-            life.name,
+            process.name,
             at.since(died),
             roster.generation
         );
@@ -111,8 +111,8 @@ fn sides(topology: &Topology, hits: &[NodeId], roster: &Roster, facts: &Facts) -
     let names = || roster.listed.iter().map(|one| facts.name(one));
     let hit = |name: &String| {
         let of_name = |node: &NodeId| {
-            let life = facts.last_at_node(*node);
-            life.is_some_and(|life| life.name == *name)
+            let process = facts.last_at_node(*node);
+            process.is_some_and(|process| process.name == *name)
         };
         hits.iter().any(of_name)
     };

@@ -52,7 +52,7 @@ impl MemberSince {
             let since = self.0.get(&one);
             since.is_some_and(|since| at.since(*since) > span)
         };
-        let writer = facts.life(by.incarnation);
+        let writer = facts.process(by.incarnation);
         let Some(writer) = writer.filter(|_| is_old(by.incarnation)) else {
             excused!(NAME, "needless", "just woke");
             return Ok(());
@@ -61,29 +61,29 @@ impl MemberSince {
         let spared = |node| facts.envelope.spared(at, span, classes, node);
         let woke = just_woke(at, span, writer.node, facts);
         for one in out {
-            let Some(life) = facts.life(one.incarnation) else {
+            let Some(process) = facts.process(one.incarnation) else {
                 continue;
             };
-            let well = life.lives() && is_old(one.incarnation) && spared(life.node);
+            let well = process.is_alive() && is_old(one.incarnation) && spared(process.node);
             ensure_unless!(
-                life.lives() && !(well && spared(writer.node)),
+                process.is_alive() && !(well && spared(writer.node)),
                 NAME,
                 at,
-                !life.lives(),
+                !process.is_alive(),
                 "needless",
                 "{} downed {}, which is alive, though there was no fault between them",
                 writer.name,
-                life.name
+                process.name
             );
             ensure_unless!(
-                life.lives() && !(well && woke),
+                process.is_alive() && !(well && woke),
                 NAME,
                 at,
-                !life.lives(),
+                !process.is_alive(),
                 "just woke",
                 "{} downed {}, which is healthy, for silence during its own pause",
                 writer.name,
-                life.name
+                process.name
             );
         }
         Ok(())

@@ -97,8 +97,8 @@ impl Oracle for JustifiedDowning {
                 node,
                 output: Output::Commit { transaction, .. },
             } => {
-                if let Some(life) = facts.at_node(*node)
-                    && let Err(wrong) = self.sends(at, life, transaction, facts)
+                if let Some(process) = facts.at_node(*node)
+                    && let Err(wrong) = self.sends(at, process, transaction, facts)
                 {
                     self.doubtful.insert(transaction.id.clone(), wrong);
                 }
@@ -135,18 +135,19 @@ impl Oracle for JustifiedDowning {
 
 impl JustifiedDowning {
     fn input(&mut self, at: Time, node: NodeId, clock: Time, input: &Input, facts: &Facts) {
-        let Some(life) = facts.at_node(node) else {
+        let Some(process) = facts.at_node(node) else {
             return;
         };
         match input {
             Input::Beat(beat) => self.connectivity.beat(at, node, clock, beat, facts),
-            Input::Link(event) => self
-                .connectivity
-                .link(life.identity.incarnation, event, facts),
+            Input::Link(event) => {
+                self.connectivity
+                    .link(process.identity.incarnation, event, facts)
+            }
             Input::Read {
                 outcome: ReadOutcome::Snapshot(_),
                 ..
-            } => self.reads(at, &life.identity, facts),
+            } => self.reads(at, &process.identity, facts),
             _ => {}
         }
     }
@@ -185,7 +186,7 @@ impl JustifiedDowning {
     fn sends(
         &self,
         at: Time,
-        life: &Process,
+        process: &Process,
         transaction: &Transaction,
         facts: &Facts,
     ) -> Result<(), Violation> {
@@ -198,14 +199,14 @@ impl JustifiedDowning {
             };
             if kind == Kind::Split
                 && let Ok(split) = value.read::<SplitRecord>()
-                && !self.has_read_announcement(life.identity.incarnation, split.generation)
+                && !self.has_read_announcement(process.identity.incarnation, split.generation)
             {
-                announces(at, life, &split, old, facts)?;
+                announces(at, process, &split, old, facts)?;
             }
             if kind == Kind::Cluster
                 && let Ok(new) = value.read::<ClusterRecord>()
             {
-                self.decides(at, &life.identity, old, &new.roster, facts)?;
+                self.decides(at, &process.identity, old, &new.roster, facts)?;
             }
         }
         Ok(())
@@ -291,7 +292,7 @@ impl JustifiedDowning {
         new: &Roster,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let Some(writer) = facts.life(by.incarnation) else {
+        let Some(writer) = facts.process(by.incarnation) else {
             return Ok(());
         };
         let stable = percent(facts.times.stable_after, 98);
@@ -363,7 +364,9 @@ fn hasty(
     let gap = facts.times.unreachable_after().saturating_add(BACKLOG);
     let trouble = facts.envelope.troubled_since(at, gap);
     let since = |one: &Identity| {
-        let died = facts.life(one.incarnation).and_then(|life| life.ended);
+        let died = facts
+            .process(one.incarnation)
+            .and_then(|process| process.ended);
         died.into_iter().chain(trouble).min()
     };
     let quick = |one: &&&Identity| since(one).is_none_or(|since| at.since(since) < stable);
@@ -413,14 +416,14 @@ fn after_whole(
 /// The preferred side is never the first to announce itself (R4).
 fn announces(
     at: Time,
-    life: &Process,
+    process: &Process,
     split: &SplitRecord,
     roster: &Roster,
     facts: &Facts,
 ) -> Result<(), Violation> {
     let preferred = facts
         .strategies
-        .prefers(&life.name, roster, &split.connected);
+        .prefers(&process.name, roster, &split.connected);
     ensure_unless!(
         !facts.prefer_alike,
         NAME,
@@ -428,7 +431,7 @@ fn announces(
         !preferred || split.generation != roster.generation,
         "announced needlessly",
         "{} announced a partition, though its side ({}) is the preferred one of generation {}",
-        life.name,
+        process.name,
         list(&split.connected),
         roster.generation
     );

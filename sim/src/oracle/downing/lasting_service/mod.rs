@@ -176,7 +176,7 @@ fn check_members(able: &[&Process], since: Time, facts: &Facts) -> Result<(), Vi
     let at = facts.at;
     let truth = &facts.truth;
     let roster = facts.roster().map_or(&[][..], |roster| &roster.listed);
-    let process = |member: &Identity| facts.life(member.incarnation);
+    let process = |member: &Identity| facts.process(member.incarnation);
     let members = || roster.iter().filter_map(process);
     let dead = || members().filter(|member| !runs(member, facts));
     ensure!(
@@ -207,7 +207,7 @@ fn check_members(able: &[&Process], since: Time, facts: &Facts) -> Result<(), Vi
 }
 
 fn runs(server: &Process, facts: &Facts) -> bool {
-    server.lives() && !facts.truth.has(Failure::Stall(server.node), facts.at)
+    server.is_alive() && !facts.truth.has(Failure::Stall(server.node), facts.at)
 }
 
 fn is_member(server: &Process, facts: &Facts) -> bool {
@@ -249,7 +249,11 @@ impl SteadyPeriod {
                 && disruption.hits.iter().any(is_server)
         });
         // A downed server counts too, while it waits for its restart.
-        let nodes: BTreeSet<_> = facts.lives().iter().map(|process| process.node).collect();
+        let nodes: BTreeSet<_> = facts
+            .processes()
+            .iter()
+            .map(|process| process.node)
+            .collect();
         let servers: Vec<_> = nodes.into_iter().filter(is_server).collect();
         let links = truth.broken_links(&servers, Time::ZERO, now);
         let mut since = processes

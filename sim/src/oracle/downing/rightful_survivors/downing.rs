@@ -74,7 +74,7 @@ impl Downing {
             names(&window.side(self.writer, committed))
         );
         let mut kept = kept.unwrap_or_default();
-        kept.retain(|member| member.survives || !member.process.lives());
+        kept.retain(|member| member.survives || !member.process.is_alive());
         let rivals = victims.iter().filter_map(|victim| {
             let mut side = window.side(victim.process.node, committed);
             side.retain(|member| window.is_alive(member));
@@ -205,7 +205,7 @@ impl<'a> Window<'a> {
 
     /// Whether the others had to take this member for alive.
     fn is_alive(&self, member: &Member) -> bool {
-        member.process.lives()
+        member.process.is_alive()
             && !member.process.leaves
             && member.joined.after(RECONNECT) <= self.from
             && self.stalled(member.process.node) <= tolerated_stall(&self.facts.times)

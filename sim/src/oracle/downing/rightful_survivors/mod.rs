@@ -134,7 +134,7 @@ impl RightfulSurvivors {
         }
         let members = old.listed.iter().filter_map(|identity| {
             Some(Member {
-                process: facts.life(identity.incarnation)?.clone(),
+                process: facts.process(identity.incarnation)?.clone(),
                 joined: *self.joined.get(&identity.incarnation)?,
                 survives: new.lists(identity),
             })
@@ -146,7 +146,7 @@ impl RightfulSurvivors {
         Some(Downing {
             roster: old.clone(),
             members: members.collect(),
-            writer: facts.life(written.by.incarnation)?.node,
+            writer: facts.process(written.by.incarnation)?.node,
             announced: self.announced,
             sent: sent.map_or(facts.at, |(_, at)| *at),
             committed: facts.at,

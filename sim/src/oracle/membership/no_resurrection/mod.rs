@@ -62,8 +62,8 @@ impl Oracle for NoResurrection {
                         ..
                     },
             } => {
-                if let Some(life) = facts.at_node(*node) {
-                    self.joins(at, life, *generation)?;
+                if let Some(process) = facts.at_node(*node) {
+                    self.joins(at, process, *generation)?;
                 }
             }
             Observation::Output {
@@ -74,8 +74,8 @@ impl Oracle for NoResurrection {
                         ..
                     },
             } => {
-                if let Some(life) = facts.last_at_node(*node) {
-                    self.tombstones.told(at, life, gossip, facts.gossip)?;
+                if let Some(process) = facts.last_at_node(*node) {
+                    self.tombstones.told(at, process, gossip, facts.gossip)?;
                 }
             }
             Observation::Store(written) => self.changed(at, written.by, facts)?,
@@ -100,9 +100,9 @@ impl NoResurrection {
     ) -> Result<(), Violation> {
         let joining = std::mem::take(&mut self.joining);
         for (node, view) in views {
-            let life = facts.life(view.identity.incarnation);
+            let process = facts.process(view.identity.incarnation);
             // A driver also shows the servers that it is linked with.
-            if life.is_none_or(|life| life.role != Role::Server) {
+            if process.is_none_or(|process| process.role != Role::Server) {
                 continue;
             }
             let members = view.members.iter().filter(|one| one.role == Role::Server);
@@ -163,8 +163,13 @@ impl NoResurrection {
 
     /// An incarnation asks to follow one generation only, and makes no new request after its
     /// removal (F2). Until it learns that it was admitted it repeats the same request.
-    fn joins(&mut self, at: Time, life: &Process, generation: Generation) -> Result<(), Violation> {
-        let me = life.identity.incarnation;
+    fn joins(
+        &mut self,
+        at: Time,
+        process: &Process,
+        generation: Generation,
+    ) -> Result<(), Violation> {
+        let me = process.identity.incarnation;
         let first = *self.joins.entry(me).or_insert_with(|| {
             let removed = self.removed.get(&me);
             removed.map_or(generation, |_| Generation(0))
@@ -176,7 +181,7 @@ impl NoResurrection {
             "joins twice",
             "{} asked to join after generation {generation}, though the same incarnation had \
              named generation {first} or was already removed",
-            life.name
+            process.name
         );
         Ok(())
     }

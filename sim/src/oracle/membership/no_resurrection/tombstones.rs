@@ -30,11 +30,11 @@ impl Tombstones {
     pub(super) fn told(
         &mut self,
         at: Time,
-        life: &Process,
+        process: &Process,
         gossip: &Gossip,
         digest: Option<u64>,
     ) -> Result<(), Violation> {
-        let last = self.told.entry(life.identity.incarnation).or_default();
+        let last = self.told.entry(process.identity.incarnation).or_default();
         if digest.is_some() && last.digest == digest {
             return Ok(());
         }
@@ -55,7 +55,7 @@ impl Tombstones {
             gone.is_none(),
             "no trace",
             "{} dropped {} from its gossip without a tombstone",
-            life.name,
+            process.name,
             or_none(gone)
         );
         *last = LastGossip { digest, members };

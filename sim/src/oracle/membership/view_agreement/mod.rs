@@ -68,10 +68,10 @@ impl Oracle for ViewAgreement {
                         ..
                     },
             } => {
-                let Some(life) = facts.last_at_node(*node) else {
+                let Some(process) = facts.last_at_node(*node) else {
                     return Ok(());
                 };
-                self.told(at, life, gossip, facts.gossip)
+                self.told(at, process, gossip, facts.gossip)
             }
             Observation::Output {
                 output: Output::Beat(plan),
@@ -171,8 +171,8 @@ impl ViewAgreement {
             );
         }
         let is_driver = facts
-            .life(incarnation)
-            .is_some_and(|life| life.role == Role::Driver);
+            .process(incarnation)
+            .is_some_and(|process| process.role == Role::Driver);
         if view.generation == Generation(0) || is_driver {
             return Ok(());
         }
@@ -226,11 +226,11 @@ impl ViewAgreement {
     fn told(
         &mut self,
         at: Time,
-        life: &Process,
+        process: &Process,
         gossip: &Gossip,
         digest: Option<u64>,
     ) -> Result<(), Violation> {
-        let name = &life.name;
+        let name = &process.name;
         if digest.is_some_and(|digest| self.possible.contains(&digest)) {
             return Ok(());
         }
@@ -247,7 +247,7 @@ impl ViewAgreement {
             self.possible.clear();
         }
         self.possible.extend(digest);
-        self.seen.told(at, life, gossip)?;
+        self.seen.told(at, process, gossip)?;
         let generation = gossip.roster.generation;
         let listed = self.rosters.get(&generation);
         ensure!(

@@ -28,7 +28,7 @@ impl SeenSets {
     pub(super) fn told(
         &mut self,
         at: Time,
-        life: &Process,
+        process: &Process,
         gossip: &Gossip,
     ) -> Result<(), Violation> {
         let generation = gossip.roster.generation;
@@ -45,7 +45,7 @@ impl SeenSets {
             return Ok(());
         }
         let state = state_of(gossip);
-        self.told.insert((state, life.identity.incarnation));
+        self.told.insert((state, process.identity.incarnation));
         let untold =
             |one: &&doyen_core::identity::Identity| !self.told.contains(&(state, one.incarnation));
         let unseen = gossip.seen.iter().find(untold);
@@ -55,7 +55,7 @@ impl SeenSets {
             unseen.is_none(),
             "not seen",
             "{} gossips that {} has seen a state which that server never sent",
-            life.name,
+            process.name,
             or_none(unseen)
         );
         Ok(())

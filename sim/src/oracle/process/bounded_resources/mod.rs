@@ -116,9 +116,9 @@ impl Oracle for BoundedResources {
                 output: Output::Event(event),
             } => {
                 if let ClusterEvent::OfficeTaken { .. } = event
-                    && let Some(life) = facts.last_at_node(*node)
+                    && let Some(process) = facts.last_at_node(*node)
                 {
-                    self.repeats.begins_anew(life);
+                    self.repeats.begins_anew(process);
                 }
                 Ok(())
             }
@@ -135,8 +135,8 @@ impl Oracle for BoundedResources {
                     Output::Read { .. } => counts.reads += 1,
                     Output::Effect(effect) => {
                         counts.effects += 1;
-                        if let Some(life) = facts.last_at_node(*node) {
-                            return self.repeats.wants(at, life, effect);
+                        if let Some(process) = facts.last_at_node(*node) {
+                            return self.repeats.wants(at, process, effect);
                         }
                     }
                     _ => {}
@@ -152,8 +152,8 @@ impl Oracle for BoundedResources {
                     },
                 ..
             } => {
-                if let Some(life) = facts.last_at_node(*node) {
-                    self.repeats.requested(&life.identity, request);
+                if let Some(process) = facts.last_at_node(*node) {
+                    self.repeats.requested(&process.identity, request);
                 }
                 Ok(())
             }

@@ -50,8 +50,8 @@ pub(super) struct RecentEffects {
 
 impl RecentEffects {
     /// Forgets the effects of a process that takes the singleton.
-    pub(super) fn begins_anew(&mut self, life: &Process) {
-        self.lately.remove(&life.identity.incarnation);
+    pub(super) fn begins_anew(&mut self, process: &Process) {
+        self.lately.remove(&process.identity.incarnation);
     }
 
     /// Notes a message of a singleton holder that this server has received.
@@ -76,7 +76,7 @@ impl RecentEffects {
     pub(super) fn wants(
         &mut self,
         at: Time,
-        life: &Process,
+        process: &Process,
         effect: &Effect,
     ) -> Result<(), Violation> {
         let (wanted, pause) = match effect {
@@ -104,13 +104,13 @@ impl RecentEffects {
         };
         let mut requests = self.requests.iter();
         let request =
-            requests.position(|(of, key)| *of == life.identity.incarnation && *key == wanted);
+            requests.position(|(of, key)| *of == process.identity.incarnation && *key == wanted);
         if let Some(index) = request {
             self.requests.swap_remove(index);
             return Ok(());
         }
-        let clock = life.clock;
-        let lately = self.lately.entry(life.identity.incarnation).or_default();
+        let clock = process.clock;
+        let lately = self.lately.entry(process.identity.incarnation).or_default();
         lately.retain(|(_, last)| clock.since(*last) < KILLS);
         let known = lately.iter_mut().find(|(one, _)| *one == wanted);
         let ago = known.as_ref().map(|(_, last)| clock.since(*last));
@@ -120,7 +120,7 @@ impl RecentEffects {
             ago.is_none_or(|ago| ago >= pause),
             "again",
             "{} tried to {} again after only {:.3?}",
-            life.name,
+            process.name,
             describe::effect(effect),
             ago.unwrap_or_default()
         );

@@ -64,7 +64,7 @@ impl Oracle for RuntimeContract {
 
     fn listens(&self) -> u32 {
         let calls = kinds::COMMIT | kinds::READ | kinds::STORE;
-        let all = kinds::INPUTS | calls | kinds::LIFE | kinds::STOP | kinds::VIEWS;
+        let all = kinds::INPUTS | calls | kinds::LIFECYCLE | kinds::STOP | kinds::VIEWS;
         if self.is_real { all } else { 0 }
     }
 

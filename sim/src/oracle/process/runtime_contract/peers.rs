@@ -82,7 +82,7 @@ impl Peers {
 
     /// Checks that every linked peer of `node` is alive or has only just ended.
     pub(super) fn are_alive(&self, at: Time, node: NodeId, facts: &Facts) -> Result<(), Violation> {
-        for peer in self.linked.iter().filter_map(|one| facts.life(*one)) {
+        for peer in self.linked.iter().filter_map(|one| facts.process(*one)) {
             let dead = peer.ended.map_or(Duration::ZERO, |ended| at.since(ended));
             let span = dead.saturating_add(HALF_OPEN);
             let ran = |node| facts.envelope.spared(at, span, envelope::STOPPED, node);

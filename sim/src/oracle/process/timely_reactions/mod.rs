@@ -160,7 +160,7 @@ impl Oracle for TimelyReactions {
     fn listens(&self) -> u32 {
         let outputs = kinds::SEND | kinds::COMMIT | kinds::READ | kinds::EVENT;
         let of_drivers = kinds::PLAN | kinds::EFFECT | kinds::STOP;
-        kinds::INPUTS | kinds::LIFE | outputs | of_drivers
+        kinds::INPUTS | kinds::LIFECYCLE | outputs | of_drivers
     }
 
     fn seen(
@@ -194,18 +194,18 @@ impl Oracle for TimelyReactions {
                 if regular && server.obligations.is_empty() && !server.missed {
                     return Ok(());
                 }
-                let Some(life) = facts.last_at_node(*node) else {
+                let Some(process) = facts.last_at_node(*node) else {
                     return Ok(());
                 };
                 if server.must_decide() {
-                    server.extend_deadline(life, facts);
+                    server.extend_deadline(process, facts);
                 }
                 if let Some((rule, what)) = server.overdue(*clock) {
-                    let text = format!("{} {what}", life.name);
+                    let text = format!("{} {what}", process.name);
                     return Err(violation(NAME, at, rule, text));
                 }
                 server.calls.told(input);
-                server.told(*clock, input, life, &self.cluster, facts);
+                server.told(*clock, input, process, &self.cluster, facts);
             }
             Observation::Output { node, output } => {
                 if let Some(Some(server)) = self.nodes.get_mut(usize::from(node.0)) {
@@ -213,7 +213,7 @@ impl Oracle for TimelyReactions {
                         let text = format!("{} {what}", facts.name_at(*node));
                         return Err(violation(NAME, at, "outage", text));
                     }
-                    let clock = facts.last_at_node(*node).map(|life| life.clock);
+                    let clock = facts.last_at_node(*node).map(|process| process.clock);
                     server.does(clock.unwrap_or_default(), output, &self.cluster, facts);
                 } else if let Some(driver) = self.drivers.get_mut(node) {
                     driver.does(output);
@@ -251,14 +251,14 @@ fn is_still(facts: &Facts) -> bool {
 }
 
 /// Whether a server had no pause or clock fault for `detection` plus `more`.
-fn runs_true(life: &Process, more: Duration, facts: &Facts) -> bool {
+fn runs_true(process: &Process, more: Duration, facts: &Facts) -> bool {
     let span = facts
         .times
         .unreachable_after()
         .saturating_add(PAUSE)
         .saturating_add(more);
     let odd = envelope::STOPPED | envelope::CLOCK;
-    facts.envelope.spared(facts.at, span, odd, life.node)
+    facts.envelope.spared(facts.at, span, odd, process.node)
 }
 
 impl Server {
@@ -305,12 +305,19 @@ impl Server {
         }
     }
 
-    fn told(&mut self, clock: Time, input: &Input, life: &Process, cluster: &Key, facts: &Facts) {
+    fn told(
+        &mut self,
+        clock: Time,
+        input: &Input,
+        process: &Process,
+        cluster: &Key,
+        facts: &Facts,
+    ) {
         match input {
             Input::Message { from, message } => match message {
                 Message::Contact { .. } => self.owes(Reaction::Answer(from.clone()), clock, true),
                 Message::Join { generation, .. } => {
-                    let member = self.listed.contains(&life.identity) && !self.leaving;
+                    let member = self.listed.contains(&process.identity) && !self.leaving;
                     if member && *generation < self.generation && !self.listed.contains(from) {
                         self.owes(Reaction::Refusal(from.clone()), clock, true);
                     }
@@ -334,7 +341,7 @@ impl Server {
             Input::Command(Command::Leave) if !self.leaving => {
                 self.leaving = true;
                 self.cancel_decision();
-                if self.listed.contains(&life.identity) {
+                if self.listed.contains(&process.identity) {
                     self.has_news(clock);
                 }
             }
@@ -345,7 +352,7 @@ impl Server {
             Input::Committed { ticket, outcome } => {
                 let is_done = matches!(outcome, CommitOutcome::Committed { .. });
                 if self.announcements.answered(clock, *ticket, is_done) {
-                    self.owes_decision(clock, Cause::Failed, life, facts);
+                    self.owes_decision(clock, Cause::Failed, process, facts);
                 }
                 if self.pulses.remove(ticket) {
                     self.challenged &= !is_done;
@@ -366,7 +373,7 @@ impl Server {
                     && found.records.contains_key(cluster)
                 {
                     self.reads(clock, overtaken, facts);
-                    self.reads_of_split(clock, overtaken, life, facts);
+                    self.reads_of_split(clock, overtaken, process, facts);
                 }
             }
             _ => {}
@@ -391,11 +398,11 @@ impl Server {
     }
 
     /// Records an announcement. Servers that just resumed, or have other settings, are exempt.
-    fn reads_of_split(&mut self, clock: Time, overtaken: bool, life: &Process, facts: &Facts) {
-        let me = &life.identity;
+    fn reads_of_split(&mut self, clock: Time, overtaken: bool, process: &Process, facts: &Facts) {
+        let me = &process.identity;
         let generation = self.generation;
         let split = facts.found.split.as_deref();
-        if let Some(of) = self.announcements.higher_side(split, life, facts) {
+        if let Some(of) = self.announcements.higher_side(split, process, facts) {
             self.announcements.outranked_in = Some(of);
             self.cancel_decision();
         }
@@ -403,17 +410,17 @@ impl Server {
             .announcements
             .reads(clock, split, overtaken, me, generation)
         {
-            self.owes_decision(clock, Cause::Read, life, facts);
+            self.owes_decision(clock, Cause::Read, process, facts);
         }
     }
 
-    fn owes_decision(&mut self, clock: Time, cause: Cause, life: &Process, facts: &Facts) {
-        let is_member = !self.leaving && self.listed.contains(&life.identity);
+    fn owes_decision(&mut self, clock: Time, cause: Cause, process: &Process, facts: &Facts) {
+        let is_member = !self.leaving && self.listed.contains(&process.identity);
         let may_yield = self.announcements.outranked_in == Some(self.generation);
         let decides = is_member && !self.ahead && !facts.mixed && !may_yield;
         if decides
             && (cause == Cause::Read || is_still(facts))
-            && runs_true(life, Duration::ZERO, facts)
+            && runs_true(process, Duration::ZERO, facts)
         {
             self.owes(
                 Reaction::Split(clock, cause),
@@ -426,9 +433,9 @@ impl Server {
     }
 
     /// A side that has just changed waits until it is steady (R4).
-    fn track_side(&mut self, clock: Time, input: &Input, life: Option<&Process>) {
-        if let (Input::Beat(beat), Some(life)) = (input, life)
-            && self.announcements.heartbeat(clock, beat, &life.identity)
+    fn track_side(&mut self, clock: Time, input: &Input, process: Option<&Process>) {
+        if let (Input::Beat(beat), Some(process)) = (input, process)
+            && self.announcements.heartbeat(clock, beat, &process.identity)
         {
             self.cancel_decision();
         }
@@ -462,9 +469,9 @@ impl Server {
     }
 
     /// Extends or cancels the deadline for a decision when a fault intervenes.
-    fn extend_deadline(&mut self, life: &Process, facts: &Facts) {
+    fn extend_deadline(&mut self, process: &Process, facts: &Facts) {
         let bound = decision_timeout(facts);
-        if !runs_true(life, bound, facts) {
+        if !runs_true(process, bound, facts) {
             return self.cancel_decision();
         }
         if !is_still(facts) {

@@ -111,7 +111,7 @@ impl Oracle for NoLostRequest {
     }
 
     fn listens(&self) -> u32 {
-        kinds::COMMAND | kinds::ANSWER | kinds::STOP | kinds::LIFE | kinds::VIEWS
+        kinds::COMMAND | kinds::ANSWER | kinds::STOP | kinds::LIFECYCLE | kinds::VIEWS
     }
 
     fn seen(
@@ -153,9 +153,9 @@ impl Oracle for NoLostRequest {
                 node,
                 output: Output::Stop(_),
             } => {
-                let life = facts.at_node(*node);
+                let process = facts.at_node(*node);
                 self.stopped
-                    .extend(life.map(|life| life.identity.incarnation));
+                    .extend(process.map(|process| process.identity.incarnation));
                 Ok(())
             }
             Observation::Ended { identity, how, .. } => {
@@ -193,10 +193,10 @@ impl Oracle for NoLostRequest {
 
 impl NoLostRequest {
     fn takes(&mut self, at: Time, node: NodeId, clock: Time, command: &Command, facts: &Facts) {
-        let Some(life) = facts.at_node(node) else {
+        let Some(process) = facts.at_node(node) else {
             return;
         };
-        let by = life.identity.incarnation;
+        let by = process.identity.incarnation;
         if self.stopped.contains(&by) {
             return;
         }
@@ -268,7 +268,7 @@ impl NoLostRequest {
 
     fn in_time(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
         for (request, held) in &self.held {
-            let Some(life) = facts.at_node(held.node).filter(|_| !facts.mixed) else {
+            let Some(process) = facts.at_node(held.node).filter(|_| !facts.mixed) else {
                 continue;
             };
             let classes = envelope::STOPPED | envelope::CLOCK;
@@ -276,10 +276,10 @@ impl NoLostRequest {
             ensure!(
                 NAME,
                 at,
-                !runs || !(life.clock > held.due || held.is_done_waiting(at, facts)),
+                !runs || !(process.clock > held.due || held.is_done_waiting(at, facts)),
                 "late",
                 "{} has not answered {}, which is request {} and arrived at {}",
-                life.name,
+                process.name,
                 held.what,
                 request.0,
                 held.asked
@@ -296,7 +296,9 @@ impl NoLostRequest {
         answer: &Answer,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let name = facts.at_node(node).map_or("", |life| life.name.as_str());
+        let name = facts
+            .at_node(node)
+            .map_or("", |process| process.name.as_str());
         match (answer, &held.what) {
             (Answer::Call(outcome), RequestKind::Call(id, digest)) => {
                 as_settled(at, name, id, digest.as_ref(), outcome, facts)?;

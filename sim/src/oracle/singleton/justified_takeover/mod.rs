@@ -70,8 +70,8 @@ impl Oracle for JustifiedTakeover {
     ) -> Result<(), Violation> {
         match observation {
             Observation::Input { node, clock, input } => {
-                if let Some(life) = facts.at_node(*node) {
-                    self.input(life.identity.incarnation, *clock, input, facts);
+                if let Some(process) = facts.at_node(*node) {
+                    self.input(process.identity.incarnation, *clock, input, facts);
                 }
                 Ok(())
             }
@@ -110,10 +110,10 @@ impl JustifiedTakeover {
         transaction: &Transaction,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let Some(life) = facts.at_node(node) else {
+        let Some(process) = facts.at_node(node) else {
             return Ok(());
         };
-        let told = self.told.entry(life.identity.incarnation).or_default();
+        let told = self.told.entry(process.identity.incarnation).or_default();
         let shape = Shape::new(transaction, facts);
         if facts.mixed {
             if claims_by_challenge(&shape) {
@@ -124,12 +124,12 @@ impl JustifiedTakeover {
         if claims_by_challenge(&shape) {
             judged!(NAME, "hasty claim");
         }
-        match told.sends(life.clock, ticket, &shape, &facts.times) {
+        match told.sends(process.clock, ticket, &shape, &facts.times) {
             Some(what) => Err(violation(
                 NAME,
                 at,
                 "hasty claim",
-                life.name.clone() + &what,
+                process.name.clone() + &what,
             )),
             None => Ok(()),
         }
@@ -142,24 +142,24 @@ impl JustifiedTakeover {
         event: &ClusterEvent,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let Some(life) = facts.last_at_node(node) else {
+        let Some(process) = facts.last_at_node(node) else {
             return Ok(());
         };
         match event {
             ClusterEvent::ProofOfDeath { member, .. } => {
-                let pair = (life.identity.incarnation, member.incarnation);
-                let victim = facts.life(member.incarnation);
-                let lives = victim.is_some_and(|victim| victim.lives());
+                let pair = (process.identity.incarnation, member.incarnation);
+                let victim = facts.process(member.incarnation);
+                let is_alive = victim.is_some_and(|victim| victim.is_alive());
                 // Over a slow link, a refusal from an earlier incarnation's time may arrive last.
                 let late = facts.backs_up && !facts.envelope.free_of(at, SOUND, envelope::NET);
                 ensure_unless!(
                     late || refuses(facts),
                     NAME,
                     at,
-                    !lives,
+                    !is_alive,
                     "false proof",
                     "{} treats {member} as proved dead, though it is alive",
-                    life.name
+                    process.name
                 );
                 ensure!(
                     NAME,
@@ -168,28 +168,29 @@ impl JustifiedTakeover {
                     "proof twice",
                     "{} treats {member} as proved dead again, after the first proof turned out \
                      wrong (rule S4)",
-                    life.name
+                    process.name
                 );
                 self.proofs.insert(pair);
             }
             ClusterEvent::Challenged { member } => {
                 let times = &facts.times;
                 let nothing = Knowledge::default();
-                let me = life.identity.incarnation;
+                let me = process.identity.incarnation;
                 let told = self.told.get(&me).unwrap_or(&nothing);
                 let beat = told.beats.get(&member.incarnation);
                 let vacant = beat.is_some_and(|beat| beat.vacant);
-                let heard = beat.map(|beat| life.clock.since(beat.at));
-                let moved = told.moved.map(|at| life.clock.since(at));
-                let turn = self.turn(life, member, told, facts);
+                let heard = beat.map(|beat| process.clock.since(beat.at));
+                let moved = told.moved.map(|at| process.clock.since(at));
+                let turn = self.turn(process, member, told, facts);
                 let after = |span| percent(span, 95).saturating_add(turn);
                 let silent = heard.is_none_or(|heard| heard >= after(times.challenge_after()));
                 // Outages restart the wait, but not for ever (S6).
-                let restarts = told.unchanged_for(life.clock) < Some(after(times.hung_after * 4));
+                let restarts =
+                    told.unchanged_for(process.clock) < Some(after(times.hung_after * 4));
                 let back = told
                     .back
                     .filter(|_| restarts)
-                    .map(|at| life.clock.since(at));
+                    .map(|at| process.clock.since(at));
                 let still = moved.is_none_or(|moved| moved >= after(times.hung_after))
                     && back.is_none_or(|back| back >= after(times.hung_after));
                 ensure_unless!(
@@ -200,7 +201,7 @@ impl JustifiedTakeover {
                     "hasty challenge",
                     "{} challenged the holder {member} too soon (last heartbeat: {}; last advance \
                      of `pulse`: {}; end of the last store outage: {})",
-                    life.name,
+                    process.name,
                     ago(heard),
                     ago(moved),
                     ago(back)
@@ -213,7 +214,13 @@ impl JustifiedTakeover {
 
     /// S8: how long a candidate must wait for older ones. Only those count that it just heard from
     /// and that had the store.
-    fn turn(&self, life: &Process, holder: &Identity, told: &Knowledge, facts: &Facts) -> Duration {
+    fn turn(
+        &self,
+        process: &Process,
+        holder: &Identity,
+        told: &Knowledge,
+        facts: &Facts,
+    ) -> Duration {
         let cluster = facts.records.cluster.as_ref();
         let settled = cluster.filter(|one| facts.at.since(one.at) > SOUND);
         let listed = settled.map_or(&[][..], |one| one.value.roster.listed.as_slice());
@@ -224,14 +231,17 @@ impl JustifiedTakeover {
         let surely = |one: &&Identity| {
             let beat = told.beats.get(&one.incarnation);
             // It may have proof that a dead one is dead.
-            let lives = facts.life(one.incarnation).is_some_and(Process::lives);
+            let is_alive = facts
+                .process(one.incarnation)
+                .is_some_and(Process::is_alive);
             *one != holder
-                && lives
+                && is_alive
                 && !facts.leaves(one.incarnation)
-                && beat
-                    .is_some_and(|beat| life.clock.since(beat.at) < fresh && beat.store_age < 600)
+                && beat.is_some_and(|beat| {
+                    process.clock.since(beat.at) < fresh && beat.store_age < 600
+                })
         };
-        let older = listed.iter().take_while(|one| **one != life.identity);
+        let older = listed.iter().take_while(|one| **one != process.identity);
         let older = u32::try_from(older.filter(surely).count()).unwrap_or_default();
         percent(facts.times.candidate_delay().saturating_mul(older), 90)
     }
@@ -367,7 +377,7 @@ impl JustifiedTakeover {
             return Ok(());
         }
         let name = facts.name(by);
-        let life = facts.life(by.incarnation);
+        let process = facts.process(by.incarnation);
         let seeds = facts.seeds.get(&name);
         let turn = seeds.map_or(0, |seeds| {
             seeds
@@ -380,7 +390,7 @@ impl JustifiedTakeover {
         let wait = times
             .rebootstrap_after()
             .saturating_add(times.bootstrap_delay().saturating_mul(turn));
-        let looked = life.map_or(Duration::MAX, |life| at.since(life.began));
+        let looked = process.map_or(Duration::MAX, |process| at.since(process.began));
         let told = self.told.get(&by.incarnation);
         let looked = looked.min(told.and_then(|told| told.watched).unwrap_or(looked));
         let had_store = told.and_then(|told| told.had_store);
@@ -433,22 +443,22 @@ impl JustifiedTakeover {
         by: &Identity,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        let Some(life) = facts
-            .life(old.holder.incarnation)
-            .filter(|life| life.lives())
+        let Some(process) = facts
+            .process(old.holder.incarnation)
+            .filter(|process| process.is_alive())
         else {
             judged!(NAME, "taken from the living");
             return Ok(());
         };
-        let sound = facts.sound(life.node, SOUND)
-            && at.since(life.began) > SOUND
+        let sound = facts.sound(process.node, SOUND)
+            && at.since(process.began) > SOUND
             && !facts.leaves(old.holder.incarnation)
             && facts
                 .roster()
                 .is_some_and(|roster| roster.lists(&old.holder));
         // A clock jump shortens the wait for the holder's answer.
         let is_true = |one: &Process| facts.envelope.spared(at, SOUND, envelope::CLOCK, one.node);
-        let waited = facts.life(by.incarnation).is_none_or(is_true);
+        let waited = facts.process(by.incarnation).is_none_or(is_true);
         ensure_unless!(
             !sound || !waited || refuses(facts),
             NAME,
@@ -456,7 +466,7 @@ impl JustifiedTakeover {
             false,
             "taken from the living",
             "{by} took the singleton from {}, which is running and reaches the store",
-            life.name
+            process.name
         );
         Ok(())
     }

@@ -49,18 +49,18 @@ impl Oracle for GuardedDecisions {
         let Observation::Store(written) = observation else {
             return Ok(());
         };
-        let Some(life) = facts.life(written.by.incarnation) else {
+        let Some(process) = facts.process(written.by.incarnation) else {
             return Ok(());
         };
         let shape = Shape::new(written.transaction, facts);
-        let found = match life.role {
+        let found = match process.role {
             Role::Driver => return taken(at, written, &shape, facts),
             Role::Server => roster(written, &shape, facts).or_else(|| records(&shape)),
         };
         found.map_or(Ok(()), |(rule, what)| {
             let text = format!(
                 "{} {what}; it {}",
-                life.name,
+                process.name,
                 describe::transaction(written)
             );
             Err(violation(NAME, at, rule, text))

@@ -92,7 +92,7 @@ impl Oracle for StoreDamage {
     fn listens(&self) -> u32 {
         match self.is_expected {
             true => !(kinds::BEAT | kinds::MESSAGE | kinds::TIMEOUT | kinds::SEND | kinds::PLAN),
-            false => kinds::LIFE | kinds::EVENT | kinds::STOP,
+            false => kinds::LIFECYCLE | kinds::EVENT | kinds::STOP,
         }
     }
 

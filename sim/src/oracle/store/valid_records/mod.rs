@@ -57,10 +57,13 @@ impl Oracle for ValidRecords {
         if facts.changes.is_empty() {
             return Ok(());
         }
-        let by = facts.life(written.by.incarnation);
+        let by = facts.process(written.by.incarnation);
         let found = if self.transactions.insert(written.transaction.id.0.clone()) {
-            self.written(facts, by.is_some_and(|life| life.role == Role::Driver))
-                .and_then(|()| by.map_or(Ok(()), |life| kept(at, life, facts)))
+            self.written(
+                facts,
+                by.is_some_and(|process| process.role == Role::Driver),
+            )
+            .and_then(|()| by.map_or(Ok(()), |process| kept(at, process, facts)))
         } else {
             let text = format!(
                 "transaction {} was committed twice",
@@ -115,7 +118,7 @@ impl ValidRecords {
                 Change::Name(..) => contexts_moved = true,
                 Change::Ended(id, step) => self.ended(id, step, records)?,
                 Change::Owner(id, step) => owner(id, step, by_driver, records)?,
-                Change::Life(id, step) => life(id, step, records)?,
+                Change::Life(id, step) => driver_status(id, step, records)?,
                 Change::Job(id, step) => job(id, step, records)?,
                 Change::Done(id, step) => self.done(id, step)?,
                 Change::Cluster(_)
@@ -457,7 +460,7 @@ fn owner(
     )
 }
 
-fn life(
+fn driver_status(
     id: &ContextId,
     step: &Transition<LifeRecord>,
     records: &Records,

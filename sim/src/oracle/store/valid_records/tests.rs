@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::oracle::support::history::{
-    History, call_record, context_record, driver, job_record, key_name, launch, layout, life,
-    owner, server,
+    History, call_record, context_record, driver, driver_status, job_record, key_name, launch,
+    layout, owner, server,
 };
 use doyen_core::identity::CallId;
 use doyen_core::store::encode;
@@ -134,7 +134,7 @@ fn a_driver_status_does_not_go_back() {
     for (phase, count) in [(ready, 2), (DriverPhase::Starting, 3)] {
         let put = history
             .transaction()
-            .put_any(layout().life(&id), life(Some(1), phase, count));
+            .put_any(layout().life(&id), driver_status(Some(1), phase, count));
         history.writes(&driver(1), &put);
     }
     assert_eq!(rule(&mut history), "life");

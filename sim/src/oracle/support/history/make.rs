@@ -57,10 +57,10 @@ pub(crate) fn schedule(servers: u16, faults: Vec<FaultKind>) -> Schedule {
 }
 
 /// A server's identity, by number and incarnation.
-pub(crate) fn server(number: u16, life: u64) -> Identity {
+pub(crate) fn server(number: u16, incarnation: u64) -> Identity {
     Identity::new(
         Address::new(format!("s{number}"), 2_552),
-        Incarnation(u64::from(number) * 100 + life),
+        Incarnation(u64::from(number) * 100 + incarnation),
     )
 }
 
@@ -162,7 +162,7 @@ pub(crate) fn owner_of(number: u16) -> Owner {
     }
 }
 
-pub(crate) fn life(number: Option<u16>, phase: DriverPhase, count: u64) -> Content {
+pub(crate) fn driver_status(number: Option<u16>, phase: DriverPhase, count: u64) -> Content {
     encode(&LifeRecord {
         driver: number.map(|one| driver(one).incarnation),
         phase,

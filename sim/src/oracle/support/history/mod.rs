@@ -111,8 +111,8 @@ impl History {
         self
     }
 
-    pub(crate) fn begins(&mut self, number: u16, life: u64) -> &mut Self {
-        let identity = server(number, life);
+    pub(crate) fn begins(&mut self, number: u16, incarnation: u64) -> &mut Self {
+        let identity = server(number, incarnation);
         self.sees(&Observation::Began {
             node: NodeId(number),
             name: &format!("s{number}"),
@@ -152,7 +152,7 @@ impl History {
     }
 
     pub(crate) fn ends(&mut self, identity: &Identity, how: &Ended) -> &mut Self {
-        let node = self.facts.life(identity.incarnation).unwrap().node;
+        let node = self.facts.process(identity.incarnation).unwrap().node;
         self.sees(&Observation::Ended {
             node,
             identity,
@@ -256,7 +256,10 @@ impl History {
         let (outcome, _) = self.store.clone().commit(transaction, Stamp(1));
         let accepted = matches!(outcome, CommitOutcome::Committed { .. });
         assert!(accepted, "{outcome:?} of {transaction:?}");
-        let node = self.facts.life(by.incarnation).map(|life| life.node);
+        let node = self
+            .facts
+            .process(by.incarnation)
+            .map(|process| process.node);
         let node = node.unwrap_or(NodeId(0));
         self.sends(node.0, transaction).commits(by, transaction)
     }

@@ -2,8 +2,8 @@
 
 use super::History;
 use super::make::{
-    call_record, cluster, context_record, driver, job_record, key_name, launch, layout, life,
-    office, owner, pulse,
+    call_record, cluster, context_record, driver, driver_status, job_record, key_name, launch,
+    layout, office, owner, pulse,
 };
 use doyen_core::identity::{CallId, ContextId, Identity, JobId};
 use doyen_core::records::call::CallState;
@@ -137,7 +137,10 @@ impl History {
                 encode(&context_record(id, ContextState::Started, Some(launch(1)))),
             )
             .create(layout().owner(&context), owner(1, None))
-            .create(layout().life(&context), life(None, DriverPhase::Silent, 0));
+            .create(
+                layout().life(&context),
+                driver_status(None, DriverPhase::Silent, 0),
+            );
         self.writes(by, &transaction)
     }
 
@@ -163,7 +166,7 @@ impl History {
             )
             .put(
                 layout().life(&context),
-                life(Some(number), DriverPhase::Starting, 1),
+                driver_status(Some(number), DriverPhase::Starting, 1),
                 versions.2,
             );
         self.writes(&by, &transaction)
@@ -178,7 +181,7 @@ impl History {
         let key = layout().life(&ContextId::new(context));
         let transaction = self
             .transaction()
-            .put_any(key, life(Some(number), phase, 2));
+            .put_any(key, driver_status(Some(number), phase, 2));
         self.writes(&driver(number), &transaction);
     }
 
