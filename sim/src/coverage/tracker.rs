@@ -90,7 +90,7 @@ impl Tracker {
             }
             Observation::Store(written) => self.store(written, facts),
             Observation::Ended { identity, how, .. } => {
-                self.ended(identity.incarnation, how, facts)
+                self.ended(identity.incarnation, how, facts);
             }
             Observation::Deed { node, deed: effect } => self.performed_effect(*node, effect),
             Observation::Read { node, found, .. } => self.read(*node, found.is_none(), facts),
@@ -216,7 +216,7 @@ impl Tracker {
                 self.engines.remove(driver);
             }
             PerformedEffect::Killed { hit: Some(_), .. } => {
-                self.counters.note(CoveragePoint::Killed)
+                self.counters.note(CoveragePoint::Killed);
             }
             PerformedEffect::Verified {
                 driver: Some(_),

@@ -21,6 +21,8 @@ use std::convert::Infallible;
 use std::rc::Rc;
 
 /// Identifies one incarnation of the process at a node. Events for an earlier one are dropped.
+///
+/// It is never reused, unlike the id that a simulated host gives to a driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Pid {
     pub(crate) node: NodeId,

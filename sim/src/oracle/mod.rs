@@ -58,6 +58,9 @@ pub struct Violation {
     pub fingerprint: String,
 }
 
+/// The outcome of a check.
+pub(crate) type CheckResult = Result<(), Violation>;
+
 impl Violation {
     /// Whether the oracle called `name` found it. Former names of oracles are accepted.
     #[must_use]

@@ -585,7 +585,7 @@ impl Sink for Recorder {
                 );
             }
             Observation::Panicked { node, message } => {
-                self.broken(*node, format!("panics: {message}"))
+                self.broken(*node, format!("panics: {message}"));
             }
         }
     }

@@ -11,7 +11,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Transition};
 use crate::oracle::support::report::{ensure, ensure_unless, judged, list, or_none, writes};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::identity::{Identity, Incarnation, Role};
 use doyen_core::records::cluster::{ClusterRecord, Generation, Roster};
@@ -39,12 +39,7 @@ impl Oracle for NoSplitBrain {
         kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Store(written) if !facts.changes.is_empty() => {
                 for change in &facts.changes {
@@ -67,7 +62,7 @@ impl NoSplitBrain {
         by: &Identity,
         step: &Transition<ClusterRecord>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let Some(new) = step.now().map(|one| &one.roster) else {
             return Ok(());
         };
@@ -114,7 +109,7 @@ impl NoSplitBrain {
         Ok(())
     }
 
-    fn decides(at: Time, by: &Identity, facts: &Facts) -> Result<(), Violation> {
+    fn decides(at: Time, by: &Identity, facts: &Facts) -> CheckResult {
         let is_server = facts
             .process(by.incarnation)
             .is_some_and(|process| process.role == Role::Server);
@@ -143,7 +138,7 @@ impl NoSplitBrain {
         Ok(())
     }
 
-    fn ends(&mut self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn ends(&mut self, at: Time, facts: &Facts) -> CheckResult {
         self.left_out.retain(|incarnation, since| {
             let process = facts.process(*incarnation);
             let ended = process.and_then(|process| process.ended);
@@ -173,7 +168,7 @@ impl NoSplitBrain {
 }
 
 /// Checks that `new` may follow `old`. A roster of its writer alone is exempt (F4).
-fn successor(at: Time, by: &str, old: &Roster, new: &Roster) -> Result<(), Violation> {
+fn successor(at: Time, by: &str, old: &Roster, new: &Roster) -> CheckResult {
     let joins: Vec<&Identity> = new.listed.iter().filter(|one| !old.lists(one)).collect();
     let kept: Vec<&Identity> = new.listed.iter().filter(|one| old.lists(one)).collect();
     let order: Vec<&Identity> = old.listed.iter().filter(|one| new.lists(one)).collect();

@@ -9,7 +9,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure_unless, excused, list};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::{FaultKind, Target, Topology};
 use crate::schedule::properties::{Tag, Targets, Timing};
 use crate::trace::observation::{Ended, Observation};
@@ -40,12 +40,7 @@ impl Oracle for SomeoneSurvives {
         kinds::STORE | kinds::FAULT | kinds::LIFECYCLE | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Fault {
                 index,
@@ -104,7 +99,7 @@ impl Oracle for SomeoneSurvives {
 }
 
 impl SomeoneSurvives {
-    fn ends(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn ends(&self, at: Time, facts: &Facts) -> CheckResult {
         let [(index, hits)] = self.begun.as_slice() else {
             if !self.begun.is_empty() {
                 excused!(NAME, "two for one", "all ended");

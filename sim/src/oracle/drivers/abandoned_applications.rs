@@ -11,7 +11,7 @@
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{Observation, PerformedEffect, TaskObservation};
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::jobs::application::{Standing, Tag};
@@ -69,7 +69,7 @@ impl Oracle for AbandonedApplications {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match *observation {
             TaskObservation::ApplicationAccepted {
                 context,
@@ -89,7 +89,7 @@ impl Oracle for AbandonedApplications {
                 self.alive.remove(&(driver, "application"));
             }
             TaskObservation::ExecutorsEnded { driver } => {
-                _ = self.alive.remove(&(driver, "executors"))
+                _ = self.alive.remove(&(driver, "executors"));
             }
             TaskObservation::Reaped { node, driver } => ensure!(
                 NAME,
@@ -115,12 +115,7 @@ impl Oracle for AbandonedApplications {
         ))
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         if let Observation::Views { .. } = observation {
             let mut alive = self.alive.iter().copied();
             self.left = alive.find(|(driver, _)| !self.is_wanted(*driver, facts));

@@ -10,7 +10,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind};
 use crate::oracle::support::report::{ensure, or_none};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::identity::{Incarnation, Role};
 use doyen_core::output::{Effect, Output};
@@ -38,12 +38,7 @@ impl Oracle for BoundedLease {
         kinds::COMMIT | kinds::STORE | kinds::EFFECT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let (node, output) = match observation {
             Observation::Output { node, output } => (*node, output),
             Observation::Store(written) => {

@@ -14,7 +14,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::{FaultKind, LaunchFault, Target};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::input::{EffectReport, Input};
@@ -72,12 +72,7 @@ impl Oracle for BrokenHostsAvoided {
         kinds::STORE | kinds::EFFECT | kinds::REPORT | kinds::EVENT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output { node, output } => self.output(at, *node, output, facts)?,
             Observation::Input {
@@ -115,13 +110,7 @@ impl Oracle for BrokenHostsAvoided {
 }
 
 impl BrokenHostsAvoided {
-    fn output(
-        &mut self,
-        at: Time,
-        node: NodeId,
-        output: &Output,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn output(&mut self, at: Time, node: NodeId, output: &Output, facts: &Facts) -> CheckResult {
         match output {
             Output::Effect(Effect::StartEngine { context }) => {
                 self.hosts.insert(node, context.server().map(str::to_owned));
@@ -154,7 +143,7 @@ impl BrokenHostsAvoided {
         old: Option<&ContextRecord>,
         context: &ContextRecord,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let id = &context.id;
         let tries = context.failed_hosts().len();
         ensure!(

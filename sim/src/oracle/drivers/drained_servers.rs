@@ -18,7 +18,7 @@ use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::FaultKind;
 use crate::trace::observation::{NodeId, Observation, TaskObservation, Written};
 use doyen_core::identity::{ContextId, Incarnation};
@@ -60,12 +60,7 @@ impl Oracle for DrainedServers {
         kinds::STORE | kinds::EFFECT | kinds::EVENT | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 node,
@@ -109,12 +104,7 @@ impl Oracle for DrainedServers {
         Ok(())
     }
 
-    fn task_seen(
-        &mut self,
-        _: Time,
-        observation: &TaskObservation<'_>,
-        _: &Facts,
-    ) -> Result<(), Violation> {
+    fn task_seen(&mut self, _: Time, observation: &TaskObservation<'_>, _: &Facts) -> CheckResult {
         if let TaskObservation::Store(written) = observation {
             self.note_drains(written);
         }
@@ -189,13 +179,7 @@ impl DrainedServers {
         self.record = Some(record);
     }
 
-    fn check(
-        &mut self,
-        at: Time,
-        change: &Change,
-        now: Stamp,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn check(&mut self, at: Time, change: &Change, now: Stamp, facts: &Facts) -> CheckResult {
         match change {
             Change::Context(id, step) => {
                 let Some(new) = step.now() else { return Ok(()) };
@@ -239,7 +223,7 @@ impl DrainedServers {
         old: &ContextRecord,
         new: &ContextRecord,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let is_asked = |context: &ContextRecord| {
             context
                 .current_move()
@@ -279,7 +263,7 @@ impl DrainedServers {
         new: &ContextRecord,
         now: Stamp,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let id = &new.id;
         let deadline = old.server().and_then(|server| self.deadlines.get(server));
         ensure!(

@@ -14,7 +14,7 @@ use crate::oracle::support::records::{Change, Kind};
 use crate::oracle::support::report::{ago, ensure};
 use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::{Identity, Incarnation, Role};
 use doyen_core::input::Input;
@@ -76,12 +76,7 @@ impl Oracle for DriverSelfFencing {
         kinds::INPUTS | kinds::LIFECYCLE | outputs | kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Began {
                 node,
@@ -215,7 +210,7 @@ impl Driver {
         clock: Time,
         input: &Input,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         if self.ends || facts.mixed {
             return Ok(());
         }

@@ -11,7 +11,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::JobId;
 use doyen_core::input::{EffectReport, Input};
@@ -59,12 +59,7 @@ impl Oracle for EngineContract {
         kinds::EFFECT | kinds::REPORT | kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 node,
@@ -89,7 +84,7 @@ impl Oracle for EngineContract {
 }
 
 impl Engine {
-    fn ordered(&mut self, at: Time, effect: &Effect) -> Result<(), Violation> {
+    fn ordered(&mut self, at: Time, effect: &Effect) -> CheckResult {
         match effect {
             Effect::StartEngine { context } | Effect::Adopt { context } => {
                 let settings: Value = context.settings.parse().unwrap_or_default();
@@ -139,7 +134,7 @@ impl Engine {
     }
 
     /// Checks a commit of its driver.
-    fn check_commit(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn check_commit(&self, at: Time, facts: &Facts) -> CheckResult {
         for change in &facts.changes {
             match change {
                 Change::Job(job, step) if step.now().is_none_or(|job| job.state.is_final()) => {

@@ -53,7 +53,7 @@ impl LiveExecutors {
                 return Some((context.clone(), [earlier?, driver]));
             }
             TaskObservation::ExecutorsHidden { driver } => {
-                self.0.get_mut(&driver)?.was_hidden = true
+                self.0.get_mut(&driver)?.was_hidden = true;
             }
             TaskObservation::ExecutorsEnded { driver } => _ = self.0.remove(&driver),
             _ => {}

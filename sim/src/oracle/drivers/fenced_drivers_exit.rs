@@ -8,7 +8,7 @@
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{Observation, PerformedEffect};
 use doyen_core::identity::{ContextId, Incarnation, Role};
 use doyen_core::time::Time;
@@ -40,12 +40,7 @@ impl Oracle for FencedDriversExit {
         kinds::PERFORMED | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Deed { deed: effect, .. } => match effect {
                 PerformedEffect::EngineStarted { context, driver } => {
@@ -76,7 +71,7 @@ impl Oracle for FencedDriversExit {
 }
 
 impl FencedDriversExit {
-    fn drivers(&mut self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn drivers(&mut self, at: Time, facts: &Facts) -> CheckResult {
         self.without.retain(|one, _| {
             facts
                 .process(*one)
@@ -110,7 +105,7 @@ impl FencedDriversExit {
         Ok(())
     }
 
-    fn orphans(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn orphans(&self, at: Time, facts: &Facts) -> CheckResult {
         let classes = envelope::STOPPED | envelope::CLOCK | envelope::LAUNCH;
         if self.engines.is_empty() || !facts.envelope.free_of(at, KEEPER, classes) {
             return Ok(());

@@ -12,7 +12,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::Kind;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::shape::Shape;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::options::compile_time;
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::ContextId;
@@ -46,12 +46,7 @@ impl Oracle for FullStartTimeout {
         kinds::LIFECYCLE | kinds::EVENT | kinds::COMMIT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Began { node, .. } => {
                 self.back.remove(node);
@@ -95,13 +90,7 @@ impl Oracle for FullStartTimeout {
 
 impl FullStartTimeout {
     /// Checks a server that aborts the start of a context for a timeout.
-    fn gives_up(
-        &self,
-        at: Time,
-        node: NodeId,
-        id: &ContextId,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn gives_up(&self, at: Time, node: NodeId, id: &ContextId, facts: &Facts) -> CheckResult {
         let starts = facts.records.contexts.get(id);
         let compiles = starts.and_then(|context| compile_time(&context.value.settings));
         // A deposed holder may not know that the attempt has ended. The store refuses its write.

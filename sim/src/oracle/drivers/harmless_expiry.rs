@@ -7,7 +7,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::identity::JobId;
 use doyen_core::records::context::{ContextRecord, ContextState};
@@ -33,7 +33,7 @@ impl Oracle for HarmlessExpiry {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> CheckResult {
         for change in &facts.changes {
             let Change::Job(id, step) = change else {
                 continue;

@@ -17,7 +17,7 @@ use crate::oracle::support::facts::{Facts, percent};
 use crate::oracle::support::records::{Change, Kind, Transition, kind};
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation, PerformedEffect};
 use doyen_core::identity::{ContextId, Identity, Incarnation, Role};
 use doyen_core::input::{EffectReport, Input, Verdict};
@@ -71,12 +71,7 @@ impl Oracle for JustifiedDriverLoss {
         told | kinds::STORE | kinds::PERFORMED | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input {
                 node,
@@ -231,7 +226,7 @@ impl JustifiedDriverLoss {
         step: &Transition<OwnerRecord>,
         silent: Option<Duration>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let (Some(old), Some(new)) = (step.before.as_ref(), step.now()) else {
             return Ok(());
         };
@@ -258,7 +253,7 @@ impl JustifiedDriverLoss {
         driver: Incarnation,
         silent: Duration,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let status = facts.records.driver_status(id);
         let said = status.is_some_and(|one| {
             one.value.driver == Some(driver) && matches!(one.value.phase, DriverPhase::Ended { .. })
@@ -319,12 +314,7 @@ impl JustifiedDriverLoss {
     /// A driver fences itself a fifth of the timeout before the holder declares it lost. Its last
     /// acknowledgement may be newer than the holder's last news of it, by the tenth of the timeout
     /// between two reports.
-    fn zombies(
-        &mut self,
-        at: Time,
-        views: &[(NodeId, ClusterView)],
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn zombies(&mut self, at: Time, views: &[(NodeId, ClusterView)], facts: &Facts) -> CheckResult {
         let times = &facts.times;
         if are_storeless(views, facts) {
             // Servers without the store may acknowledge each other's drivers until it is back.
@@ -361,7 +351,7 @@ impl JustifiedDriverLoss {
         intent: IntentNumber,
         since: Time,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let Some(context) = facts.records.contexts.get(id).map(|one| &one.value) else {
             return Ok(());
         };

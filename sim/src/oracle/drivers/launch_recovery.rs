@@ -6,7 +6,7 @@
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::identity::{ContextId, Identity};
 use doyen_core::output::{Effect, Output};
@@ -35,12 +35,7 @@ impl Oracle for LaunchRecovery {
         kinds::EFFECT | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         if let Observation::Output { output, .. } = observation {
             if let Output::Effect(Effect::Launch { context, intent }) = output {
                 self.launched.insert((context.id.clone(), *intent));

@@ -15,7 +15,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::Verdict;
@@ -42,7 +42,7 @@ impl Oracle for LostDriversKilled {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> CheckResult {
         for change in &facts.changes {
             if let Change::Owner(context, step) = change
                 && let Some(lost) = step.now().and_then(|record| record.given_up.as_ref())
@@ -59,7 +59,7 @@ impl Oracle for LostDriversKilled {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match *observation {
             TaskObservation::DriverSearchKills { node, driver } => ensure!(
                 NAME,

@@ -8,7 +8,7 @@
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::FaultKind;
 use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::identity::{ContextId, Incarnation};
@@ -48,12 +48,7 @@ impl Oracle for ManagedLaunch {
         kinds::EFFECT | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         if let Observation::Output { node, output } = observation {
             if let (Output::Effect(Effect::Launch { context, intent }), Some(server)) =
                 (output, facts.at_node(*node))
@@ -96,7 +91,7 @@ impl Oracle for ManagedLaunch {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match observation {
             TaskObservation::ApplicationAccepted {
                 context,

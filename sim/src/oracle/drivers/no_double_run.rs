@@ -19,7 +19,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::FaultKind;
 use crate::trace::observation::{NodeId, Observation, PerformedEffect, TaskObservation};
 use doyen_core::identity::{ContextId, Identity, Incarnation, JobId, Role};
@@ -72,12 +72,7 @@ impl Oracle for NoDoubleRun {
         kinds::PERFORMED | kinds::REPORT | kinds::STORE | kinds::EFFECT | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let performed = match observation {
             Observation::Deed {
                 deed: performed, ..
@@ -131,7 +126,7 @@ impl Oracle for NoDoubleRun {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         if let Some((context, [earlier, later])) = self.executors.overlap(observation, facts) {
             ensure!(
                 NAME,
@@ -174,7 +169,7 @@ impl NoDoubleRun {
         context: &ContextId,
         driver: Incarnation,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let earlier = self.engines.insert(context.clone(), driver);
         let is_adhoc = facts
             .records
@@ -200,7 +195,7 @@ impl NoDoubleRun {
         self.one_engine_each(at, facts)
     }
 
-    fn one_engine_each(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn one_engine_each(&self, at: Time, facts: &Facts) -> CheckResult {
         if self.restartable.is_empty() || !are_leases_sound(at, facts) {
             return Ok(());
         }
@@ -219,13 +214,7 @@ impl NoDoubleRun {
         Ok(())
     }
 
-    fn job(
-        &mut self,
-        at: Time,
-        job: &JobId,
-        driver: Incarnation,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn job(&mut self, at: Time, job: &JobId, driver: Incarnation, facts: &Facts) -> CheckResult {
         let attempt = self.attempts.get(&(job.clone(), driver)).copied();
         let is_new = attempt.is_some_and(|number| self.numbers.insert((job.clone(), number)));
         let Some(earlier) = self.jobs.insert(job.clone(), driver) else {
@@ -250,7 +239,7 @@ impl NoDoubleRun {
         Ok(())
     }
 
-    fn ended(&self, at: Time, by: &Identity, facts: &Facts) -> Result<(), Violation> {
+    fn ended(&self, at: Time, by: &Identity, facts: &Facts) -> CheckResult {
         let is_driver = || {
             let process = facts.process(by.incarnation);
             process.is_some_and(|process| process.role == Role::Driver)

@@ -10,7 +10,7 @@ use crate::oracle::support::facts::{Facts, Process, percent};
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ago, ensure, or_none};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{Observation, PerformedEffect};
 use doyen_core::identity::{ContextId, Incarnation, JobId};
 use doyen_core::input::Verdict;
@@ -39,12 +39,7 @@ impl Oracle for NoStaleEffect {
         kinds::STORE | kinds::PERFORMED | kinds::EFFECT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Store(_) => {
                 self.store(at, facts);
@@ -91,13 +86,7 @@ impl NoStaleEffect {
         }
     }
 
-    fn wanted(
-        &self,
-        at: Time,
-        process: &Process,
-        effect: &Effect,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn wanted(&self, at: Time, process: &Process, effect: &Effect, facts: &Facts) -> CheckResult {
         match effect {
             Effect::Launch { context, intent } => {
                 let recorded = self.intents.get(&(context.id.clone(), *intent));
@@ -175,7 +164,7 @@ impl NoStaleEffect {
         process: &Process,
         job: &JobRecord,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let known =
             facts.records.jobs.contains_key(&job.id) || facts.records.done.contains_key(&job.id);
         let name = &process.name;
@@ -204,7 +193,7 @@ impl NoStaleEffect {
         context: &ContextId,
         intent: IntentNumber,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let owner = facts.records.owners.get(context);
         let given_up = owner.is_none_or(|owner| owner.value.owner.is_none());
         let told = match self.intents.get(&(context.clone(), intent)) {
@@ -230,7 +219,7 @@ impl NoStaleEffect {
         Ok(())
     }
 
-    fn done(&self, at: Time, effect: &PerformedEffect) -> Result<(), Violation> {
+    fn done(&self, at: Time, effect: &PerformedEffect) -> CheckResult {
         match effect {
             PerformedEffect::DriverStarted {
                 context, intent, ..
@@ -299,7 +288,7 @@ impl NoStaleEffect {
 }
 
 /// A job is killed only if its record asks for that, or was removed.
-fn kills(at: Time, process: &Process, job: &JobId, facts: &Facts) -> Result<(), Violation> {
+fn kills(at: Time, process: &Process, job: &JobId, facts: &Facts) -> CheckResult {
     let record = facts.records.jobs.get(job);
     ensure!(
         NAME,

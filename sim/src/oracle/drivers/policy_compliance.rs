@@ -18,7 +18,7 @@ use crate::oracle::support::facts::{Facts, percent};
 use crate::oracle::support::records::{Change, StoredRecord};
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::FaultKind;
 use crate::schedule::properties::Tag;
 use crate::trace::observation::{NodeId, Observation};
@@ -56,12 +56,7 @@ impl Oracle for PolicyCompliance {
         kinds::STORE | kinds::EFFECT | kinds::REPORT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let written = match observation {
             Observation::Store(written) => written,
             Observation::Input {
@@ -106,13 +101,7 @@ impl Oracle for PolicyCompliance {
 }
 
 impl PolicyCompliance {
-    fn job_starts(
-        &self,
-        at: Time,
-        node: NodeId,
-        job: &JobRecord,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn job_starts(&self, at: Time, node: NodeId, job: &JobRecord, facts: &Facts) -> CheckResult {
         let failures = self.failures.get(&(job.id.clone(), node));
         let (Some(policy), Some(&(count, last))) = (job.supervision(), failures) else {
             return Ok(());
@@ -137,7 +126,7 @@ impl PolicyCompliance {
         before: &StoredRecord<ContextRecord>,
         new: &ContextRecord,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let old = &before.value;
         let id = &new.id;
         let policy = new.restart_policy();
@@ -193,7 +182,7 @@ impl PolicyCompliance {
         context: &ContextRecord,
         policy: Option<RestartPolicy>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let id = &context.id;
         let moves = self.moves.get(id).copied().unwrap_or_default();
         let count = self.restarts.entry(id.clone()).or_default();
@@ -269,7 +258,7 @@ fn is_moved_by_drain(old: &ContextRecord, new: &ContextRecord, facts: &Facts) ->
         && (has_followed || (before.deadline.is_some() && after.ended >= before.deadline))
 }
 
-fn job_ended(at: Time, job: &JobRecord, facts: &Facts) -> Result<(), Violation> {
+fn job_ended(at: Time, job: &JobRecord, facts: &Facts) -> CheckResult {
     let is_interrupted = job.error.as_ref().is_some_and(|error| {
         ["doyen.EngineEnded", "doyen.Drained"].contains(&error.error_class.as_str())
             || error.message.starts_with("Unexpected")
@@ -304,7 +293,7 @@ fn job_ended(at: Time, job: &JobRecord, facts: &Facts) -> Result<(), Violation> 
     Ok(())
 }
 
-fn call_settled(at: Time, call: &CallRecord, facts: &Facts) -> Result<(), Violation> {
+fn call_settled(at: Time, call: &CallRecord, facts: &Facts) -> CheckResult {
     let settled = facts.records.settled.get(&call.id);
     let waited = settled.is_some_and(|settled| {
         matches!(

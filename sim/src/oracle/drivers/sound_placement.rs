@@ -11,7 +11,7 @@ use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::identity::{ContextId, Identity, Incarnation};
 use doyen_core::input::{Command, Input};
@@ -49,12 +49,7 @@ impl Oracle for SoundPlacement {
         kinds::COMMAND | kinds::STORE | kinds::EFFECT | kinds::EVENT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input {
                 node,
@@ -123,7 +118,7 @@ impl SoundPlacement {
         by: &Identity,
         context: &ContextRecord,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let intent = context
             .intent
             .as_ref()

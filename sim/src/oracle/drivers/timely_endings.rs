@@ -10,7 +10,7 @@
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::{FaultKind, Target};
 use crate::trace::observation::Observation;
 use doyen_core::identity::{ContextId, Incarnation};
@@ -44,12 +44,7 @@ impl Oracle for TimelyEndings {
         kinds::EFFECT | kinds::REPORT | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input {
                 node,
@@ -80,7 +75,7 @@ impl Oracle for TimelyEndings {
                 );
             }
             Observation::Views { .. } if facts.load.is_absent() => {
-                self.check_attempts(at, facts)?
+                self.check_attempts(at, facts)?;
             }
             _ => {}
         }
@@ -89,7 +84,7 @@ impl Oracle for TimelyEndings {
 }
 
 impl TimelyEndings {
-    fn check_attempts(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn check_attempts(&self, at: Time, facts: &Facts) -> CheckResult {
         for (id, record) in &facts.records.owners {
             let Some(owner) = &record.value.owner else {
                 let failed = self.failed.get(&(id.clone(), record.value.intent));

@@ -13,7 +13,7 @@ use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation, Written};
 use doyen_core::config::duration;
 use doyen_core::identity::{ContextId, JobId};
@@ -66,12 +66,7 @@ impl Oracle for TimelyExpiry {
         kinds::EFFECT | kinds::REPORT | kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 node,
@@ -123,7 +118,7 @@ impl TimelyExpiry {
         }
     }
 
-    fn stored(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn stored(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> CheckResult {
         for change in &facts.changes {
             match change {
                 Change::Job(_, step) => {
@@ -192,12 +187,7 @@ impl Attempt {
         self.stopped_after.get_or_insert(idle);
     }
 
-    fn check_graceful_end(
-        &self,
-        at: Time,
-        written: &Written<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn check_graceful_end(&self, at: Time, written: &Written<'_>, facts: &Facts) -> CheckResult {
         let context = facts.records.contexts.get(&self.context);
         let Some(context) = context.filter(|one| one.value.state != ContextState::Stopping) else {
             return Ok(());
@@ -218,7 +208,7 @@ impl Attempt {
         Ok(())
     }
 
-    fn check_overdue(&self, at: Time, driver: &Process, facts: &Facts) -> Result<(), Violation> {
+    fn check_overdue(&self, at: Time, driver: &Process, facts: &Facts) -> CheckResult {
         let has_limit = self.idle_timeout.or(self.max_age).is_some();
         let is_up = self.worked.is_some() && self.stopped_after.is_none();
         if !has_limit || !is_up || !self.jobs.is_empty() {

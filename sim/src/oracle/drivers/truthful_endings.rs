@@ -16,7 +16,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Transition};
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::{ContextId, Identity};
 use doyen_core::input::{Command, EffectReport, Input};
@@ -57,12 +57,7 @@ impl Oracle for TruthfulEndings {
         kinds::STORE | kinds::REPORT | kinds::COMMAND | kinds::EFFECT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input { node, input, .. } => self.input(*node, input),
             Observation::Output {
@@ -124,7 +119,7 @@ impl TruthfulEndings {
         id: &ContextId,
         step: &Transition<LifeRecord>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let Some(DriverPhase::Ended {
             orderly: false,
             error,
@@ -161,11 +156,7 @@ impl TruthfulEndings {
 }
 
 /// Checks the write that decides in which state a context ends.
-fn check_context(
-    at: Time,
-    step: &Transition<ContextRecord>,
-    facts: &Facts,
-) -> Result<(), Violation> {
+fn check_context(at: Time, step: &Transition<ContextRecord>, facts: &Facts) -> CheckResult {
     let before = step.was().filter(|context| context.ending.is_none());
     let (Some(before), Some(state)) = (before, step.now().and_then(|context| context.ending))
     else {
@@ -204,7 +195,7 @@ fn check_context(
 }
 
 /// Checks the write that ends a job.
-fn check_job(at: Time, step: &Transition<JobRecord>, facts: &Facts) -> Result<(), Violation> {
+fn check_job(at: Time, step: &Transition<JobRecord>, facts: &Facts) -> CheckResult {
     let Some(before) = step.was().filter(|_| step.after.is_none()) else {
         return Ok(());
     };

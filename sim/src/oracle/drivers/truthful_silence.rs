@@ -10,7 +10,7 @@
 use crate::oracle::support::facts::{Facts, percent};
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation, TaskObservation};
 use doyen_core::identity::{ContextId, Identity, Incarnation};
 use doyen_core::input::Input;
@@ -51,12 +51,7 @@ impl Oracle for TruthfulSilence {
         kinds::LIFECYCLE | kinds::MESSAGE | kinds::EVENT | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Began { node, .. } => {
                 self.heartbeats.retain(|(server, _), _| server != node);
@@ -116,7 +111,7 @@ impl Oracle for TruthfulSilence {
         _: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         if let TaskObservation::DriversSilent { node, list } = *observation
             && facts.is_holder(node)
         {

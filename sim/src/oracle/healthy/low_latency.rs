@@ -12,7 +12,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::StoredRecord;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::options::has_executors;
 use crate::trace::observation::{Observation, PerformedEffect};
 use doyen_core::identity::JobId;
@@ -44,12 +44,7 @@ impl Oracle for LowLatency {
         kinds::VIEWS | kinds::COMMAND | kinds::CLIENT | kinds::PERFORMED
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             _ if !is_healthy(facts) => {}
             Observation::Input {
@@ -105,12 +100,7 @@ impl Oracle for LowLatency {
 }
 
 impl LowLatency {
-    fn check_job(
-        &self,
-        at: Time,
-        stored: &StoredRecord<JobRecord>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn check_job(&self, at: Time, stored: &StoredRecord<JobRecord>, facts: &Facts) -> CheckResult {
         let job = &stored.value;
         let context = facts.records.contexts.get(&job.context);
         // After a restart, the interrupted jobs wait for slots.
@@ -145,11 +135,7 @@ impl LowLatency {
     }
 }
 
-fn check_context(
-    at: Time,
-    stored: &StoredRecord<ContextRecord>,
-    facts: &Facts,
-) -> Result<(), Violation> {
+fn check_context(at: Time, stored: &StoredRecord<ContextRecord>, facts: &Facts) -> CheckResult {
     let context = &stored.value;
     let Some(status) = facts.records.driver_status(&context.id) else {
         return Ok(());
@@ -176,7 +162,7 @@ fn check_context(
     Ok(())
 }
 
-fn check_answer(at: Time, sent: Time, answer: &Answer, facts: &Facts) -> Result<(), Violation> {
+fn check_answer(at: Time, sent: Time, answer: &Answer, facts: &Facts) -> CheckResult {
     let records = &facts.records;
     let decided = match answer {
         Answer::JobAccepted(job) | Answer::JobDone(job) => {

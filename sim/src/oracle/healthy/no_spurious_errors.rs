@@ -12,7 +12,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Kind;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::describe;
 use crate::trace::observation::{NodeId, Observation, TaskObservation};
 use doyen_core::identity::Role;
@@ -38,12 +38,7 @@ impl Oracle for NoSpuriousErrors {
         kinds::EVENT | kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 node,
@@ -78,7 +73,7 @@ impl Oracle for NoSpuriousErrors {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         use ChangeError::{Damaged, Uncommitted, Unreadable};
         use OperationError::{TooLarge, Unavailable, Unknown};
         let error: &dyn std::fmt::Debug = match observation {

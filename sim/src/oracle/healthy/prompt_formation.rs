@@ -12,7 +12,7 @@ use super::{STEP_MAX, is_healthy};
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::Role;
 use doyen_core::input::Input;
@@ -42,12 +42,7 @@ impl Oracle for PromptFormation {
         kinds::VIEWS | kinds::MESSAGE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input {
                 node,
@@ -81,11 +76,7 @@ impl Oracle for PromptFormation {
     }
 }
 
-fn check_servers(
-    at: Time,
-    views: &[(NodeId, ClusterView)],
-    facts: &Facts,
-) -> Result<(), Violation> {
+fn check_servers(at: Time, views: &[(NodeId, ClusterView)], facts: &Facts) -> CheckResult {
     let Some(cluster) = &facts.records.cluster else {
         return check_bootstrap(at, facts);
     };
@@ -122,7 +113,7 @@ fn check_servers(
     Ok(())
 }
 
-fn check_bootstrap(at: Time, facts: &Facts) -> Result<(), Violation> {
+fn check_bootstrap(at: Time, facts: &Facts) -> CheckResult {
     let has_started = |name: &String| {
         let server = facts.servers().find(|server| server.name == *name);
         server.is_some_and(|server| at.since(server.began) > STEP_MAX + REDIAL_MAX)

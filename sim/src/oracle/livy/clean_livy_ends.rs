@@ -14,7 +14,7 @@ use super::objects::{ObjectChange, Objects, clock_jumps};
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::Request;
 use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::identity::CallId;
@@ -48,12 +48,7 @@ impl Oracle for CleanLivyEnds {
         kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let Observation::Store(written) = observation else {
             return Ok(());
         };
@@ -66,15 +61,10 @@ impl Oracle for CleanLivyEnds {
         change.map_or(Ok(()), |change| self.changed(at, &change, facts))
     }
 
-    fn task_seen(
-        &mut self,
-        at: Time,
-        observation: &TaskObservation<'_>,
-        _: &Facts,
-    ) -> Result<(), Violation> {
+    fn task_seen(&mut self, at: Time, observation: &TaskObservation<'_>, _: &Facts) -> CheckResult {
         match *observation {
             TaskObservation::LivyRequested { id, .. } => {
-                _ = self.requested.insert(id.to_owned(), at)
+                _ = self.requested.insert(id.to_owned(), at);
             }
             TaskObservation::LivyAnswered {
                 what: Request::DeleteLivy { .. },
@@ -130,7 +120,7 @@ fn has_live_job(object: &ObjectRecord, facts: &Facts) -> bool {
 }
 
 impl CleanLivyEnds {
-    fn changed(&self, at: Time, change: &ObjectChange, facts: &Facts) -> Result<(), Violation> {
+    fn changed(&self, at: Time, change: &ObjectChange, facts: &Facts) -> CheckResult {
         let (Some(before), id) = (&change.before, change.id) else {
             return Ok(());
         };
@@ -180,12 +170,7 @@ impl CleanLivyEnds {
         }
     }
 
-    fn check_expiry(
-        &self,
-        at: Time,
-        session: &ObjectRecord,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn check_expiry(&self, at: Time, session: &ObjectRecord, facts: &Facts) -> CheckResult {
         let id = session.id;
         let timeouts = session.timeouts;
         let is_busy = has_live_job(session, facts) || session.statements.upcoming().is_some();

@@ -16,7 +16,7 @@ use super::objects::{ObjectChange, Objects, added_statement, clock_jumps};
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::Request;
 use crate::trace::observation::{Observation, PerformedEffect, TaskObservation};
 use doyen_core::identity::{CallId, Incarnation, JobId};
@@ -53,12 +53,7 @@ impl Oracle for OrderedLivyRuns {
         kinds::STORE | kinds::PERFORMED
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Store(written) => {
                 let Some(change) = self.objects.apply(written) else {
@@ -77,12 +72,7 @@ impl Oracle for OrderedLivyRuns {
         }
     }
 
-    fn task_seen(
-        &mut self,
-        _: Time,
-        observation: &TaskObservation<'_>,
-        _: &Facts,
-    ) -> Result<(), Violation> {
+    fn task_seen(&mut self, _: Time, observation: &TaskObservation<'_>, _: &Facts) -> CheckResult {
         let job_of = |what: &Request| match what {
             Request::CancelStatement { session, statement } => self
                 .posted
@@ -137,7 +127,7 @@ impl Oracle for OrderedLivyRuns {
 }
 
 impl OrderedLivyRuns {
-    fn changed(&mut self, at: Time, change: &ObjectChange, facts: &Facts) -> Result<(), Violation> {
+    fn changed(&mut self, at: Time, change: &ObjectChange, facts: &Facts) -> CheckResult {
         let (Some(before), Some(after), id) = (&change.before, &change.after, change.id) else {
             return Ok(());
         };
@@ -184,7 +174,7 @@ impl OrderedLivyRuns {
         Ok(())
     }
 
-    fn check_end(&self, at: Time, batch: &ObjectRecord, facts: &Facts) -> Result<(), Violation> {
+    fn check_end(&self, at: Time, batch: &ObjectRecord, facts: &Facts) -> CheckResult {
         let (Some(end), records) = (&batch.end, &facts.records) else {
             return Ok(());
         };
@@ -220,13 +210,7 @@ impl OrderedLivyRuns {
         Ok(())
     }
 
-    fn starts(
-        &mut self,
-        at: Time,
-        job: &JobId,
-        driver: Incarnation,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn starts(&mut self, at: Time, job: &JobId, driver: Incarnation, facts: &Facts) -> CheckResult {
         let Some(id) = self.submitted.get(job) else {
             return Ok(());
         };

@@ -14,7 +14,7 @@ use super::objects::Objects;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::Request;
 use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::identity::JobId;
@@ -44,12 +44,7 @@ impl Oracle for TruthfulLivyStates {
         kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         if let Observation::Store(written) = observation
             && let Some(change) = self.objects.apply(written)
             && let Some(object) = &change.after
@@ -76,7 +71,7 @@ impl Oracle for TruthfulLivyStates {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match *observation {
             TaskObservation::LivyRequested {
                 id,
@@ -112,7 +107,7 @@ fn has_its_driver(session: &ObjectRecord, facts: &Facts) -> bool {
             .is_some_and(|driver| facts.is_current(driver))
 }
 
-fn check_report(at: Time, sent: Time, report: &Report, facts: &Facts) -> Result<(), Violation> {
+fn check_report(at: Time, sent: Time, report: &Report, facts: &Facts) -> CheckResult {
     let records = &facts.records;
     let is_live = |job: &JobId| {
         records

@@ -14,7 +14,7 @@ use super::objects::{Objects, added_statement};
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::Request;
 use crate::trace::describe;
 use crate::trace::observation::{Observation, TaskObservation, Written};
@@ -48,12 +48,7 @@ impl Oracle for UniqueLivyIds {
         kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let Observation::Store(written) = observation else {
             return Ok(());
         };
@@ -69,12 +64,7 @@ impl Oracle for UniqueLivyIds {
         self.check_totals(at, change.id.kind, written, facts)
     }
 
-    fn task_seen(
-        &mut self,
-        at: Time,
-        observation: &TaskObservation<'_>,
-        _: &Facts,
-    ) -> Result<(), Violation> {
+    fn task_seen(&mut self, at: Time, observation: &TaskObservation<'_>, _: &Facts) -> CheckResult {
         let TaskObservation::LivyAnswered { id, what, outcome } = observation else {
             return Ok(());
         };
@@ -108,7 +98,7 @@ impl Oracle for UniqueLivyIds {
 }
 
 impl UniqueLivyIds {
-    fn creates(&mut self, at: Time, request: String, id: Id) -> Result<(), Violation> {
+    fn creates(&mut self, at: Time, request: String, id: Id) -> CheckResult {
         let name = match id {
             (object, Some(number)) => format!("statement {number} of {object}"),
             (object, None) => object.to_string(),
@@ -143,7 +133,7 @@ impl UniqueLivyIds {
         kind: Kind,
         written: &Written<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let objects = self
             .objects
             .0

@@ -10,7 +10,7 @@
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::load::{LoadHistory, has_had_fault, has_slots};
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::load::{Load, LoadRequest};
 use crate::schedule::model::FaultKind;
 use crate::trace::observation::{LoadOutcome, Observation, TaskObservation};
@@ -34,7 +34,7 @@ impl Oracle for FairGoodput {
         0
     }
 
-    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> CheckResult {
         Ok(())
     }
 
@@ -43,7 +43,7 @@ impl Oracle for FairGoodput {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let TaskObservation::LoadAnswered {
             load,
             sent,

@@ -9,7 +9,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::load::has_had_fault;
 use crate::oracle::support::report::violation;
 use crate::oracle::support::{envelope, liveness};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::time::Time;
 use std::time::Duration;
@@ -30,7 +30,7 @@ impl Oracle for GoodputRecovery {
         kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> CheckResult {
         if facts.load.loads.is_empty() || !has_had_fault(facts) || facts.servers().next().is_none()
         {
             return Ok(());

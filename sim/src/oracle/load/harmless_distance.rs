@@ -13,7 +13,7 @@ use super::fair_goodput::TIMEOUT_MIN;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::load::{LoadHistory, has_had_fault, has_slots};
 use crate::oracle::support::report::violation;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::distance;
 use crate::schedule::load::Load;
 use crate::trace::observation::{LoadOutcome, Observation, TaskObservation};
@@ -34,7 +34,7 @@ impl Oracle for HarmlessDistance {
         0
     }
 
-    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> CheckResult {
         Ok(())
     }
 
@@ -43,7 +43,7 @@ impl Oracle for HarmlessDistance {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let TaskObservation::LoadAnswered {
             load,
             sent,

@@ -7,7 +7,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::load::has_had_fault;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::violation;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::records::context::{ContextRecord, ContextState};
 use doyen_core::records::job::JobError;
@@ -29,7 +29,7 @@ impl Oracle for HarmlessLoad {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> CheckResult {
         if facts.load.loads.is_empty() || has_had_fault(facts) {
             return Ok(());
         }

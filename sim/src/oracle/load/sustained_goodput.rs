@@ -9,7 +9,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::load::has_had_fault;
 use crate::oracle::support::report::violation;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::time::Time;
 
@@ -28,7 +28,7 @@ impl Oracle for SustainedGoodput {
         kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> CheckResult {
         match facts
             .load
             .shortfall(facts.limits.jobs_per_context, Time::ZERO, at)

@@ -7,7 +7,7 @@
 use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::report::{ensure_unless, excused, list, or_none};
 use crate::oracle::support::{kinds, liveness};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::describe;
 use crate::trace::observation::{NodeId, Observation, Phase};
 use doyen_core::gossip::Status;
@@ -52,12 +52,7 @@ impl Oracle for Convergence {
         kinds::VIEWS | kinds::EVENT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 node,
@@ -83,12 +78,7 @@ impl Oracle for Convergence {
 }
 
 impl Convergence {
-    fn looks(
-        &mut self,
-        at: Time,
-        views: &[(NodeId, ClusterView)],
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn looks(&mut self, at: Time, views: &[(NodeId, ClusterView)], facts: &Facts) -> CheckResult {
         let healed = matches!(facts.phase.0, Phase::Converge | Phase::Final);
         // Servers that restart themselves do not reset this time.
         let calm = facts.envelope.healed_since().map(|since| at.since(since));

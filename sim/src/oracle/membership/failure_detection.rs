@@ -13,7 +13,7 @@
 use crate::oracle::support::facts::{Facts, Process, percent};
 use crate::oracle::support::report::{ago, ensure_unless, or_none};
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::cluster::reachability::detector::FOLLOWED_MAX;
 use doyen_core::identity::{Address, Identity, Incarnation};
@@ -70,12 +70,7 @@ impl Oracle for FailureDetection {
         kinds::LIFECYCLE | kinds::BEAT | kinds::LINK | kinds::EVENT | kinds::PLAN
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Began { node, .. } => *self.of(*node) = Observer::default(),
             Observation::Paused { node, paused } => {
@@ -170,14 +165,11 @@ impl Observer {
         process: &Process,
         event: &ClusterEvent,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let clock = process.clock;
         let span = facts.times.unreachable_after().saturating_mul(2);
-        let true_clock = || {
-            facts
-                .envelope
-                .spared(at, span, envelope::CLOCK, process.node)
-        };
+        let node = process.node;
+        let true_clock = || facts.envelope.spared(at, span, envelope::CLOCK, node);
         match event {
             ClusterEvent::RosterChanged { .. } | ClusterEvent::SingletonMoved { .. } => {
                 for one in &mut self.heard {
@@ -246,13 +238,7 @@ impl Observer {
         Ok(())
     }
 
-    fn beats(
-        &self,
-        at: Time,
-        process: &Process,
-        beat: &Beat,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn beats(&self, at: Time, process: &Process, beat: &Beat, facts: &Facts) -> CheckResult {
         let bound = facts.times.unreachable_after().saturating_add(SLACK);
         let silent = |one: &&Identity| {
             let last = self.last(one);

@@ -9,7 +9,7 @@ use crate::oracle::support::facts::{Facts, Process, percent};
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, ensure_unless};
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{Ended, NodeId, Observation};
 use doyen_core::gossip::Status;
 use doyen_core::identity::{Identity, Incarnation, Role};
@@ -55,12 +55,7 @@ impl Oracle for GracefulLeave {
         kinds::COMMAND | kinds::LIFECYCLE | kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input {
                 node,
@@ -135,7 +130,7 @@ impl Oracle for GracefulLeave {
 }
 
 /// Checks what a leaving server reports about itself.
-fn shows_it(at: Time, process: &Process, view: &ClusterView) -> Result<(), Violation> {
+fn shows_it(at: Time, process: &Process, view: &ClusterView) -> CheckResult {
     let own = view
         .members
         .iter()
@@ -155,7 +150,7 @@ fn shows_it(at: Time, process: &Process, view: &ClusterView) -> Result<(), Viola
 
 impl GracefulLeave {
     /// S3: a holder serves for `drain-delay` before it hands over, unless it was the only member.
-    fn drained(&self, at: Time, by: &Identity, facts: &Facts) -> Result<(), Violation> {
+    fn drained(&self, at: Time, by: &Identity, facts: &Facts) -> CheckResult {
         let mut told = self.told.values();
         let told = told.find(|one| one.incarnation == by.incarnation && !one.is_alone);
         let Some(waited) = told.map(|told| at.since(told.at)) else {
@@ -198,12 +193,7 @@ fn accompanies(change: &Change) -> bool {
 }
 
 /// Checks that a server that left is neither holder nor member, if another member could take over.
-fn left_in_order(
-    at: Time,
-    identity: &Identity,
-    since: Time,
-    facts: &Facts,
-) -> Result<(), Violation> {
+fn left_in_order(at: Time, identity: &Identity, since: Time, facts: &Facts) -> CheckResult {
     let holds = facts.holder() == Some(identity);
     let since_long = |process: &Process| {
         process.is_alive() && process.began.after(facts.times.unreachable_after()) < since

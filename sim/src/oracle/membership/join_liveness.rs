@@ -7,7 +7,7 @@ use crate::oracle::support::envelope;
 use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::{ensure_unless, excused};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ impl Oracle for JoinLiveness {
         kinds::VIEWS
     }
 
-    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> CheckResult {
         let Some(roster) = facts.roster() else {
             return Ok(());
         };

@@ -9,7 +9,7 @@ use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind, kind};
 use crate::oracle::support::report::{ensure_unless, or_none};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::identity::{Identity, Incarnation};
 use doyen_core::input::Input;
@@ -58,12 +58,7 @@ impl Oracle for JoinSafety {
         kinds::BEAT | kinds::MESSAGE | kinds::COMMIT | kinds::EVENT | kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input {
                 node,
@@ -190,7 +185,7 @@ impl JoinSafety {
 }
 
 /// Judges a transaction that the store has answered, by what was `wrong` with it when it was sent.
-fn committed(at: Time, by: &Identity, wrong: Option<&str>, facts: &Facts) -> Result<(), Violation> {
+fn committed(at: Time, by: &Identity, wrong: Option<&str>, facts: &Facts) -> CheckResult {
     let members = members_before_admission(by, facts);
     // In larger clusters only the generation is checked.
     let is_large = members > Some(facts.limits.monitored_by.saturating_add(1));

@@ -7,7 +7,7 @@ use crate::oracle::support::facts::{Facts, percent};
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Transition};
 use crate::oracle::support::report::{ensure, ensure_unless, or_none};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::identity::Identity;
 use doyen_core::records::cluster::ClusterRecord;
@@ -28,12 +28,7 @@ impl Oracle for OneCluster {
         kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Store(written) => {
                 for change in &facts.changes {
@@ -70,7 +65,7 @@ impl OneCluster {
         by: &Identity,
         step: &Transition<ClusterRecord>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let name = facts.name(by);
         let Some(new) = step.now() else {
             ensure!(

@@ -9,7 +9,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure_unless, judged};
 use crate::oracle::support::{kinds, liveness};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::describe;
 use crate::trace::observation::Observation;
 use doyen_core::identity::Role;
@@ -34,12 +34,7 @@ impl Oracle for Stability {
         kinds::EVENT | kinds::STORE | kinds::STOP
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let name = |node| facts.name_at(node);
         match observation {
             Observation::Output {

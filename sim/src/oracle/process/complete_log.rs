@@ -10,7 +10,7 @@ use crate::oracle::support::envelope;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::{Identity, Role};
 use doyen_core::input::{Input, LinkEvent};
@@ -73,12 +73,7 @@ impl Oracle for CompleteLog {
         kinds::LIFECYCLE | kinds::LINK | kinds::SNAPSHOT | kinds::EVENT | kinds::SEND | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Began {
                 node,
@@ -139,7 +134,7 @@ impl CompleteLog {
         at: Time,
         views: &[(NodeId, ClusterView)],
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         for (node, view) in views {
             let Some(log) = self.servers.get_mut(node) else {
                 continue;

@@ -18,7 +18,7 @@ use crate::oracle::support::records::{Change, Kind};
 use crate::oracle::support::report::{ensure, ensure_unless, judged, list, or_none};
 use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::Incarnation;
 use doyen_core::input::{Input, Ticket};
@@ -75,12 +75,7 @@ impl Oracle for JustifiedExit {
             | kinds::STOP
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input { node, clock, input } => self.told(*node, *clock, input, facts),
             Observation::Store(_) => self.store(facts),
@@ -197,7 +192,7 @@ impl JustifiedExit {
         process: &Process,
         reason: &StopReason,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let me = process.identity.incarnation;
         let name = &process.name;
         match reason {
@@ -264,13 +259,7 @@ impl JustifiedExit {
         Ok(())
     }
 
-    fn fenced(
-        &self,
-        at: Time,
-        process: &Process,
-        what: &str,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn fenced(&self, at: Time, process: &Process, what: &str, facts: &Facts) -> CheckResult {
         let me = process.identity.incarnation;
         let Some(launched) = facts.launched.get(&me) else {
             return Ok(());

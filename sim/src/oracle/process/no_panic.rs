@@ -6,7 +6,7 @@
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::violation;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle, Violation};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::time::Time;
 
@@ -33,12 +33,7 @@ impl Oracle for NoPanic {
         kinds::BROKEN
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let name = |node: &NodeId| {
             let process = facts.last_at_node(*node);
             process.map_or_else(

@@ -10,7 +10,7 @@ use crate::oracle::support::envelope::Disruption;
 use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::{FaultKind, Target};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::input::{EffectReport, Input};
@@ -52,12 +52,7 @@ impl Oracle for StatusReporting {
         kinds::REPORT | kinds::VIEWS | kinds::SEND
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input {
                 node,
@@ -125,13 +120,7 @@ fn has_said(node: NodeId, engine: Engine, facts: &Facts) -> bool {
     }) || !runs
 }
 
-fn in_time(
-    at: Time,
-    node: NodeId,
-    engine: Engine,
-    since: Time,
-    facts: &Facts,
-) -> Result<(), Violation> {
+fn in_time(at: Time, node: NodeId, engine: Engine, since: Time, facts: &Facts) -> CheckResult {
     ensure!(
         NAME,
         at,
@@ -155,7 +144,7 @@ fn ready(
     view: &ClusterView,
     views: &[(NodeId, ClusterView)],
     facts: &Facts,
-) -> Result<(), Violation> {
+) -> CheckResult {
     let bound = facts.times.store_unreachable_after().saturating_mul(3) + SLACK;
     let age = view.store_age_ms.map(Duration::from_millis);
     let (Some(cluster), Some(age)) = (&facts.records.cluster, age.filter(|age| *age > bound))
@@ -203,7 +192,7 @@ fn ready(
 }
 
 /// A server without the store cannot admit a joiner, so it must not invite one.
-fn lists(at: Time, node: NodeId, facts: &Facts) -> Result<(), Violation> {
+fn lists(at: Time, node: NodeId, facts: &Facts) -> CheckResult {
     let is_away = |one: &&Disruption| {
         let kind = one.index.and_then(|index| facts.faults.get(index));
         // A fault aimed at a role that no server had hits none.

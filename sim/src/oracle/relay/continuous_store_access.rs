@@ -10,7 +10,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::relay::time_to_move;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation, TaskObservation};
 use doyen_core::input::Input;
 use doyen_core::output::{Effect, Output};
@@ -45,12 +45,7 @@ impl Oracle for ContinuousStoreAccess {
         kinds::COMMITTED | kinds::SNAPSHOT | kinds::TIMEOUT | kinds::REPORT | kinds::EFFECT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let (Observation::Input { node, .. } | Observation::Output { node, .. }) = observation
         else {
             return Ok(());
@@ -92,12 +87,7 @@ impl Oracle for ContinuousStoreAccess {
         Ok(())
     }
 
-    fn task_seen(
-        &mut self,
-        at: Time,
-        observation: &TaskObservation<'_>,
-        _: &Facts,
-    ) -> Result<(), Violation> {
+    fn task_seen(&mut self, at: Time, observation: &TaskObservation<'_>, _: &Facts) -> CheckResult {
         if let TaskObservation::RouteStarted { node } = observation {
             let driver = Driver {
                 served: at,

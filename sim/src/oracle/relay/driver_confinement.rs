@@ -8,7 +8,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind, kind};
 use crate::oracle::support::report::{ensure, list};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::options::Abuse;
 use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::identity::Incarnation;
@@ -40,7 +40,7 @@ impl Oracle for DriverConfinement {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> CheckResult {
         for change in &facts.changes {
             match change {
                 Change::Owner(..) => {
@@ -65,7 +65,7 @@ impl Oracle for DriverConfinement {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match observation {
             TaskObservation::Store(written) => ensure!(
                 NAME,
@@ -121,7 +121,7 @@ impl DriverConfinement {
         received: Time,
         found: &Snapshot,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let has_ended = self
             .ended
             .get(&attempt.driver)

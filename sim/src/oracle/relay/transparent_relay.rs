@@ -7,7 +7,7 @@
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation, TaskObservation};
 use doyen_core::input::{Input, Ticket};
 use doyen_core::jobs::relay::Response;
@@ -36,12 +36,7 @@ impl Oracle for TransparentRelay {
         kinds::COMMIT | kinds::COMMITTED | kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 node,
@@ -101,7 +96,7 @@ impl Oracle for TransparentRelay {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         if let TaskObservation::RelayResponded {
             attempt,
             is_abuse: false,

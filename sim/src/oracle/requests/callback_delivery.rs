@@ -14,7 +14,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind, kind};
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::options::CALLBACK_ATTEMPTS;
 use crate::schedule::properties::Tag;
 use crate::trace::moved::move_result;
@@ -57,7 +57,7 @@ impl Oracle for CallbackDelivery {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> CheckResult {
         for change in &facts.changes {
             let (jobs, job, waits) = match change {
                 Change::Job(job, step) => {
@@ -83,7 +83,7 @@ impl Oracle for CallbackDelivery {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match observation {
             TaskObservation::Store(written) => self.written(at, written, facts),
             TaskObservation::CallbackRequested { job } => {
@@ -114,7 +114,7 @@ impl Oracle for CallbackDelivery {
 }
 
 impl CallbackDelivery {
-    fn check_stored(&self, at: Time) -> Result<(), Violation> {
+    fn check_stored(&self, at: Time) -> CheckResult {
         for job in &self.open {
             ensure!(
                 NAME,
@@ -134,7 +134,7 @@ impl CallbackDelivery {
         subject: &Subject,
         is_accepted: bool,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let done = facts.records.done.get(job);
         let is_true = match subject {
             Subject::Job(told) => {
@@ -163,7 +163,7 @@ impl CallbackDelivery {
         Ok(())
     }
 
-    fn written(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn written(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> CheckResult {
         if !matches!(written.outcome, CommitOutcome::Committed { .. }) {
             return Ok(());
         }
@@ -184,7 +184,7 @@ impl CallbackDelivery {
         self.check_stored(at)
     }
 
-    fn reported(&mut self, at: Time, job: &JobRecord, facts: &Facts) -> Result<(), Violation> {
+    fn reported(&mut self, at: Time, job: &JobRecord, facts: &Facts) -> CheckResult {
         let id = &job.id;
         let report = job.callback();
         let before = facts.records.done.get(id).map(|done| &done.value);

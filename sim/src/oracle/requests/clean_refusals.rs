@@ -13,7 +13,7 @@
 use super::callback_delivery::{changed_callbacks, store_clock_jumps};
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::describe;
 use crate::trace::observation::{Observation, TaskObservation};
 use doyen_core::identity::JobId;
@@ -46,7 +46,7 @@ impl Oracle for CleanRefusals {
         0
     }
 
-    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> CheckResult {
         Ok(())
     }
 
@@ -55,7 +55,7 @@ impl Oracle for CleanRefusals {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match *observation {
             TaskObservation::ObjectStored { name, by } => {
                 self.objects.insert(name.to_owned(), by.to_owned());
@@ -95,13 +95,7 @@ impl Oracle for CleanRefusals {
 }
 
 impl CleanRefusals {
-    fn ended(
-        &mut self,
-        at: Time,
-        job: &JobId,
-        answer: &Answer,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn ended(&mut self, at: Time, job: &JobId, answer: &Answer, facts: &Facts) -> CheckResult {
         let is_invalid = match answer {
             Answer::Unknown => return Ok(()),
             Answer::JobAccepted(told) | Answer::JobDone(told) if told.id == *job => return Ok(()),

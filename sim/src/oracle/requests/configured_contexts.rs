@@ -12,7 +12,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{kinds, liveness};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation, Phase, TaskObservation};
 use doyen_core::jobs::configured::StartOutcome;
 use doyen_core::jobs::reset::ResetMode;
@@ -49,12 +49,7 @@ impl Oracle for ConfiguredContexts {
         kinds::STORE | kinds::LIFECYCLE
     }
 
-    fn seen(
-        &mut self,
-        _: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, _: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Ended { node, .. } => self.due.retain(|start| start.node != *node),
             Observation::Store(_) => {
@@ -76,7 +71,7 @@ impl Oracle for ConfiguredContexts {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match *observation {
             TaskObservation::ContextsConfigured { node, names }
                 if !liveness::is_never_founded(facts) =>

@@ -15,7 +15,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::support::report::{ensure, list};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::Request;
 use crate::trace::moved::is_moved;
 use crate::trace::observation::{Observation, PerformedEffect};
@@ -51,12 +51,7 @@ impl Oracle for ConsistentJobStatus {
         kinds::CLIENT | kinds::PERFORMED
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match *observation {
             Observation::Asked {
                 request,
@@ -105,7 +100,7 @@ impl Oracle for ConsistentJobStatus {
     }
 
     /// Checked last, so that an oracle that sees the cause of a second job reports it first.
-    fn end(&mut self, at: Time, _: &Ran, facts: &Facts) -> Result<(), Violation> {
+    fn end(&mut self, at: Time, _: &Ran, facts: &Facts) -> CheckResult {
         for (key, jobs) in &self.keys {
             let has_run =
                 |job: &&JobId| self.runs.contains_key(job) && !facts.expired.contains(job);
@@ -124,7 +119,7 @@ impl Oracle for ConsistentJobStatus {
 }
 
 impl ConsistentJobStatus {
-    fn told(&mut self, at: Time, request: RequestId, job: &JobRecord) -> Result<(), Violation> {
+    fn told(&mut self, at: Time, request: RequestId, job: &JobRecord) -> CheckResult {
         let (sent, read) = self.requests.remove(&request).unwrap_or((Time::ZERO, None));
         let id = &job.id;
         let state = &job.state;
@@ -175,7 +170,7 @@ impl ConsistentJobStatus {
         Ok(())
     }
 
-    fn not_found(&mut self, at: Time, request: RequestId, facts: &Facts) -> Result<(), Violation> {
+    fn not_found(&mut self, at: Time, request: RequestId, facts: &Facts) -> CheckResult {
         let Some((sent, Some(job))) = self.requests.remove(&request) else {
             return Ok(());
         };

@@ -12,7 +12,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::quotas::ScheduledQuota;
 use crate::trace::observation::{Observation, TaskObservation, Written};
 use doyen_core::identity::JobId;
@@ -58,12 +58,7 @@ impl Oracle for ExactQuotas {
         kinds::STORE | kinds::COMMAND | kinds::CLIENT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             _ if facts.quotas.is_empty() => Ok(()),
             Observation::Store(written) => {
@@ -94,7 +89,7 @@ impl Oracle for ExactQuotas {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match observation {
             TaskObservation::Store(written) if !facts.quotas.is_empty() => {
                 self.committed(at, written, facts)
@@ -133,12 +128,7 @@ impl ExactQuotas {
         }
     }
 
-    fn committed(
-        &mut self,
-        at: Time,
-        written: &Written<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn committed(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> CheckResult {
         for key in written.changed {
             self.objects.remove(key);
             self.files.remove(key);
@@ -232,7 +222,7 @@ fn check_refusal(
     request: &OpenRequest,
     exceeded: &Exceeded,
     facts: &Facts,
-) -> Result<(), Violation> {
+) -> CheckResult {
     let subject = &exceeded.subject;
     let resource = exceeded.resource;
     let used = exceeded.used;

@@ -11,7 +11,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::users::ADMINISTRATOR;
 use crate::trace::observation::{NodeId, Observation, TaskObservation};
 use doyen_core::identity::ContextId;
@@ -40,15 +40,10 @@ impl Oracle for ExactResets {
         kinds::STORE | kinds::LIFECYCLE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match (observation, &self.covered) {
             (Observation::Ended { node, .. }, _) => {
-                self.open.retain(|_, (server, _)| server != node)
+                self.open.retain(|_, (server, _)| server != node);
             }
             (Observation::Store(_), Some(covered)) => {
                 for change in &facts.changes {
@@ -75,7 +70,7 @@ impl Oracle for ExactResets {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match *observation {
             TaskObservation::ResetRequested {
                 node,

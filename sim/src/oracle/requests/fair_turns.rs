@@ -11,7 +11,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::identity::{Incarnation, JobId, Role};
 use doyen_core::input::Input;
@@ -46,12 +46,7 @@ impl Oracle for FairTurns {
         kinds::EFFECT | kinds::SNAPSHOT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let (Observation::Input { node, .. } | Observation::Output { node, .. }) = observation
         else {
             return Ok(());
@@ -102,7 +97,7 @@ impl Queue {
         driver: Incarnation,
         job: &JobRecord,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         self.started.insert(job.id.clone());
         // Jobs that get their slots together start in the order of their ids, not of their turns.
         let overtakes_max = (2 * u64::from(facts.limits.jobs_per_context)).saturating_sub(1);

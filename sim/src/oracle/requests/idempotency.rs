@@ -13,7 +13,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, or_none};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::Request;
 use crate::trace::describe;
 use crate::trace::observation::Observation;
@@ -43,12 +43,7 @@ impl Oracle for Idempotency {
         kinds::STORE | kinds::CLIENT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Store(_) => {
                 for change in &facts.changes {
@@ -80,13 +75,7 @@ impl Oracle for Idempotency {
 }
 
 impl Idempotency {
-    fn gives(
-        &mut self,
-        at: Time,
-        slot: String,
-        what: Request,
-        object: String,
-    ) -> Result<(), Violation> {
+    fn gives(&mut self, at: Time, slot: String, what: Request, object: String) -> CheckResult {
         let Some((first, known)) = self.given.get(&slot) else {
             let other = self.given.iter().find(|(_, (_, known))| *known == object);
             let other = other.filter(|_| object.starts_with("job "));
@@ -122,7 +111,7 @@ impl Idempotency {
 }
 
 /// Checks the effect of a committed change on keys.
-fn stored(at: Time, change: &Change, facts: &Facts) -> Result<(), Violation> {
+fn stored(at: Time, change: &Change, facts: &Facts) -> CheckResult {
     match change {
         Change::Settled(id, step) => {
             let Some(call) = step.now() else {

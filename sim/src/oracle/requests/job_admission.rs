@@ -12,7 +12,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind, kind};
 use crate::oracle::support::report::{ensure, list, or_none};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::Request;
 use crate::trace::observation::{NodeId, Observation, PerformedEffect};
 use doyen_core::identity::{Incarnation, JobId, Role};
@@ -61,12 +61,7 @@ impl Oracle for JobAdmission {
         kinds::PERFORMED | kinds::EFFECT | kinds::REPORT | kinds::CLIENT | store
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Deed { deed: effect, .. } => self.done(at, effect, facts),
             Observation::Output { node, output } => match output {
@@ -176,13 +171,7 @@ impl JobAdmission {
         }
     }
 
-    fn starts(
-        &mut self,
-        at: Time,
-        node: NodeId,
-        job: &JobRecord,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn starts(&mut self, at: Time, node: NodeId, job: &JobRecord, facts: &Facts) -> CheckResult {
         ensure!(
             NAME,
             at,
@@ -207,7 +196,7 @@ impl JobAdmission {
         Ok(())
     }
 
-    fn done(&mut self, at: Time, effect: &PerformedEffect, facts: &Facts) -> Result<(), Violation> {
+    fn done(&mut self, at: Time, effect: &PerformedEffect, facts: &Facts) -> CheckResult {
         match effect {
             PerformedEffect::JobStarted { job, driver } => {
                 let running = self.running.entry(*driver).or_default();
@@ -236,13 +225,7 @@ impl JobAdmission {
         Ok(())
     }
 
-    fn waits(
-        &self,
-        at: Time,
-        request: RequestId,
-        job: &JobId,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn waits(&self, at: Time, request: RequestId, job: &JobId, facts: &Facts) -> CheckResult {
         let over = facts.records.done.contains_key(job) || self.gone.contains(job);
         let live = facts.records.jobs.get(job);
         ensure!(
@@ -264,7 +247,7 @@ impl JobAdmission {
     }
 
     /// Checks the number of jobs that a driver has queued.
-    fn queued(&self, at: Time, written: &JobRecord, facts: &Facts) -> Result<(), Violation> {
+    fn queued(&self, at: Time, written: &JobRecord, facts: &Facts) -> CheckResult {
         let waits = |job: &JobRecord| {
             let waits = is_queued(job) && !self.numbered.contains(&job.id);
             waits && !self.started.contains(&job.id) && !self.by_servers.contains(&job.id)

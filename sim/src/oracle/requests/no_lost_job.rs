@@ -16,7 +16,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::{Change, Kind, Transition, kind};
 use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::support::{kinds, liveness};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation, Phase};
 use doyen_core::identity::{ContextId, Identity, JobId, Role};
 use doyen_core::input::{Command, EffectReport, Input};
@@ -77,12 +77,7 @@ impl Oracle for NoLostJob {
         kinds::EFFECT | kinds::CLIENT | kinds::STORE | kinds::REPORT | kinds::COMMAND | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Answered {
                 answer: Some(answer),
@@ -117,7 +112,7 @@ impl Oracle for NoLostJob {
                 for change in &facts.changes {
                     match change {
                         Change::Job(id, step) => {
-                            self.check_unfinished(at, id, step, written.by, facts)?
+                            self.check_unfinished(at, id, step, written.by, facts)?;
                         }
                         Change::Life(id, step) => {
                             self.concludes(at, id, step, written.by, facts)?;
@@ -157,7 +152,7 @@ impl Oracle for NoLostJob {
 }
 
 impl NoLostJob {
-    fn answered(&mut self, at: Time, answer: &Answer, facts: &Facts) -> Result<(), Violation> {
+    fn answered(&mut self, at: Time, answer: &Answer, facts: &Facts) -> CheckResult {
         let (Answer::JobAccepted(job) | Answer::JobDone(job)) = answer else {
             return Ok(());
         };
@@ -215,7 +210,7 @@ impl NoLostJob {
         step: &Transition<JobRecord>,
         by: &Identity,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let there = facts.records.done.contains_key(id);
         if let Some(record) = step.now() {
             let place = (record.context.clone(), id.clone());
@@ -251,7 +246,7 @@ impl NoLostJob {
         step: &Transition<LifeRecord>,
         by: &Identity,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let ended = |status: &LifeRecord| matches!(status.phase, DriverPhase::Ended { .. });
         let Some(process) = facts.process(by.incarnation) else {
             return Ok(());
@@ -321,7 +316,7 @@ impl NoLostJob {
         id: &JobId,
         record: &JobRecord,
         driver: Option<NodeId>,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let report = driver.and_then(|node| self.reports.remove(&(id.clone(), node)));
         self.reports.retain(|(job, _), _| job != id);
         let result = report.as_ref().and_then(|one| one.result.as_ref());
@@ -371,7 +366,7 @@ impl NoLostJob {
         id: &JobId,
         found: Option<Option<&Stored>>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         if !self.acknowledged.contains(id) || facts.expired.contains(id) {
             return Ok(());
         }
@@ -396,7 +391,7 @@ impl NoLostJob {
         Ok(())
     }
 
-    fn stored(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn stored(&self, at: Time, facts: &Facts) -> CheckResult {
         if self.reports.is_empty() || !facts.calm_for(STORED) {
             return Ok(());
         }

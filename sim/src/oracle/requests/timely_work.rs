@@ -7,7 +7,7 @@
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::{ago, ensure, or_none};
 use crate::oracle::support::{kinds, liveness};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::identity::Role;
 use doyen_core::records::call::CallState;
@@ -38,12 +38,7 @@ impl Oracle for TimelyWork {
         kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let Observation::Views { views } = observation else {
             return Ok(());
         };
@@ -84,7 +79,7 @@ impl Oracle for TimelyWork {
     }
 }
 
-fn office(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> Result<(), Violation> {
+fn office(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> CheckResult {
     let records = &facts.records;
     let holder = records.singleton.as_ref().and_then(|one| {
         let process = facts.process(one.value.holder.incarnation)?;
@@ -124,7 +119,7 @@ fn office(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> Result<(),
     Ok(())
 }
 
-fn work(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> Result<(), Violation> {
+fn work(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> CheckResult {
     let records = &facts.records;
     let open = records
         .calls

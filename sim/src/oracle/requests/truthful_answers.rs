@@ -14,7 +14,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, violation};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::Request;
 use crate::trace::describe;
 use crate::trace::observation::{NodeId, Observation, PerformedEffect};
@@ -67,12 +67,7 @@ impl Oracle for TruthfulAnswers {
             | kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Asked {
                 request,
@@ -140,7 +135,7 @@ const fn refuses_call(answer: &Answer) -> bool {
 }
 
 impl TruthfulAnswers {
-    fn check_never_succeeds(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn check_never_succeeds(&self, at: Time, facts: &Facts) -> CheckResult {
         for change in &facts.changes {
             if let Change::Settled(id, step) = change
                 && let Some(answer) = self.refused_calls.get(id)
@@ -191,7 +186,7 @@ impl TruthfulAnswers {
         rivals.count() >= BUSY_CONTEXT_JOBS
     }
 
-    fn check_never_runs(&self, at: Time, job: &JobId) -> Result<(), Violation> {
+    fn check_never_runs(&self, at: Time, job: &JobId) -> CheckResult {
         let Some(answer) = self.refused.get(job) else {
             return Ok(());
         };
@@ -213,7 +208,7 @@ impl TruthfulAnswers {
         request: RequestId,
         answer: &Answer,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let Some(request) = self.requests.get(&request) else {
             return Ok(());
         };

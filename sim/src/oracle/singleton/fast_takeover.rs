@@ -9,7 +9,7 @@ use crate::oracle::support::records::Kind;
 use crate::oracle::support::report::{ensure_unless, excused};
 use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::input::{Input, Ticket};
 use doyen_core::output::{ClusterEvent, Output};
@@ -47,12 +47,7 @@ impl Oracle for FastTakeover {
         kinds::LIFECYCLE | kinds::EVENT | kinds::COMMIT | kinds::COMMITTED
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Began { node, .. } => {
                 self.nodes.remove(node);
@@ -117,13 +112,7 @@ impl Oracle for FastTakeover {
 }
 
 /// Checks a claim by a candidate that has had its proof since `since`.
-fn in_turn(
-    at: Time,
-    since: Time,
-    listed: usize,
-    process: &Process,
-    facts: &Facts,
-) -> Result<(), Violation> {
+fn in_turn(at: Time, since: Time, listed: usize, process: &Process, facts: &Facts) -> CheckResult {
     // The holder is no candidate, and the first candidate does not wait.
     let others = u32::try_from(listed.saturating_sub(2)).unwrap_or(u32::MAX);
     let turn = facts.times.candidate_delay().saturating_mul(others);

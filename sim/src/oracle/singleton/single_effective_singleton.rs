@@ -7,7 +7,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, or_none, writes};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::identity::{Identity, Incarnation, Role};
 use doyen_core::output::{ClusterEvent, Output};
@@ -87,12 +87,7 @@ impl Oracle for SingleEffectiveSingleton {
         kinds::EVENT | kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 node,
@@ -112,7 +107,7 @@ impl Oracle for SingleEffectiveSingleton {
 }
 
 impl SingleEffectiveSingleton {
-    fn written(&self, at: Time, by: &Identity, facts: &Facts) -> Result<(), Violation> {
+    fn written(&self, at: Time, by: &Identity, facts: &Facts) -> CheckResult {
         let mut taken = None;
         for change in &facts.changes {
             if let Change::Singleton(step) = change {

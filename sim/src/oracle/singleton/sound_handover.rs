@@ -14,7 +14,7 @@ use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::records::Kind;
 use crate::oracle::support::report::{ensure, ensure_unless, excused, or_none};
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::gossip::Status;
 use doyen_core::identity::{Identity, Incarnation};
@@ -71,12 +71,7 @@ impl Oracle for SoundHandover {
         kinds::LIFECYCLE | kinds::BEAT | kinds::EVENT | kinds::COMMIT | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Began { node, .. } => {
                 self.servers.remove(node);
@@ -191,7 +186,7 @@ impl Knowledge {
         holder: &Process,
         successor: &Identity,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let is_first = !std::mem::replace(&mut self.has_offered, true);
         if self.generation != facts.roster().map(|roster| roster.generation) {
             return Ok(());

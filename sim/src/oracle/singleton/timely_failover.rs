@@ -11,7 +11,7 @@ use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure_unless, excused, or_none};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::identity::Incarnation;
 use doyen_core::output::{ClusterEvent, Output, StopReason};
@@ -42,12 +42,7 @@ impl Oracle for TimelyFailover {
         kinds::VIEWS | kinds::EVENT | kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 node,
@@ -69,7 +64,7 @@ impl Oracle for TimelyFailover {
 }
 
 impl TimelyFailover {
-    fn look(&mut self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn look(&mut self, at: Time, facts: &Facts) -> CheckResult {
         let Some(office) = facts.records.singleton.as_ref() else {
             return Ok(());
         };
@@ -99,7 +94,7 @@ impl TimelyFailover {
     }
 
     /// Judges a take-over at its commit: a timely one is usually over before the next sample.
-    fn committed(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn committed(&self, at: Time, facts: &Facts) -> CheckResult {
         let mut former = None;
         for change in &facts.changes {
             match change {
@@ -117,13 +112,7 @@ impl TimelyFailover {
         Ok(())
     }
 
-    fn check_vacancy(
-        &self,
-        at: Time,
-        process: &Process,
-        died: Time,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn check_vacancy(&self, at: Time, process: &Process, died: Time, facts: &Facts) -> CheckResult {
         let lasted = at.since(died);
         ensure_unless!(
             facts.mixed || !self.can_move(process, died, facts),
@@ -191,7 +180,7 @@ fn is_first_start(one: &Disruption, facts: &Facts) -> bool {
 
 /// S6: a member that sees `pulse` stalled for `hung-after` challenges the holder, heartbeats or
 /// not. So a running member with the store takes over in time, whatever the network does.
-fn stands_still(at: Time, facts: &Facts) -> Result<(), Violation> {
+fn stands_still(at: Time, facts: &Facts) -> CheckResult {
     let records = &facts.records;
     let (Some(pulse), Some(office), Some(cluster)) =
         (&records.pulse, &records.singleton, &records.cluster)

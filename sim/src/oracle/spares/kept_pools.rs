@@ -13,7 +13,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{kinds, liveness};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::identity::Incarnation;
 use doyen_core::input::{Command, Input};
@@ -53,12 +53,7 @@ impl Oracle for KeptPools {
         kinds::COMMAND | kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input {
                 node,
@@ -107,7 +102,7 @@ impl Oracle for KeptPools {
 }
 
 impl KeptPools {
-    fn check_back_off(&mut self, at: Time, name: &str) -> Result<(), Violation> {
+    fn check_back_off(&mut self, at: Time, name: &str) -> CheckResult {
         let times = self.created.entry(name.to_owned()).or_default();
         times.retain(|time| at.since(*time) < WINDOW);
         times.push(at);
@@ -149,7 +144,7 @@ impl KeptPools {
         count.is_some_and(|count| *count >= REFUSALS_MAX)
     }
 
-    fn check_refusals(&self, at: Time, name: &str, facts: &Facts) -> Result<(), Violation> {
+    fn check_refusals(&self, at: Time, name: &str, facts: &Facts) -> CheckResult {
         ensure!(
             NAME,
             at,
@@ -161,7 +156,7 @@ impl KeptPools {
     }
 
     /// Compares the spares in the store with the holder's pools.
-    fn compare(&mut self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn compare(&mut self, at: Time, facts: &Facts) -> CheckResult {
         let records = &facts.records;
         let Some(singleton) = &records.singleton else {
             return Ok(());

@@ -9,7 +9,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::records::call::{CallOperation, CallRecord, CallState};
 use doyen_core::records::context::{ContextRecord, ContextState};
@@ -31,7 +31,7 @@ impl Oracle for SingleUseSpares {
         kinds::STORE
     }
 
-    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Observation<'_>, facts: &Facts) -> CheckResult {
         for change in &facts.changes {
             let Change::Context(id, step) = change else {
                 continue;
@@ -62,7 +62,7 @@ fn check_hand_out(
     old: &ContextRecord,
     new: &ContextRecord,
     facts: &Facts,
-) -> Result<(), Violation> {
+) -> CheckResult {
     let id = &new.id;
     ensure!(
         NAME,

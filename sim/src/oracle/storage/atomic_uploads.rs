@@ -11,7 +11,7 @@
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::{ensure, or_none};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::Request;
 use crate::trace::describe;
 use crate::trace::observation::{Observation, TaskObservation, Written};
@@ -50,7 +50,7 @@ impl Oracle for AtomicUploads {
         0
     }
 
-    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> CheckResult {
         Ok(())
     }
 
@@ -59,7 +59,7 @@ impl Oracle for AtomicUploads {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match observation {
             TaskObservation::ChangeRequested { id, what, .. } => {
                 let request = ChangeRequest {
@@ -80,12 +80,7 @@ impl Oracle for AtomicUploads {
 }
 
 impl AtomicUploads {
-    fn committed(
-        &mut self,
-        at: Time,
-        written: &Written<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn committed(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> CheckResult {
         let id = written
             .transaction
             .id
@@ -129,7 +124,7 @@ impl AtomicUploads {
         Ok(())
     }
 
-    fn uploaded(&mut self, at: Time, key: &Key, record: BinaryRecord) -> Result<(), Violation> {
+    fn uploaded(&mut self, at: Time, key: &Key, record: BinaryRecord) -> CheckResult {
         let name = record.name;
         let versions = record.versions;
         let before = self.binaries.remove(key).unwrap_or_default();
@@ -164,12 +159,7 @@ impl AtomicUploads {
         Ok(())
     }
 
-    fn answered(
-        &self,
-        at: Time,
-        id: &str,
-        outcome: &Result<Changed, ChangeError>,
-    ) -> Result<(), Violation> {
+    fn answered(&self, at: Time, id: &str, outcome: &Result<Changed, ChangeError>) -> CheckResult {
         let Some(request) = self.requests.get(id) else {
             return Ok(());
         };
@@ -198,7 +188,7 @@ impl AtomicUploads {
     }
 }
 
-fn check_unused(at: Time, binary: &str, requested: Time, facts: &Facts) -> Result<(), Violation> {
+fn check_unused(at: Time, binary: &str, requested: Time, facts: &Facts) -> CheckResult {
     let mut jobs = facts.records.jobs.values();
     let user = jobs.find(|job| {
         let uses = job

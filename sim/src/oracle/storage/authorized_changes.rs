@@ -10,7 +10,7 @@
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::Request;
 use crate::schedule::users::{ADMINISTRATOR, ANONYMOUS};
 use crate::trace::observation::{Observation, TaskObservation, Written};
@@ -93,7 +93,7 @@ impl Oracle for AuthorizedChanges {
         0
     }
 
-    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, _: Time, _: &Observation<'_>, _: &Facts) -> CheckResult {
         Ok(())
     }
 
@@ -102,7 +102,7 @@ impl Oracle for AuthorizedChanges {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match *observation {
             TaskObservation::ChangeAuthenticated { id, user, what } => {
                 self.requests
@@ -116,12 +116,7 @@ impl Oracle for AuthorizedChanges {
 }
 
 impl AuthorizedChanges {
-    fn committed(
-        &mut self,
-        at: Time,
-        written: &Written<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn committed(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> CheckResult {
         let id = written.transaction.id.0.split('/').next();
         let Some((user, request)) = id.and_then(|id| self.requests.get(id)) else {
             return Ok(());

@@ -12,7 +12,7 @@ use super::inventory::{Inventory, is_in_history, job_of_log};
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Kind, kind};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::fairness::FIRST_CLEANUP;
 use crate::trace::observation::{Observation, Phase, TaskObservation};
 use doyen_core::identity::hour_of;
@@ -49,12 +49,7 @@ impl Oracle for EventualDeletion {
         kinds::STORE | kinds::VIEWS | kinds::PHASE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Store(written) => {
                 self.stamp = written.stamp;
@@ -80,12 +75,7 @@ impl Oracle for EventualDeletion {
         Ok(())
     }
 
-    fn task_seen(
-        &mut self,
-        at: Time,
-        observation: &TaskObservation<'_>,
-        _: &Facts,
-    ) -> Result<(), Violation> {
+    fn task_seen(&mut self, at: Time, observation: &TaskObservation<'_>, _: &Facts) -> CheckResult {
         self.inventory.observe(at, observation);
         if let TaskObservation::Store(written) = observation {
             let jobs = written.changed.iter().filter(|key| kind(key) == Kind::Done);

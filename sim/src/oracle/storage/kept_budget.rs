@@ -11,7 +11,7 @@
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Kind, kind};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation, Phase, TaskObservation};
 use doyen_core::jobs::budget::{Budget, Usage};
 use doyen_core::records::job::{JobRecord, Payload};
@@ -41,7 +41,7 @@ impl Oracle for KeptBudget {
         kinds::VIEWS
     }
 
-    fn seen(&mut self, _: Time, _: &Observation<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, _: Time, _: &Observation<'_>, facts: &Facts) -> CheckResult {
         self.wrong.take_if(|(node, _)| !facts.is_holder(*node));
         Ok(())
     }
@@ -51,7 +51,7 @@ impl Oracle for KeptBudget {
         _: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         // The run ends before the next round could show what one in the final phase has published.
         if let TaskObservation::AccountingRound {
             node,

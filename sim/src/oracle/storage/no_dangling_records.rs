@@ -7,7 +7,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::records::call::KeyObject;
 use doyen_core::time::Time;
@@ -27,12 +27,7 @@ impl Oracle for NoDanglingRecords {
         kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let Observation::Store(written) = observation else {
             return Ok(());
         };

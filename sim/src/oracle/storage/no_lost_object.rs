@@ -17,7 +17,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, or_none};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::crash_point::LEAP;
 use crate::trace::observation::{Observation, TaskObservation, Written};
 use doyen_core::identity::ContextId;
@@ -47,12 +47,7 @@ impl Oracle for NoLostObject {
         kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let Observation::Store(written) = observation else {
             return Ok(());
         };
@@ -67,7 +62,7 @@ impl Oracle for NoLostObject {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         self.inventory.observe(at, observation);
         match observation {
             TaskObservation::Store(written) => self.check_records(at, written, facts)?,
@@ -90,7 +85,7 @@ impl Oracle for NoLostObject {
 }
 
 impl NoLostObject {
-    fn check_history(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn check_history(&self, at: Time, facts: &Facts) -> CheckResult {
         for change in &facts.changes {
             let (id, created) = match change {
                 Change::Done(id, step) if step.after.is_none() => {
@@ -113,12 +108,7 @@ impl NoLostObject {
         Ok(())
     }
 
-    fn check_records(
-        &mut self,
-        at: Time,
-        written: &Written<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn check_records(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> CheckResult {
         for key in written
             .changed
             .iter()

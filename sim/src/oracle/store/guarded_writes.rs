@@ -9,7 +9,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::Kind;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::shape::{Broken, Shape};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::describe;
 use crate::trace::observation::Observation;
 use doyen_core::identity::{ContextId, Role};
@@ -34,12 +34,7 @@ impl Oracle for GuardedWrites {
         kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let Observation::Store(written) = observation else {
             return Ok(());
         };

@@ -7,7 +7,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::support::report::ensure;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::hash::Hash64;
 use crate::trace::observation::{Observation, TaskObservation, Written};
 use doyen_core::input::RequestId;
@@ -35,12 +35,7 @@ impl Oracle for ReadYourWrites {
         kinds::STORE | kinds::CLIENT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Store(written) => self.written(at, written),
             Observation::Asked { request, .. } => {
@@ -73,12 +68,7 @@ impl Oracle for ReadYourWrites {
         Ok(())
     }
 
-    fn task_seen(
-        &mut self,
-        at: Time,
-        observation: &TaskObservation<'_>,
-        _: &Facts,
-    ) -> Result<(), Violation> {
+    fn task_seen(&mut self, at: Time, observation: &TaskObservation<'_>, _: &Facts) -> CheckResult {
         if let TaskObservation::Store(written) = observation {
             self.written(at, written);
         }

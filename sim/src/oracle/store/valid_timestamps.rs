@@ -11,7 +11,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, or_none};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::identity::Identity;
 use doyen_core::input::Input;
@@ -98,12 +98,7 @@ impl Oracle for ValidTimestamps {
         kinds::LIFECYCLE | kinds::COMMITTED | kinds::SNAPSHOT | kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Began { node, .. } => *self.of(*node) = ClockEstimate::default(),
             Observation::Input { node, clock, input } => {
@@ -138,7 +133,7 @@ impl ValidTimestamps {
         &mut self.nodes[place]
     }
 
-    fn written(&self, at: Time, by: &Identity, facts: &Facts) -> Result<(), Violation> {
+    fn written(&self, at: Time, by: &Identity, facts: &Facts) -> CheckResult {
         // A commit that outlives its writer was decided long before.
         let Some(process) = facts
             .process(by.incarnation)

@@ -3,7 +3,7 @@
 //! Assumes no other fault. Rule R4.
 
 use super::NAME;
-use crate::oracle::Violation;
+use crate::oracle::CheckResult;
 use crate::oracle::support::envelope::{self, Disruption};
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::{ensure_unless, excused, list};
@@ -27,7 +27,7 @@ fn bound(facts: &Facts) -> Duration {
         .saturating_add(SLACK)
 }
 
-pub(super) fn dead_are_taken_off(at: Time, facts: &Facts) -> Result<(), Violation> {
+pub(super) fn dead_are_taken_off(at: Time, facts: &Facts) -> CheckResult {
     let Some(roster) = facts.roster() else {
         return Ok(());
     };
@@ -63,7 +63,7 @@ pub(super) fn dead_are_taken_off(at: Time, facts: &Facts) -> Result<(), Violatio
     Ok(())
 }
 
-pub(super) fn cuts_are_decided(at: Time, facts: &Facts) -> Result<(), Violation> {
+pub(super) fn cuts_are_decided(at: Time, facts: &Facts) -> CheckResult {
     let Some(roster) = facts.roster() else {
         return Ok(());
     };

@@ -9,7 +9,7 @@
 //! Assumes nothing. Rules R3 to R5, S5.
 
 use super::{BACKLOG, NAME};
-use crate::oracle::Violation;
+use crate::oracle::CheckResult;
 use crate::oracle::support::envelope::{self, Disruption};
 use crate::oracle::support::facts::{Facts, percent};
 use crate::oracle::support::records::Change;
@@ -46,7 +46,7 @@ impl MemberSince {
         by: &Identity,
         out: &[&Identity],
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let span = span(facts);
         let is_old = |one: Incarnation| {
             let since = self.0.get(&one);

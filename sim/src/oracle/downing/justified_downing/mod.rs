@@ -23,7 +23,7 @@ use crate::oracle::support::records::{Change, Kind};
 use crate::oracle::support::report::{ago, ensure, ensure_unless, excused, list, or_none};
 use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle, Violation};
 use crate::trace::observation::{NodeId, Observation};
 use connectivity::{Connection, Connectivity, all_beat};
 use deadlines::{cuts_are_decided, dead_are_taken_off};
@@ -75,15 +75,10 @@ impl Oracle for JustifiedDowning {
         told | kinds::STORE | kinds::COMMIT | kinds::VIEWS | kinds::EVENT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input { node, clock, input } => {
-                self.input(at, *node, *clock, input, facts)
+                self.input(at, *node, *clock, input, facts);
             }
             Observation::Output {
                 node,
@@ -142,7 +137,7 @@ impl JustifiedDowning {
             Input::Beat(beat) => self.connectivity.beat(at, node, clock, beat, facts),
             Input::Link(event) => {
                 self.connectivity
-                    .link(process.identity.incarnation, event, facts)
+                    .link(process.identity.incarnation, event, facts);
             }
             Input::Read {
                 outcome: ReadOutcome::Snapshot(_),
@@ -189,7 +184,7 @@ impl JustifiedDowning {
         process: &Process,
         transaction: &Transaction,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let Some(old) = facts.roster() else {
             return Ok(());
         };
@@ -219,7 +214,7 @@ impl JustifiedDowning {
         old: &Roster,
         new: &Roster,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let adds = new.listed.iter().any(|one| !old.lists(one));
         let goes = |one: &&Identity| !new.lists(one) && !facts.leaves(one.incarnation);
         let out: Vec<&Identity> = old.listed.iter().filter(goes).collect();
@@ -291,7 +286,7 @@ impl JustifiedDowning {
         waits: bool,
         new: &Roster,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let Some(writer) = facts.process(by.incarnation) else {
             return Ok(());
         };
@@ -337,7 +332,7 @@ impl JustifiedDowning {
 }
 
 /// A side that is not preferred acts no sooner than `witness-delay` after its announcement.
-fn after_announcement(at: Time, name: &str, first: Time, facts: &Facts) -> Result<(), Violation> {
+fn after_announcement(at: Time, name: &str, first: Time, facts: &Facts) -> CheckResult {
     let wait = percent(facts.times.downing_delay(), 98);
     ensure!(
         NAME,
@@ -359,7 +354,7 @@ fn hasty(
     out: &[&Identity],
     hurried: Option<Time>,
     facts: &Facts,
-) -> Result<(), Violation> {
+) -> CheckResult {
     let stable = percent(facts.times.stable_after, 98);
     let gap = facts.times.unreachable_after().saturating_add(BACKLOG);
     let trouble = facts.envelope.troubled_since(at, gap);
@@ -391,7 +386,7 @@ fn after_whole(
     announced: Option<Time>,
     hurried: Option<Time>,
     facts: &Facts,
-) -> Result<(), Violation> {
+) -> CheckResult {
     let stable = percent(facts.times.stable_after, 98);
     ensure!(
         NAME,
@@ -420,7 +415,7 @@ fn announces(
     split: &SplitRecord,
     roster: &Roster,
     facts: &Facts,
-) -> Result<(), Violation> {
+) -> CheckResult {
     let preferred = facts
         .strategies
         .prefers(&process.name, roster, &split.connected);

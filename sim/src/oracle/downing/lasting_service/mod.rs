@@ -30,7 +30,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, ensure_unless, excused, list};
 use crate::oracle::support::truth::{Failure, is_degraded};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::delays::{self, BRIEF_OUTAGE, BRIEF_OUTAGE_COST};
 use crate::trace::observation::{NodeId, Observation, Phase};
 use doyen_core::identity::{Identity, Role};
@@ -60,12 +60,7 @@ impl Oracle for LastingService {
         kinds::EVENT | kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 output: Output::Event(ClusterEvent::OfficeReady { epoch }),
@@ -97,7 +92,7 @@ impl Oracle for LastingService {
 }
 
 impl LastingService {
-    fn sample(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn sample(&self, at: Time, facts: &Facts) -> CheckResult {
         let truth = &facts.truth;
         let running: Vec<_> = facts
             .servers()
@@ -172,7 +167,7 @@ impl LastingService {
     }
 }
 
-fn check_members(able: &[&Process], since: Time, facts: &Facts) -> Result<(), Violation> {
+fn check_members(able: &[&Process], since: Time, facts: &Facts) -> CheckResult {
     let at = facts.at;
     let truth = &facts.truth;
     let roster = facts.roster().map_or(&[][..], |roster| &roster.listed);

@@ -1,7 +1,7 @@
 //! Judges one downing against the ground truth.
 
 use super::NAME;
-use crate::oracle::Violation;
+use crate::oracle::CheckResult;
 use crate::oracle::support::envelope::{CLOCK, NET, STORE};
 use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::report::{ensure, ensure_unless, excused, list};
@@ -45,7 +45,7 @@ enum Rank {
 }
 
 impl Downing {
-    pub(super) fn judge(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    pub(super) fn judge(&self, at: Time, facts: &Facts) -> CheckResult {
         let window = Window::of(self, facts);
         let is_victim = |member: &&Member| !member.survives && window.is_alive(member);
         let victims: Vec<_> = self.members.iter().filter(is_victim).collect();

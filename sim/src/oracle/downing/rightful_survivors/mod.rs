@@ -35,7 +35,7 @@ use crate::backend::Ran;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{Observation, Written};
 use downing::{Downing, Member};
 use doyen_core::identity::Incarnation;
@@ -69,12 +69,7 @@ impl Oracle for RightfulSurvivors {
         kinds::COMMIT | kinds::STORE | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 output: Output::Commit { transaction, .. },
@@ -112,7 +107,7 @@ impl Oracle for RightfulSurvivors {
         Ok(())
     }
 
-    fn end(&mut self, at: Time, _: &Ran, facts: &Facts) -> Result<(), Violation> {
+    fn end(&mut self, at: Time, _: &Ran, facts: &Facts) -> CheckResult {
         self.pending
             .drain(..)
             .try_for_each(|downing| downing.judge(at, facts))

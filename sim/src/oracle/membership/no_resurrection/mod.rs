@@ -9,7 +9,7 @@ use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, ensure_unless, judged};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::gossip::Status;
 use doyen_core::identity::{Identity, Incarnation, Role};
@@ -47,12 +47,7 @@ impl Oracle for NoResurrection {
         kinds::STORE | kinds::VIEWS | kinds::SEND
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 node,
@@ -80,7 +75,7 @@ impl Oracle for NoResurrection {
             }
             Observation::Store(written) => self.changed(at, written.by, facts)?,
             Observation::Views { views } if !self.removed.is_empty() => {
-                self.looked(at, views, facts)?
+                self.looked(at, views, facts)?;
             }
             _ => {}
         }
@@ -92,12 +87,7 @@ impl NoResurrection {
     /// Checks the members that servers show. A server that missed a roster may learn it from a new
     /// member, which knows no removed ones. It then shows an old joiner until better gossip arrives
     /// or the join expires, for which it needs the store.
-    fn looked(
-        &mut self,
-        at: Time,
-        views: &[(NodeId, ClusterView)],
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn looked(&mut self, at: Time, views: &[(NodeId, ClusterView)], facts: &Facts) -> CheckResult {
         let joining = std::mem::take(&mut self.joining);
         for (node, view) in views {
             let process = facts.process(view.identity.incarnation);
@@ -135,7 +125,7 @@ impl NoResurrection {
     }
 
     /// Checks a committed transaction.
-    fn changed(&mut self, at: Time, by: &Identity, facts: &Facts) -> Result<(), Violation> {
+    fn changed(&mut self, at: Time, by: &Identity, facts: &Facts) -> CheckResult {
         for change in &facts.changes {
             let Change::Cluster(step) = change else {
                 continue;
@@ -163,12 +153,7 @@ impl NoResurrection {
 
     /// An incarnation asks to follow one generation only, and makes no new request after its
     /// removal (F2). Until it learns that it was admitted it repeats the same request.
-    fn joins(
-        &mut self,
-        at: Time,
-        process: &Process,
-        generation: Generation,
-    ) -> Result<(), Violation> {
+    fn joins(&mut self, at: Time, process: &Process, generation: Generation) -> CheckResult {
         let me = process.identity.incarnation;
         let first = *self.joins.entry(me).or_insert_with(|| {
             let removed = self.removed.get(&me);

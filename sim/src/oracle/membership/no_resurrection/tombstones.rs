@@ -4,7 +4,7 @@
 //! Assumes that there are too few tombstones for the oldest to have been dropped.
 
 use super::NAME;
-use crate::oracle::Violation;
+use crate::oracle::CheckResult;
 use crate::oracle::support::facts::Process;
 use crate::oracle::support::report::{ensure_unless, or_none};
 use doyen_core::gossip::{Gossip, TOMBSTONES_MAX};
@@ -33,7 +33,7 @@ impl Tombstones {
         process: &Process,
         gossip: &Gossip,
         digest: Option<u64>,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let last = self.told.entry(process.identity.incarnation).or_default();
         if digest.is_some() && last.digest == digest {
             return Ok(());

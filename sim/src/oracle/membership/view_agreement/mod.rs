@@ -12,7 +12,7 @@ use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, excused, list, or_none};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::digest::{Content, Digest};
 use crate::trace::hash::Hash64;
 use crate::trace::observation::Observation;
@@ -53,12 +53,7 @@ impl Oracle for ViewAgreement {
         kinds::STORE | kinds::VIEWS | kinds::SEND | kinds::PLAN
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 node,
@@ -117,7 +112,7 @@ impl ViewAgreement {
         who: &Identity,
         now: (Generation, Epoch),
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let shown = self.shown.entry(who.incarnation).or_default();
         ensure!(
             NAME,
@@ -135,7 +130,7 @@ impl ViewAgreement {
         Ok(())
     }
 
-    fn beats(&mut self, at: Time, beat: &Beat, facts: &Facts) -> Result<(), Violation> {
+    fn beats(&mut self, at: Time, beat: &Beat, facts: &Facts) -> CheckResult {
         self.goes_on(at, &beat.from, (beat.generation, beat.epoch), facts)?;
         let known = self.holders.get(&beat.epoch).map(|one| one.incarnation);
         ensure!(
@@ -152,7 +147,7 @@ impl ViewAgreement {
         Ok(())
     }
 
-    fn viewed(&mut self, at: Time, view: &ClusterView, facts: &Facts) -> Result<(), Violation> {
+    fn viewed(&mut self, at: Time, view: &ClusterView, facts: &Facts) -> CheckResult {
         let name = || facts.name(&view.identity);
         let incarnation = view.identity.incarnation;
         self.goes_on(at, &view.identity, (view.generation, view.epoch), facts)?;
@@ -229,7 +224,7 @@ impl ViewAgreement {
         process: &Process,
         gossip: &Gossip,
         digest: Option<u64>,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let name = &process.name;
         if digest.is_some_and(|digest| self.possible.contains(&digest)) {
             return Ok(());
@@ -296,7 +291,7 @@ mod tests {
     use doyen_core::process::MemberView;
     use doyen_core::records::cluster::Roster;
 
-    fn looks(views: Vec<ClusterView>) -> Result<(), Violation> {
+    fn looks(views: Vec<ClusterView>) -> CheckResult {
         let mut history = History::cluster(ViewAgreement::default(), vec![]);
         for view in views {
             history.sees(&Observation::Views {

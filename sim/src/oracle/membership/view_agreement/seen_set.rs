@@ -2,7 +2,7 @@
 //! Otherwise convergence would be reported early.
 
 use super::NAME;
-use crate::oracle::Violation;
+use crate::oracle::CheckResult;
 use crate::oracle::support::facts::Process;
 use crate::oracle::support::report::{ensure, excused, or_none};
 use crate::trace::digest::{Content, Digest};
@@ -25,12 +25,7 @@ pub(super) struct SeenSets {
 
 impl SeenSets {
     /// Checks a state that a server sends for the first time.
-    pub(super) fn told(
-        &mut self,
-        at: Time,
-        process: &Process,
-        gossip: &Gossip,
-    ) -> Result<(), Violation> {
+    pub(super) fn told(&mut self, at: Time, process: &Process, gossip: &Gossip) -> CheckResult {
         let generation = gossip.roster.generation;
         if generation < self.generation {
             excused!(NAME, "not seen");

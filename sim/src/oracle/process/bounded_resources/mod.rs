@@ -10,7 +10,7 @@ mod repeated_effects;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{kinds, liveness};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use doyen_core::gossip::{Gossip, MEMBERS_MAX, TOMBSTONES_MAX};
 use doyen_core::input::Input;
@@ -104,12 +104,7 @@ impl Oracle for BoundedResources {
         outputs | kinds::MESSAGE | kinds::EVENT | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Output {
                 node,
@@ -164,7 +159,7 @@ impl Oracle for BoundedResources {
 }
 
 impl BoundedResources {
-    fn second(&mut self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn second(&mut self, at: Time, facts: &Facts) -> CheckResult {
         let seconds = u32::try_from(at.since(self.since).as_secs())
             .unwrap_or(1)
             .max(1);
@@ -194,7 +189,7 @@ impl BoundedResources {
     }
 }
 
-fn sized(at: Time, gossip: &Gossip) -> Result<(), Violation> {
+fn sized(at: Time, gossip: &Gossip) -> CheckResult {
     let members = gossip.members.len();
     let removed = gossip.tombstones.entries().len();
     let observed = gossip.version.entries().len();

@@ -12,7 +12,7 @@
 //! doubling either is harmless (E2, E5).
 
 use super::NAME;
-use crate::oracle::Violation;
+use crate::oracle::CheckResult;
 use crate::oracle::support::facts::Process;
 use crate::oracle::support::report::ensure;
 use crate::trace::describe;
@@ -73,12 +73,7 @@ impl RecentEffects {
     }
 
     /// Checks an effect that a process requests.
-    pub(super) fn wants(
-        &mut self,
-        at: Time,
-        process: &Process,
-        effect: &Effect,
-    ) -> Result<(), Violation> {
+    pub(super) fn wants(&mut self, at: Time, process: &Process, effect: &Effect) -> CheckResult {
         let (wanted, pause) = match effect {
             Effect::Launch { context, intent } => {
                 (EffectKey::Launch(context.id.clone(), *intent), OTHERS)

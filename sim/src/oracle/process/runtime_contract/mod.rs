@@ -17,7 +17,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::{Change, Kind, kind};
 use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle, Violation};
 use crate::trace::describe;
 use crate::trace::observation::{NodeId, Observation, Written};
 use doyen_core::input::{Input, Ticket};
@@ -68,12 +68,7 @@ impl Oracle for RuntimeContract {
         if self.is_real { all } else { 0 }
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Began { node, .. } => {
                 self.processes.insert(*node, PendingInputs::default());
@@ -105,13 +100,7 @@ impl Oracle for RuntimeContract {
 }
 
 impl RuntimeContract {
-    fn told(
-        &mut self,
-        at: Time,
-        node: NodeId,
-        input: &Input,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn told(&mut self, at: Time, node: NodeId, input: &Input, facts: &Facts) -> CheckResult {
         let Some(process) = self.processes.get_mut(&node) else {
             return Ok(());
         };
@@ -131,12 +120,7 @@ impl RuntimeContract {
         Ok(())
     }
 
-    fn is_true(
-        &mut self,
-        at: Time,
-        id: TransactionId,
-        told: &CommitOutcome,
-    ) -> Result<(), Violation> {
+    fn is_true(&mut self, at: Time, id: TransactionId, told: &CommitOutcome) -> CheckResult {
         let real = self.outcomes.get(&id);
         let is_true = match told {
             CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. } => real == Some(told),
@@ -159,7 +143,7 @@ impl RuntimeContract {
         Ok(())
     }
 
-    fn stored(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn stored(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> CheckResult {
         let id = &written.transaction.id;
         ensure!(
             NAME,
@@ -216,7 +200,7 @@ impl PendingInputs {
         Ok(call.and_then(|(_, id)| id))
     }
 
-    fn is_served(&self, at: Time, node: NodeId, facts: &Facts) -> Result<(), Violation> {
+    fn is_served(&self, at: Time, node: NodeId, facts: &Facts) -> CheckResult {
         let bound = facts.store_timeout(node).saturating_add(SOON);
         let classes = envelope::STOPPED | envelope::CLOCK | envelope::LAUNCH;
         let mut calls = self.calls.iter();

@@ -6,7 +6,7 @@
 //! | an incarnation's heartbeats arrive in order (R3) | no network fault; the receiver was not paused |
 
 use super::{NAME, SOON};
-use crate::oracle::Violation;
+use crate::oracle::CheckResult;
 use crate::oracle::support::envelope;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
@@ -39,7 +39,7 @@ impl Peers {
         node: NodeId,
         input: &Input,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match input {
             Input::Link(LinkEvent::Up { peer }) => {
                 self.linked.insert(peer.incarnation);
@@ -53,13 +53,7 @@ impl Peers {
         Ok(())
     }
 
-    fn hears(
-        &mut self,
-        at: Time,
-        node: NodeId,
-        beat: &Beat,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn hears(&mut self, at: Time, node: NodeId, beat: &Beat, facts: &Facts) -> CheckResult {
         let (highest, came) = self.beats.entry(beat.from.incarnation).or_default();
         if beat.sequence > *highest {
             (*highest, *came) = (beat.sequence, at);
@@ -81,7 +75,7 @@ impl Peers {
     }
 
     /// Checks that every linked peer of `node` is alive or has only just ended.
-    pub(super) fn are_alive(&self, at: Time, node: NodeId, facts: &Facts) -> Result<(), Violation> {
+    pub(super) fn are_alive(&self, at: Time, node: NodeId, facts: &Facts) -> CheckResult {
         for peer in self.linked.iter().filter_map(|one| facts.process(*one)) {
             let dead = peer.ended.map_or(Duration::ZERO, |ended| at.since(ended));
             let span = dead.saturating_add(HALF_OPEN);

@@ -2,7 +2,7 @@
 //! next, and retries a failed read soon. A stopping driver is exempt.
 
 use super::NAME;
-use crate::oracle::Violation;
+use crate::oracle::CheckResult;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::{ensure, list};
 use crate::trace::observation::NodeId;
@@ -46,7 +46,7 @@ impl Driver {
         input: &Input,
         cluster: &Key,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         ensure!(
             NAME,
             at,

@@ -25,7 +25,7 @@ use crate::oracle::support::records::Kind;
 use crate::oracle::support::report::{excused, judged, list, violation};
 use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::{NodeId, Observation};
 use announcements::Announcements;
 use doyen_core::identity::{Identity, Role};
@@ -163,12 +163,7 @@ impl Oracle for TimelyReactions {
         kinds::INPUTS | kinds::LIFECYCLE | outputs | of_drivers
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Began { node, role, .. } => {
                 let place = usize::from(node.0);

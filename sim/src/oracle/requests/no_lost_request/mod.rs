@@ -17,7 +17,7 @@
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::describe;
 use crate::trace::observation::{Ended, NodeId, Observation};
 use doyen_core::config::Times;
@@ -114,12 +114,7 @@ impl Oracle for NoLostRequest {
         kinds::COMMAND | kinds::ANSWER | kinds::STOP | kinds::LIFECYCLE | kinds::VIEWS
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input {
                 node,
@@ -252,7 +247,7 @@ impl NoLostRequest {
     }
 
     /// C6: requests beyond the limit are refused at once.
-    fn bounded(&self, at: Time, node: NodeId, facts: &Facts) -> Result<(), Violation> {
+    fn bounded(&self, at: Time, node: NodeId, facts: &Facts) -> CheckResult {
         let here = self.held.values().filter(|held| held.node == node).count();
         let most = facts.limits.held_max;
         ensure!(
@@ -266,7 +261,7 @@ impl NoLostRequest {
         Ok(())
     }
 
-    fn in_time(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+    fn in_time(&self, at: Time, facts: &Facts) -> CheckResult {
         for (request, held) in &self.held {
             let Some(process) = facts.at_node(held.node).filter(|_| !facts.mixed) else {
                 continue;
@@ -295,7 +290,7 @@ impl NoLostRequest {
         held: &OpenRequest,
         answer: &Answer,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let name = facts
             .at_node(node)
             .map_or("", |process| process.name.as_str());
@@ -370,7 +365,7 @@ impl NoLostRequest {
         held: &OpenRequest,
         answer: &Answer,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let longest = facts.times.operation_timeout().saturating_add(SLACK);
         if !facts.calm_for(longest) || facts.mixed || facts.leaves(held.by) {
             return Ok(());
@@ -410,7 +405,7 @@ fn as_settled(
     digest: Option<&String>,
     outcome: &CallOutcome,
     facts: &Facts,
-) -> Result<(), Violation> {
+) -> CheckResult {
     let settled = &facts.records.settled;
     let is_stored = settled.iter().any(|(other, call)| {
         let is_ours = other == id || (digest.is_some() && call.value.key.as_ref() == digest);
@@ -435,7 +430,7 @@ fn as_settled(
 }
 
 /// A job that failed or was killed before it ran is answered with that end (J2).
-fn accepted(at: Time, name: &str, job: &JobRecord) -> Result<(), Violation> {
+fn accepted(at: Time, name: &str, job: &JobRecord) -> CheckResult {
     ensure!(
         NAME,
         at,
@@ -455,7 +450,7 @@ fn may_time_out(
     held: &OpenRequest,
     job: &JobId,
     facts: &Facts,
-) -> Result<(), Violation> {
+) -> CheckResult {
     let Some(job) = facts.records.jobs.get(job).map(|job| &job.value) else {
         return Ok(());
     };

@@ -21,7 +21,7 @@ use crate::oracle::support::records::{Change, Kind, Transition};
 use crate::oracle::support::report::{ago, ensure, ensure_unless, excused, judged, violation};
 use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::model::FaultKind;
 use crate::trace::observation::{NodeId, Observation, Written};
 use doyen_core::identity::{Identity, Incarnation};
@@ -62,12 +62,7 @@ impl Oracle for JustifiedTakeover {
         told | kinds::STORE | kinds::EVENT | kinds::COMMIT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Input { node, clock, input } => {
                 if let Some(process) = facts.at_node(*node) {
@@ -109,7 +104,7 @@ impl JustifiedTakeover {
         ticket: Ticket,
         transaction: &Transaction,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let Some(process) = facts.at_node(node) else {
             return Ok(());
         };
@@ -141,7 +136,7 @@ impl JustifiedTakeover {
         node: NodeId,
         event: &ClusterEvent,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let Some(process) = facts.last_at_node(node) else {
             return Ok(());
         };
@@ -246,7 +241,7 @@ impl JustifiedTakeover {
         percent(facts.times.candidate_delay().saturating_mul(older), 90)
     }
 
-    fn written(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn written(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> CheckResult {
         for change in &facts.changes {
             match change {
                 Change::Challenge(step) if step.before.is_some() => {
@@ -270,7 +265,7 @@ impl JustifiedTakeover {
         by: &Identity,
         step: &Transition<ChallengeRecord>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let name = facts.name(by);
         let epoch = facts
             .records
@@ -313,7 +308,7 @@ impl JustifiedTakeover {
         old: &SingletonRecord,
         new: &SingletonRecord,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let by = written.by;
         let name = facts.name(written.by);
         let nobody = Roster::default();
@@ -366,7 +361,7 @@ impl JustifiedTakeover {
         old: &Roster,
         new: &Roster,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let split = old.lists(by);
         let alone = old.listed.iter().all(|one| one.address == by.address);
         if split || alone {
@@ -436,13 +431,7 @@ impl JustifiedTakeover {
     }
 
     /// S1: a healthy holder keeps the singleton.
-    fn keeps(
-        &self,
-        at: Time,
-        old: &SingletonRecord,
-        by: &Identity,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn keeps(&self, at: Time, old: &SingletonRecord, by: &Identity, facts: &Facts) -> CheckResult {
         let Some(process) = facts
             .process(old.holder.incarnation)
             .filter(|process| process.is_alive())
@@ -477,7 +466,7 @@ impl JustifiedTakeover {
         written: &Written<'_>,
         old: &SingletonRecord,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let by = written.by.incarnation;
         let holder = old.holder.incarnation;
         if self.proofs.contains(&(by, holder)) {

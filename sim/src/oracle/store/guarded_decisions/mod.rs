@@ -17,7 +17,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind};
 use crate::oracle::support::report::{ensure, violation};
 use crate::oracle::support::shape::{Broken, Shape};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::describe;
 use crate::trace::observation::{Observation, Written};
 use doyen_core::identity::Role;
@@ -40,12 +40,7 @@ impl Oracle for GuardedDecisions {
         kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let Observation::Store(written) = observation else {
             return Ok(());
         };
@@ -69,12 +64,7 @@ impl Oracle for GuardedDecisions {
 }
 
 /// E2: a driver takes its context for the intent that launched it.
-fn taken(
-    at: Time,
-    written: &Written<'_>,
-    shape: &Shape<'_>,
-    facts: &Facts,
-) -> Result<(), Violation> {
+fn taken(at: Time, written: &Written<'_>, shape: &Shape<'_>, facts: &Facts) -> CheckResult {
     let Some(launched) = facts.launched.get(&written.by.incarnation) else {
         return Ok(());
     };

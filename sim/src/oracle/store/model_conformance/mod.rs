@@ -16,7 +16,7 @@ mod tests;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::{ensure, judged, violation};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::describe;
 use crate::trace::observation::{NodeId, Observation, TaskObservation, Written};
 use abstraction::{Abstraction, record_of};
@@ -55,12 +55,7 @@ impl Oracle for ModelConformance {
         kinds::STORE | kinds::SEND | kinds::EVENT
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Store(written) => return self.check(at, written, facts),
             Observation::Output { node, output } => self.note_output(*node, output, facts),
@@ -74,7 +69,7 @@ impl Oracle for ModelConformance {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match observation {
             TaskObservation::Store(written) => self.check(at, written, facts),
             _ => Ok(()),
@@ -98,7 +93,7 @@ impl ModelConformance {
         }
     }
 
-    fn check(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn check(&mut self, at: Time, written: &Written<'_>, facts: &Facts) -> CheckResult {
         let what = || {
             format!(
                 "{} {}",

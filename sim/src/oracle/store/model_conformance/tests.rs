@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::backend::direct::Direct;
+use crate::oracle::Violation;
 use crate::run::suite::read_schedule;
 use crate::run::trial::recorded;
 use crate::schedule::model::Schedule;

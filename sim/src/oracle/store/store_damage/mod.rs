@@ -27,7 +27,7 @@ use crate::backend::Ran;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::{ensure, excused, judged};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::properties::Tag;
 use crate::trace::observation::{NodeId, Observation, TaskObservation};
 use doyen_core::output::{ClusterEvent, Output, StopReason};
@@ -57,13 +57,7 @@ impl StoreDamage {
         self.site.is_some()
     }
 
-    fn alarm(
-        &self,
-        at: Time,
-        node: NodeId,
-        output: &Output,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn alarm(&self, at: Time, node: NodeId, output: &Output, facts: &Facts) -> CheckResult {
         let (text, is_alarm) = match output {
             Output::Stop(StopReason::ClusterChanged { what }) => (what, true),
             Output::Stop(StopReason::DriverFenced { what: text })
@@ -96,12 +90,7 @@ impl Oracle for StoreDamage {
         }
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         self.servers.observe(observation, facts);
         if let Observation::Store(written) = observation {
             self.runs.written(written);
@@ -135,7 +124,7 @@ impl Oracle for StoreDamage {
         at: Time,
         observation: &TaskObservation<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         match (observation, &mut self.site) {
             (TaskObservation::StoreDamaged { cluster, store }, _) => {
                 excused!(NAME, "other-oracles");
@@ -152,7 +141,7 @@ impl Oracle for StoreDamage {
         Ok(())
     }
 
-    fn end(&mut self, _: Time, _: &Ran, _: &Facts) -> Result<(), Violation> {
+    fn end(&mut self, _: Time, _: &Ran, _: &Facts) -> CheckResult {
         match self.site {
             Some(_) => judged!(NAME, "stuck"),
             None => judged!(NAME, "other-oracles"),

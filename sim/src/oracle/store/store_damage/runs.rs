@@ -9,7 +9,7 @@
 
 use super::NAME;
 use super::site::Site;
-use crate::oracle::Violation;
+use crate::oracle::CheckResult;
 use crate::oracle::support::envelope;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::{Kind, kind};
@@ -46,7 +46,7 @@ impl Runs {
         observation: &Observation<'_>,
         site: Option<&Site>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let at = facts.at;
         match observation {
             Observation::Output {

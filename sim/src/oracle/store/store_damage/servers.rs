@@ -11,7 +11,7 @@
 
 use super::site::{Site, cluster_of};
 use super::{ALARM, NAME};
-use crate::oracle::Violation;
+use crate::oracle::CheckResult;
 use crate::oracle::support::envelope;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::{Kind, kind};
@@ -146,7 +146,7 @@ impl Servers {
         transaction: &Transaction,
         site: &Site,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let bootstraps = |operation: &Operation| matches!(operation, Operation::Create { key, .. } if *key == cluster_key());
         if let Some(server) = self.0.get(&node)
             && !site.has(&cluster_key())
@@ -170,7 +170,7 @@ impl Servers {
         view: &ClusterView,
         site: &Site,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let Some(server) = self.0.get_mut(&node) else {
             return Ok(());
         };

@@ -8,7 +8,7 @@
 
 use super::NAME;
 use crate::env::store::damage::path_below;
-use crate::oracle::Violation;
+use crate::oracle::CheckResult;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::support::report::ensure;
@@ -78,7 +78,7 @@ impl Site {
         at: Time,
         written: &Written<'_>,
         facts: &Facts,
-    ) -> Result<(), Violation> {
+    ) -> CheckResult {
         let is_of_repair = written.transaction.id.0.starts_with("restore/");
         if is_of_repair && cluster_of(written.store).is_some_and(|id| id != self.damaged) {
             self.repaired.get_or_insert(at);

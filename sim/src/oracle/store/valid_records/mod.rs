@@ -12,7 +12,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Records, Transition};
 use crate::oracle::support::report::{list, or_none, violation};
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle};
 use crate::trace::describe;
 use crate::trace::observation::Observation;
 use doyen_core::identity::{CallId, ContextId, JobId, Role};
@@ -45,12 +45,7 @@ impl Oracle for ValidRecords {
         kinds::STORE
     }
 
-    fn seen(
-        &mut self,
-        at: Time,
-        observation: &Observation<'_>,
-        facts: &Facts,
-    ) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         let Observation::Store(written) = observation else {
             return Ok(());
         };

@@ -9,7 +9,7 @@ use super::facts::Facts;
 use super::kinds;
 use super::truth::Failure;
 use crate::backend::Ran;
-use crate::oracle::{Oracle, Violation};
+use crate::oracle::{CheckResult, Oracle, Violation};
 use crate::schedule::model::FaultKind;
 use crate::trace::observation::{
     Ended, NodeId, Observation, PerformedEffect, Phase, TaskObservation, Written,
@@ -292,7 +292,7 @@ impl History {
     }
 
     /// Ends the run and returns the first violation.
-    pub(crate) fn verdict(&mut self) -> Result<(), Violation> {
+    pub(crate) fn verdict(&mut self) -> CheckResult {
         if let Some(violation) = self.violation.take() {
             return Err(violation);
         }
