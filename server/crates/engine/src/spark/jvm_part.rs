@@ -36,7 +36,7 @@ macro_rules! sources {
 /// A file's path below `drivers/jvm`, and its text.
 type Source = (&'static str, &'static str);
 
-/// Those in `host` need no library.
+/// Those in `host` need no library. The compiler gets all in one folder, so file names are unique.
 const SOURCES: &[Source] = sources![
     "api/Api.scala",
     "api/ContextFactory.scala",
@@ -48,103 +48,103 @@ const SOURCES: &[Source] = sources![
     "api/PythonFactory.scala",
     "api/SparkJob.scala",
     "api/Util.scala",
-    "host/Agent.scala",
-    "host/Application.scala",
-    "host/ArrowPieces.scala",
-    "host/Bootstrap.scala",
-    "host/Caches.scala",
-    "host/CatalogPlugins.scala",
-    "host/CellClasses.scala",
-    "host/CellJson.scala",
-    "host/CellOutput.scala",
-    "host/CellValues.scala",
-    "host/Channel.scala",
-    "host/ClassCheck.scala",
-    "host/ClassPaths.scala",
-    "host/Conflicts.scala",
-    "host/ConnectInternals.scala",
-    "host/ConnectService.scala",
-    "host/ConnectSessions.scala",
-    "host/ContextFiles.scala",
-    "host/Errors.scala",
-    "host/FileLayout.scala",
-    "host/Folders.scala",
-    "host/GlobalPool.scala",
-    "host/GuardedListener.scala",
-    "host/Guest.scala",
-    "host/GuestScope.scala",
-    "host/Guests.scala",
-    "host/HadoopLogin.scala",
-    "host/HostPlugin.scala",
-    "host/Inspection.scala",
-    "host/Internals.scala",
-    "host/JarSet.scala",
-    "host/JobJars.scala",
-    "host/JobLogging.scala",
-    "host/JobOutput.scala",
-    "host/Jobs.scala",
-    "host/JvmJobs.scala",
-    "host/LeftFiles.scala",
-    "host/Lookups.scala",
-    "host/Main.scala",
-    "host/MainMethod.scala",
-    "host/NamedStore.scala",
-    "host/OwnJvm.scala",
-    "host/OwnedCache.scala",
-    "host/Ownership.scala",
-    "host/PlacedMain.scala",
-    "host/Placeholders.scala",
-    "host/PythonJobs.scala",
-    "host/PythonLog.scala",
-    "host/QueryFailed.scala",
-    "host/QueryRows.scala",
-    "host/Redirection.scala",
-    "host/Redirects.scala",
-    "host/References.scala",
-    "host/Registries.scala",
-    "host/Results.scala",
-    "host/RunExit.scala",
-    "host/RunInternals.scala",
-    "host/RunOutput.scala",
-    "host/RunProperties.scala",
-    "host/RunScope.scala",
-    "host/RunSettings.scala",
-    "host/ScalaInterpreter.scala",
-    "host/Services.scala",
-    "host/SessionInternals.scala",
-    "host/Sessions.scala",
-    "host/SharedMain.scala",
-    "host/SharedSparkContext.scala",
-    "host/ShippedFiles.scala",
-    "host/SparkSettings.scala",
-    "host/SqlChecks.scala",
-    "host/SqlParameters.scala",
-    "host/SqlQuery.scala",
-    "host/SqlScript.scala",
-    "host/SqlVariables.scala",
-    "host/SqlWarnings.scala",
-    "host/Statements.scala",
-    "host/StaticState.scala",
-    "host/StreamInternals.scala",
-    "host/StreamPaths.scala",
-    "host/Streams.scala",
-    "host/SubmitInternals.scala",
-    "host/Summaries.scala",
-    "host/TableCheck.scala",
-    "host/Termination.scala",
-    "host/ThreadInternals.scala",
-    "host/ThrownMain.scala",
-    "host/Training.scala",
-    "host/Warehouse.scala",
-    "host/WarmFit.scala",
-    "host/WarmJvm.scala",
-    "host/WarmLeftovers.scala",
-    "host/WarmNames.scala",
-    "host/WarmProperties.scala",
-    "host/WarmQueries.scala",
-    "host/WarmReset.scala",
-    "host/WarmUp.scala",
-    "host/WorkingFolder.scala",
+    "host/context/Application.scala",
+    "host/context/Bootstrap.scala",
+    "host/context/Channel.scala",
+    "host/context/ConnectService.scala",
+    "host/context/ConnectSessions.scala",
+    "host/context/ContextFiles.scala",
+    "host/context/Errors.scala",
+    "host/context/Folders.scala",
+    "host/context/HadoopLogin.scala",
+    "host/context/HostPlugin.scala",
+    "host/context/Inspection.scala",
+    "host/context/LeftFiles.scala",
+    "host/context/Main.scala",
+    "host/context/NamedStore.scala",
+    "host/context/SharedSparkContext.scala",
+    "host/context/SparkSettings.scala",
+    "host/context/Summaries.scala",
+    "host/context/Training.scala",
+    "host/internals/ConnectInternals.scala",
+    "host/internals/GuardedListener.scala",
+    "host/internals/Internals.scala",
+    "host/internals/Registries.scala",
+    "host/internals/RunInternals.scala",
+    "host/internals/SessionInternals.scala",
+    "host/internals/StreamInternals.scala",
+    "host/internals/SubmitInternals.scala",
+    "host/internals/ThreadInternals.scala",
+    "host/jobs/Agent.scala",
+    "host/jobs/ClassCheck.scala",
+    "host/jobs/ClassPaths.scala",
+    "host/jobs/Conflicts.scala",
+    "host/jobs/GlobalPool.scala",
+    "host/jobs/JarSet.scala",
+    "host/jobs/JobJars.scala",
+    "host/jobs/JobLogging.scala",
+    "host/jobs/JobOutput.scala",
+    "host/jobs/Jobs.scala",
+    "host/jobs/JvmJobs.scala",
+    "host/jobs/MainMethod.scala",
+    "host/jobs/OwnJvm.scala",
+    "host/jobs/Ownership.scala",
+    "host/jobs/PlacedMain.scala",
+    "host/jobs/Placeholders.scala",
+    "host/jobs/PythonJobs.scala",
+    "host/jobs/PythonLog.scala",
+    "host/jobs/References.scala",
+    "host/jobs/Results.scala",
+    "host/jobs/RunOutput.scala",
+    "host/jobs/Services.scala",
+    "host/jobs/Streams.scala",
+    "host/jobs/Termination.scala",
+    "host/jobs/ThrownMain.scala",
+    "host/notebook/CellClasses.scala",
+    "host/notebook/CellJson.scala",
+    "host/notebook/CellOutput.scala",
+    "host/notebook/CellValues.scala",
+    "host/notebook/ScalaInterpreter.scala",
+    "host/notebook/Sessions.scala",
+    "host/notebook/Statements.scala",
+    "host/shared/FileLayout.scala",
+    "host/shared/Guest.scala",
+    "host/shared/GuestScope.scala",
+    "host/shared/Guests.scala",
+    "host/shared/Redirection.scala",
+    "host/shared/Redirects.scala",
+    "host/shared/RunExit.scala",
+    "host/shared/RunProperties.scala",
+    "host/shared/RunScope.scala",
+    "host/shared/RunSettings.scala",
+    "host/shared/SharedMain.scala",
+    "host/shared/ShippedFiles.scala",
+    "host/shared/StaticState.scala",
+    "host/shared/StreamPaths.scala",
+    "host/shared/WorkingFolder.scala",
+    "host/sql/ArrowPieces.scala",
+    "host/sql/Caches.scala",
+    "host/sql/CatalogPlugins.scala",
+    "host/sql/Lookups.scala",
+    "host/sql/OwnedCache.scala",
+    "host/sql/QueryFailed.scala",
+    "host/sql/QueryRows.scala",
+    "host/sql/SqlChecks.scala",
+    "host/sql/SqlParameters.scala",
+    "host/sql/SqlQuery.scala",
+    "host/sql/SqlScript.scala",
+    "host/sql/SqlVariables.scala",
+    "host/sql/SqlWarnings.scala",
+    "host/sql/TableCheck.scala",
+    "host/sql/Warehouse.scala",
+    "host/warm/WarmFit.scala",
+    "host/warm/WarmJvm.scala",
+    "host/warm/WarmLeftovers.scala",
+    "host/warm/WarmNames.scala",
+    "host/warm/WarmProperties.scala",
+    "host/warm/WarmQueries.scala",
+    "host/warm/WarmReset.scala",
+    "host/warm/WarmUp.scala",
     "jobs/FactoryCheck.scala",
     "jobs/JobApplication.scala",
     "jobs/JobClasses.scala",
@@ -481,19 +481,35 @@ fn packaged_folder() -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
+
+    /// The paths of the Scala files below a folder of `drivers/jvm`.
+    fn scala_files(folder: &str) -> Vec<String> {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../drivers/jvm");
+        let mut files = Vec::new();
+        for entry in fs::read_dir(root.join(folder)).unwrap() {
+            let path = format!("{folder}/{}", entry.unwrap().file_name().display());
+            if root.join(&path).is_dir() {
+                files.extend(scala_files(&path));
+            } else if !path.ends_with("/README.md") {
+                files.push(path);
+            }
+        }
+        files
+    }
 
     #[test]
     fn every_source_file_is_carried() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../drivers/jvm");
-        let mut on_disk = Vec::new();
-        for folder in ["api", "host", "jobs"] {
-            for entry in fs::read_dir(root.join(folder)).unwrap() {
-                on_disk.push(format!("{folder}/{}", entry.unwrap().file_name().display()));
-            }
-        }
+        let mut on_disk = ["api", "host", "jobs"].map(scala_files).concat();
         on_disk.sort();
         let mut carried: Vec<&str> = SOURCES.iter().map(|(path, _)| *path).collect();
         carried.sort_unstable();
         assert_eq!(carried, on_disk);
+    }
+
+    #[test]
+    fn file_names_are_unique() {
+        let names = SOURCES.iter().map(|(path, _)| Path::new(path).file_name());
+        assert_eq!(names.collect::<BTreeSet<_>>().len(), SOURCES.len());
     }
 }
