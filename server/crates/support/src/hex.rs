@@ -2,10 +2,10 @@
 
 use std::io;
 
-/// Lower-case hexadecimal digits.
+/// Lower-case hexadecimal digits. A released path has this signature, so it is not a re-export.
 #[must_use]
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(bytes)
 }
 
 /// A new secret of 256 random bits.
