@@ -1,4 +1,8 @@
 //! The Debian package. Its maintainer scripts are in `files/`.
+//!
+//! cargo-deb would not give the same package: version 3.8 writes no `md5sums`, which `dpkg --verify`
+//! needs, and no changelog entry for the revision. The tree is shared with the tarball, so it would
+//! replace little more than the calls of `dpkg-deb` and `dpkg-shlibdeps`.
 
 use super::contents::{CONFIGURATION, Layout};
 use super::tree::{Tree, files_below};
