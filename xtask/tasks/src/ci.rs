@@ -217,7 +217,7 @@ fn summarised(work: impl FnOnce(&mut Steps) -> Result<()>) -> Result<Verdict> {
     let mut steps = Steps::default();
     let outcome = work(&mut steps);
     steps.done.push(("all".to_owned(), start.elapsed()));
-    steps.summary();
+    say::note(steps.summary());
     outcome.map(|()| Verdict::Good)
 }
 

@@ -2,9 +2,9 @@
 
 use super::Steps;
 use super::call::Call;
+use super::steps::log_file;
 use crate::say;
 use anyhow::{Result, anyhow};
-use doyen_tests::program;
 use std::fs;
 use std::path::PathBuf;
 use std::thread::{self, JoinHandle};
@@ -27,10 +27,9 @@ impl Beside {
     /// # Errors
     /// There can be no files for what they say.
     pub(super) fn begin(calls: Vec<(String, Call)>) -> Result<Self> {
-        let folder = program::target().join("ci");
-        fs::create_dir_all(&folder)?;
-        let calls = calls.into_iter().map(move |(name, call)| {
-            let said = folder.join(format!("{}.log", name.replace([' ', ':', '/'], "-")));
+        let logs = calls.iter().map(|(name, _)| log_file(name));
+        let logs = logs.collect::<Result<Vec<_>>>()?;
+        let calls = calls.into_iter().zip(logs).map(|((name, call), said)| {
             let start = Instant::now();
             let outcome = call.run_idle(&said);
             Made {

@@ -99,6 +99,15 @@ impl Call {
         Ok(std::fs::read_to_string(file)?)
     }
 
+    /// Runs it with its standard error in `log`. Returns its standard output, also after a failure.
+    pub(super) fn run_logged(&self, log: &Path) -> Result<(Result<()>, String)> {
+        let file = tempfile::NamedTempFile::new()?;
+        let mut command = Command::new(&self.program);
+        command.stdout(file.reopen()?).stderr(File::create(log)?);
+        let outcome = self.end(command.args(&self.arguments));
+        Ok((outcome, std::fs::read_to_string(file)?))
+    }
+
     fn end(&self, command: &mut Command) -> Result<()> {
         // Nextest's filters fill pages.
         let shown = self.arguments.iter().filter(|word| !word.starts_with("-E"));

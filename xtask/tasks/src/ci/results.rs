@@ -83,7 +83,7 @@ impl Results {
         };
         write(Status::Failed, &steps, "it did not end".to_owned())?;
         let outcome = work(&mut steps);
-        steps.summary();
+        say::note(steps.summary());
         let reasons: Vec<&str> = steps.skipped.keys().map(String::as_str).collect();
         let (status, note) = match outcome {
             Err(error) => (Status::Failed, format!("{error:#}")),

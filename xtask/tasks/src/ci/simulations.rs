@@ -2,8 +2,12 @@
 
 use super::Steps;
 use super::call::{Call, cargo};
+use super::steps::log_file;
+use crate::say;
 use crate::sim::Flavour;
-use anyhow::Result;
+use anyhow::{Context, Result, anyhow};
+use serde::Deserialize;
+use std::fs;
 use std::path::Path;
 
 /// The simulator's checks of itself in `ci`, in a quick build with core's assertions: a name and the
@@ -95,7 +99,7 @@ pub(super) fn short_madsim(steps: &mut Steps) -> Result<()> {
         "simulate: madsim",
         "run --engine madsim --seeds 0..100 --for 20s",
     );
-    simulate(steps, &Flavour::Madsim.program_in("debug"), &[run])
+    simulate_quietly(steps, &Flavour::Madsim.program_in("debug"), &[run])
 }
 
 /// Uses the `doyen-sim` that was built with the workspace's tests.
@@ -105,13 +109,15 @@ pub(super) fn short_direct(steps: &mut Steps) -> Result<()> {
         "simulate: damage",
         "run --suite sim/suites/damage.toml --seeds 0..50",
     );
-    simulate(steps, &Flavour::Direct.program_in("debug"), &[run, damage])
+    simulate_quietly(steps, &Flavour::Direct.program_in("debug"), &[run, damage])
 }
 
 /// Uses an optimised build.
 pub(super) fn long(steps: &mut Steps, simulations: &[(&str, &str)]) -> Result<()> {
     build_optimised(steps)?;
-    simulate(steps, &Flavour::Madsim.program(), simulations)
+    let program = Flavour::Madsim.program();
+    let run = |(name, line): &(&str, &str)| steps.step(name, || Call::new(&program, line).run());
+    super::first_failure(simulations.iter().map(run))
 }
 
 pub(super) fn build_optimised(steps: &mut Steps) -> Result<()> {
@@ -120,7 +126,84 @@ pub(super) fn build_optimised(steps: &mut Steps) -> Result<()> {
     steps.step("build the simulator", || build.run())
 }
 
-fn simulate(steps: &mut Steps, program: &Path, all: &[(&str, &str)]) -> Result<()> {
-    let run = |(name, line): &(&str, &str)| steps.step(name, || Call::new(program, line).run());
+/// Counts the seeds for the summary, and shows the simulator's output only if it fails.
+fn simulate_quietly(steps: &mut Steps, program: &Path, all: &[(&str, &str)]) -> Result<()> {
+    let run = |(name, line): &(&str, &str)| {
+        let call = Call::new(program, line);
+        steps.seeds += steps.step(name, || run_quietly(&call, &log_file(name)?, say::note))?;
+        Ok(())
+    };
     super::first_failure(all.iter().map(run))
+}
+
+/// The part of the simulator's JSON summary that is used.
+#[derive(Deserialize)]
+struct Summary {
+    seeds: u64,
+}
+
+/// Returns the number of seeds that ran. After a failure, `show` gets the simulator's messages. The
+/// error repeats the replay commands, because the table of checks follows them in those messages.
+fn run_quietly(call: &Call, log: &Path, show: impl FnOnce(String)) -> Result<u64> {
+    let (outcome, json) = call.run_logged(log)?;
+    let Err(error) = outcome else {
+        let summary = serde_json::from_str::<Summary>(&json);
+        return Ok(summary
+            .context("cannot read the simulator's summary")?
+            .seeds);
+    };
+    let messages = fs::read_to_string(log)?;
+    let mut text = format!("{error:#}\nIts output is above, and in {}", log.display());
+    for replay in messages.lines().filter(|line| line.contains(" replay --")) {
+        text += &format!("\n{replay}");
+    }
+    show(messages);
+    Err(anyhow!(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a stand-in that prints these messages and this JSON. Also returns what was shown.
+    fn simulate(messages: &str, json: &str, code: u8) -> (Result<u64>, String) {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let script = format!("printf %s \"$MESSAGES\" >&2; echo \"$JSON\"; exit {code}");
+        let call = Call::new(Path::new("sh"), "-c").argument(&script);
+        let call = call.envs([("MESSAGES", messages), ("JSON", json)]);
+        let mut shown = String::new();
+        let outcome = run_quietly(&call, log.path(), |text| shown = text);
+        (outcome, shown)
+    }
+
+    #[test]
+    fn success_shows_nothing() {
+        let (outcome, shown) = simulate("table", r#"{"checks": {}, "seeds": 7}"#, 0);
+        assert_eq!(outcome.unwrap(), 7);
+        assert_eq!(shown, "");
+    }
+
+    #[test]
+    fn failure_ends_with_replay_commands() {
+        let [first, second] =
+            ["a", "b"].map(|file| format!("  again: sim replay --backend direct {file}"));
+        let messages = format!("violation a\n{first}\nviolation b\n{second}\ntable\n");
+        let (outcome, shown) = simulate(&messages, r#"{"seeds": 7}"#, 1);
+        let error = outcome.unwrap_err().to_string();
+        assert!(error.ends_with(&format!("\n{first}\n{second}")), "{error}");
+        assert_eq!(shown, messages);
+    }
+
+    #[test]
+    fn crash_shows_the_messages() {
+        let (outcome, shown) = simulate("panic", "", 101);
+        let error = outcome.unwrap_err().to_string();
+        assert!(error.contains("exit status: 101"), "{error}");
+        assert_eq!(shown, "panic");
+    }
+
+    #[test]
+    fn success_without_summary_is_an_error() {
+        assert!(simulate("", "", 0).0.is_err());
+    }
 }

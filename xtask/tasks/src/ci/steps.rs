@@ -3,7 +3,10 @@
 use super::call::Call;
 use crate::say;
 use anyhow::{Context, Result, bail};
+use doyen_tests::program;
 use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Begins the reason for a skip that is due to this machine.
@@ -15,6 +18,8 @@ pub(super) struct Steps {
     pub(super) done: Vec<(String, Duration)>,
     /// How many tests were selected to run.
     pub(super) selected: usize,
+    /// How many seeds the short simulations ran.
+    pub(super) seeds: u64,
     /// How many tests were skipped for each reason.
     pub(super) skipped: BTreeMap<String, usize>,
     /// Something was skipped that another machine or other options would have run.
@@ -64,18 +69,29 @@ impl Steps {
         })
     }
 
-    pub(super) fn summary(&self) {
-        say::note("\nseconds  step");
+    pub(super) fn summary(&self) -> String {
+        let mut lines = vec!["\nseconds  step".to_owned()];
         for (name, took) in &self.done {
-            say::note(format!("{:7.1}  {name}", took.as_secs_f64()));
+            lines.push(format!("{:7.1}  {name}", took.as_secs_f64()));
         }
         if self.selected > 0 {
-            say::note(format!("\n{:7}  tests selected", self.selected));
+            lines.push(format!("\n{:7}  tests selected", self.selected));
         }
         for (reason, count) in &self.skipped {
-            say::note(format!("{count:7}  skipped: {reason}"));
+            lines.push(format!("{count:7}  skipped: {reason}"));
         }
+        if self.seeds > 0 {
+            lines.push(format!("{:7}  seeds simulated", self.seeds));
+        }
+        lines.join("\n")
     }
+}
+
+/// The file for the output of a step, in `target/ci`.
+pub(super) fn log_file(step: &str) -> Result<PathBuf> {
+    let folder = program::target().join("ci");
+    fs::create_dir_all(&folder)?;
+    Ok(folder.join(format!("{}.log", step.replace([' ', ':', '/'], "-"))))
 }
 
 /// Runs all steps, also after a failure.
@@ -97,6 +113,25 @@ mod tests {
         steps.skip(format!("{MISSING} Root: be root"), false);
         let error = steps.require_prerequisites().unwrap_err();
         assert!(format!("{error:#}").contains("be root"), "{error:#}");
+    }
+
+    #[test]
+    fn summary_has_steps_tests_and_seeds() {
+        let mut steps = Steps {
+            done: vec![("tests".to_owned(), Duration::from_secs(90))],
+            selected: 2_000,
+            seeds: 350,
+            ..Steps::default()
+        };
+        steps.skip("--without-spark".to_owned(), false);
+        let expected = "
+seconds  step
+   90.0  tests
+
+   2000  tests selected
+      1  skipped: --without-spark
+    350  seeds simulated";
+        assert_eq!(steps.summary(), expected);
     }
 
     #[test]
