@@ -8,6 +8,7 @@ mod docs;
 mod old_paths;
 mod skips;
 mod source;
+mod tuple_lets;
 
 use crate::Verdict;
 use crate::say::{self, Step};
@@ -103,6 +104,7 @@ fn check(root: &Path) -> Result<Vec<Complaint>> {
     complaints.extend(rust.iter().flat_map(|s| directions::check(s)));
     complaints.extend(rust.iter().flat_map(|s| old_paths::check(s)));
     complaints.extend(rust.iter().flat_map(|s| skips::check(s)));
+    complaints.extend(rust.iter().flat_map(|s| tuple_lets::check(s)));
     complaints.extend(sources.iter().flat_map(connections::check));
     complaints.extend(directions::check_folders(&rust));
     let metadata = crates::metadata(root)?;
