@@ -25,7 +25,7 @@ and leftovers, the number of processes that remained.
 pub struct Options {
     /// What runs the jobs.
     pub engine: Engine,
-    /// The servers stay.
+    /// The servers keep running at the end.
     pub keep: bool,
     /// The last line is JSON.
     pub json: bool,

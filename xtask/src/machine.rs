@@ -103,7 +103,7 @@ fn printed_by(command: &mut Command) -> Result<String> {
     Err(Error::other(format!("{name} fails: {last}")))
 }
 
-/// The major version in what `java -version` says: 8 for `"1.8.0_392"`, 17 for `"17.0.15"`.
+/// The major version in the output of `java -version`: 8 for `"1.8.0_392"`, 17 for `"17.0.15"`.
 fn java_version(text: &str) -> Option<u32> {
     let (_, quoted) = text.split_once("version \"")?;
     let mut numbers = quoted

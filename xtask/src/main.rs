@@ -1,4 +1,4 @@
-//! `cargo xtask`: checks the prerequisites of a task, builds it in view, and runs it.
+//! `cargo xtask`: checks the prerequisites of a task, builds it with visible progress, and runs it.
 
 use std::ffi::OsString;
 use std::io::{Error, Result, Write};

@@ -65,7 +65,7 @@ impl Environment {
     /// Installs it, unless that is done. `progress` gets pip's lines.
     ///
     /// # Errors
-    /// Python is missing or pip fails: each with the remedy.
+    /// Python is missing or pip fails. Each error has the remedy.
     pub fn install(&self, progress: &dyn Fn(&str)) -> Result<()> {
         let folder = self.path();
         fs::create_dir_all(build::target())?;

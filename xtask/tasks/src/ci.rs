@@ -1,7 +1,8 @@
 //! `ci`: what CI runs, step by step, until the first failure. `ci --full` runs all [`Part`]s.
 //!
-//! What only computes (simulations, core's tests) takes what the other steps leave of the processors:
-//! builds that end on one of them, downloads, tests of whole programs, which mostly wait.
+//! Steps that only compute (simulations, core's tests) run at idle priority beside those that leave
+//! processors unused: the ends of builds, downloads, and tests of whole programs, which mostly
+//! wait.
 
 mod beside;
 mod call;
@@ -60,7 +61,7 @@ const PYTHON_CHECKS: Environment = Environment {
     check: &["mypy", "--version"],
 };
 
-/// What the simulated flavour's tests are compiled from. They are linted with that, with bugs to plant.
+/// The tests of the madsim flavour. Their build is linted, and has the planted bugs.
 const SIMULATED: &str = "nextest run --locked --package doyen-runtime --package doyen-sim \
     --features doyen-sim/planted --lib --bins --test madsim";
 
@@ -272,14 +273,14 @@ fn run_quick(steps: &mut Steps, options: &Options, tools: &Tools, scope: Scope) 
     demo(steps, scope)?;
     beside.end(steps)?;
     madsim.end(steps)?;
-    // A limit of time means little beside other work, so simulations come last.
+    // A time limit means little beside other work, so simulations come last.
     if !options.after_check {
         simulations::short_direct(steps)?;
     }
     simulations::short_madsim(steps)
 }
 
-/// What needs no running program.
+/// The checks that need no running program.
 fn check_sources(steps: &mut Steps, deny: &Path) -> Result<()> {
     let outcomes = [
         steps.step("format", || cargo("fmt --all -- --check").run()),

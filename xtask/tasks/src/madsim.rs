@@ -1,6 +1,6 @@
 //! The simulated flavour: runtime and sim built with `--cfg madsim`.
 //!
-//! It has a target folder of its own, so that neither flavour builds the other one anew.
+//! It has its own target folder, so that switching flavours causes no rebuild.
 
 use crate::Verdict;
 use crate::sim::Flavour;

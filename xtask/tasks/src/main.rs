@@ -80,7 +80,7 @@ enum Verb {
     /// Build the book into target/book/html and check its links.
     #[command(after_long_help = book::HELP)]
     Book,
-    /// A part of a bench that runs as a process of its own.
+    /// The holder process of the bare failover, which `bench failover` starts.
     #[command(hide = true)]
     BareHolder,
 }
@@ -134,7 +134,7 @@ enum Bench {
     Restart(bench::restart::Options),
 }
 
-/// What all benches take.
+/// The options of all benchmarks.
 #[derive(Args, Clone, Debug)]
 struct BenchCommon {
     /// End with a JSON summary on one line.
@@ -171,7 +171,7 @@ enum DriverAccess {
 }
 
 impl DriverAccess {
-    /// For the servers' configuration. The default is left out: older releases lack the key.
+    /// For the servers' configuration. The default is omitted: older releases lack the key.
     const fn settings(self) -> &'static str {
         match self {
             Self::Direct => "",

@@ -1,6 +1,6 @@
-//! `services`: real servers on free loopback ports, left running for play and for tests by hand.
+//! `services`: real servers on free loopback ports, left running for manual tests.
 //!
-//! Their data and what is known of them lie under `target/services/<name>/`.
+//! Their data and their pids and addresses are in `target/services/<name>/`.
 
 use crate::say::{self, Step};
 use crate::{Verdict, python};
@@ -23,13 +23,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The servers that `docs/deploy/haproxy.cfg` lists, which HAProxy is put before.
+/// The servers that `docs/deploy/haproxy.cfg` lists as HAProxy's backends.
 const BACKENDS: [u16; 3] = [8091, 8092, 8093];
 const REMOVED_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Subcommand, Clone, Debug)]
 pub(crate) enum Verb {
-    /// Fetch what is not there yet, start the servers, and say where they listen.
+    /// Fetch what is missing, start the servers, and print their addresses.
     Up {
         #[command(flatten)]
         options: Options,
@@ -40,15 +40,15 @@ pub(crate) enum Verb {
     },
     /// Stop the servers and remove their data.
     Down(Options),
-    /// Say which servers run.
+    /// List the running servers.
     Status(Options),
 }
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Options {
-    /// Which service. HAProxy has the shipped configuration, before servers on the ports 8091 to
-    /// 8093; monit watches what stands in the files of its folder `conf.d`. Kubernetes is an API server
-    /// without nodes; it needs `micromamba`, so `up all` leaves it out.
+    /// Which service. HAProxy has the shipped configuration, in front of servers on the ports 8091
+    /// to 8093; monit reads the files in its folder `conf.d`. Kubernetes is an API server without
+    /// nodes; it needs `micromamba`, so `up all` skips it.
     #[arg(
         value_parser = ["zookeeper", "hdfs", "spark", "yarn", "kubernetes", "haproxy", "monit", "all"],
         default_value = "all"
@@ -100,13 +100,13 @@ pub(crate) async fn run(verb: Verb) -> Result<Verdict> {
     tell(options, &running).await
 }
 
-/// What of a service was left running.
+/// The recorded servers of a service.
 fn known(folder: &Path) -> Vec<Kept> {
     let text = fs::read_to_string(folder.join("running.json")).unwrap_or_default();
     serde_json::from_str(&text).unwrap_or_default()
 }
 
-/// Whether all of it listens. What is left of one that does not, as after a reboot, is removed.
+/// Whether all its servers listen. The remains of a dead service, as after a reboot, are removed.
 async fn is_up(name: &str, folder: &Path) -> Result<bool> {
     let kept = known(folder);
     let mut dead = Vec::new();
@@ -134,7 +134,7 @@ async fn up(name: &str, service: Service, servers: u8, folder: &Path) -> Result<
         return Ok(());
     }
     fs::create_dir_all(folder)?;
-    // With a step of its own, so before the one below.
+    // This prints its own step, so it comes before the one below.
     let python = match service {
         Service::Spark => python::spark_python()?,
         _ => PathBuf::new(),
@@ -225,7 +225,7 @@ async fn down(name: &str, folder: &Path) -> Result<()> {
     for server in known(folder) {
         server.end(folder).await?;
     }
-    // What a server started (Spark's executors) ends a moment after it, and may write until then.
+    // A server's children, such as Spark's executors, end a moment after it and may write until then.
     wait::until("its folder is removed", REMOVED_WITHIN, async || {
         fs::remove_dir_all(folder)
     })
@@ -234,7 +234,7 @@ async fn down(name: &str, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Lists the servers; good if all of them answer.
+/// Lists the servers. The verdict is good if all of them answer.
 async fn tell(options: &Options, servers: &[Kept]) -> Result<Verdict> {
     let mut rows = Vec::new();
     let mut good = true;
@@ -270,7 +270,7 @@ async fn tell(options: &Options, servers: &[Kept]) -> Result<Verdict> {
     Ok(Verdict::of(good))
 }
 
-/// What a server says of itself, or that it listens.
+/// The state that a server reports, or else that it listens.
 async fn state(server: &Kept) -> Result<String> {
     let address = server.listens().await?;
     let mode = if server.name == "zookeeper" {

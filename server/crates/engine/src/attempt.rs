@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 const LAST_OUTPUT_BYTES: u64 = 4 * 1024;
 /// How long a driver may take to end after SIGTERM (E5).
 const TERMINATE_WITHIN: Duration = Duration::from_secs(2);
-/// How long the keeper may take to end what it started, once its driver is gone (E4).
+/// How long the keeper may take to end its children, once its driver is gone (E4).
 const KEEPER_WITHIN: Duration = Duration::from_secs(5);
 
 /// Where a recorded process ran, relative to this one.
@@ -63,8 +63,8 @@ impl Origin {
     }
 }
 
-/// Whether an attempt's processes are gone. Blocks for some milliseconds, and for up to 5 s while what a
-/// dead driver started lives.
+/// Checks whether an attempt's processes are gone. Blocks for some milliseconds, or for up to 5 s
+/// if a dead driver's descendants are still running.
 #[must_use]
 pub fn verify(data_dir: &Path, context: &ContextId, owner: Option<&Owner>) -> EffectReport {
     let (verdict, last_output) = match DriverFolder::new(data_dir, context) {
@@ -104,7 +104,8 @@ pub fn take_lock(
     Ok(lock)
 }
 
-/// Ends what outlives a dead driver by 5 s (E4): its keeper does that, unless both were killed at once.
+/// Kills the processes that outlive a dead driver by 5 s (E4). Its keeper normally does that,
+/// unless both were killed at once.
 fn end_orphans(folder: &DriverFolder, context: &ContextId, owner: &Owner) {
     let process = &owner.process;
     if Origin::of(process) == Origin::ThisNamespace
@@ -115,7 +116,7 @@ fn end_orphans(folder: &DriverFolder, context: &ContextId, owner: &Owner) {
     }
 }
 
-/// Ends what carries the attempt's mark, once its keeper has had time for it.
+/// Kills the processes with the attempt's mark, after giving its keeper time to do so.
 fn end_marked(context: &ContextId, owner: &Owner) {
     let mark = mark(context, owner.driver);
     let is_its = |found: &str| found == mark;
@@ -126,7 +127,7 @@ fn end_marked(context: &ContextId, owner: &Owner) {
     wait_for_exit(&is_its, Duration::from_millis(20), TERMINATE_WITHIN);
 }
 
-/// Whether no process has its number, or another one. A look that fails proves nothing.
+/// Whether its pid is unused, or belongs to another process. A failed read proves nothing.
 fn is_gone(process: &ProcessId) -> bool {
     if let Some(start) = process_table::start_time_of(process.pid) {
         return start != process.start_time;
@@ -140,7 +141,7 @@ fn is_gone(process: &ProcessId) -> bool {
     })
 }
 
-/// Kills exactly this attempt's processes, then looks as [`verify`] does. Blocks for up to 10 s.
+/// Kills exactly this attempt's processes, then checks as [`verify`] does. Blocks for up to 10 s.
 #[must_use]
 pub fn kill(data_dir: &Path, context: &ContextId, owner: &Owner) -> EffectReport {
     let origin = Origin::of(&owner.process);
@@ -175,7 +176,7 @@ fn look(data_dir: &Path, folder: &DriverFolder, context: &ContextId, owner: &Own
     let (state, signatures) = inspect(&folder.lock());
     let is_its = |signature: &&Signature| signature.driver == owner.driver;
     let signature = signatures.iter().find(is_its);
-    // Drivers up to 0.2.0 sign nothing; the machine's id and name must do for them.
+    // Drivers up to 0.2.0 do not sign the lock, so the machine's id and name must suffice.
     let was_taken = signature.is_some() || signatures.is_empty() && owner.process.host == host_id();
     let lock = match state {
         LockState::Held => Lock::Held,
@@ -207,8 +208,8 @@ fn look(data_dir: &Path, folder: &DriverFolder, context: &ContextId, owner: &Own
     Evidence::new(place, lock, has_marked || has_unmarked)
 }
 
-/// Whether the driver's session has members. They show also where a mark was removed or may not be
-/// read, but are not killed: the session's number may have passed to a stranger.
+/// Whether the driver's session has members. They are visible even if their mark was removed or is
+/// unreadable. They are not killed, because an unrelated process may have reused the session's id.
 fn has_session(driver: &ProcessId) -> bool {
     let start = process_table::start_time_of(driver.pid);
     start.is_none_or(|start| start == driver.start_time)
@@ -216,12 +217,12 @@ fn has_session(driver: &ProcessId) -> bool {
 }
 
 /// Whether a driver that has not taken its context is gone. It has no engine yet, and is fenced if
-/// it comes after all (E2), so a wrong `Dead` runs nothing twice.
+/// it starts late (E2), so a wrong `Dead` runs nothing twice.
 fn look_for_launch(folder: &DriverFolder, context: &ContextId) -> Verdict {
     if probe(&folder.lock()) == LockState::Held {
         return Verdict::Alive;
     }
-    // The lock again after the marks: a driver that starts in between is seen by its lock.
+    // Check the lock again after the marks, to catch a driver that starts in between.
     let prefix = format!("{context}/");
     if !process_table::marked(|found| found.starts_with(&prefix)).is_empty() {
         return Verdict::Alive;
@@ -233,7 +234,7 @@ fn look_for_launch(folder: &DriverFolder, context: &ContextId) -> Verdict {
     }
 }
 
-/// It becomes the stack of each job that ran, so it says that it is not that job's.
+/// It becomes the stack of each running job, so it states that it is the driver's output.
 fn last_output(folder: &DriverFolder) -> String {
     let engine = tail_of(&newest_of(&folder.engine_log()), LAST_OUTPUT_BYTES);
     let driver = tail_of(&folder.driver_log(), LAST_OUTPUT_BYTES);
@@ -251,7 +252,7 @@ pub(super) fn open(pid: u32) -> Option<OwnedFd> {
     pidfd_open(pid, PidfdFlags::empty()).ok()
 }
 
-/// The handle is opened before the process is verified, so that it cannot come to mean another one.
+/// The handle is opened before the process is verified, so that a reused pid cannot redirect it.
 /// The driver itself has recorded its pid, and could have named any process without its mark.
 fn end_driver(process: &ProcessId, mark: &str) {
     let Some(handle) = open(process.pid) else {

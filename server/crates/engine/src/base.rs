@@ -1,4 +1,4 @@
-//! What an engine and its jobs work with.
+//! The state that an engine shares with its jobs.
 
 use super::copies::Copies;
 use super::driver_setup::DriverSetup;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
 
-/// The surroundings of one context's engine.
+/// The setup, folder and keeper of one context's engine.
 #[derive(Clone)]
 pub(super) struct EngineBase {
     pub(super) setup: Arc<DriverSetup>,

@@ -1,5 +1,5 @@
-//! Runs the checks and kills of attempts in the background. The holder repeats its requests every
-//! second, and hundreds of drivers can die together, so both are bounded here.
+//! Runs the checks and kills of attempts in the background. The singleton holder repeats its
+//! requests every second, and hundreds of drivers can die together, so both are limited here.
 
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::EffectReport;
@@ -13,8 +13,8 @@ const DRIVERS_AT_ONCE: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Check {
-    /// It does not wait for a turn: its report names no attempt, so a late one could be taken for
-    /// that of the next launch.
+    /// It is not queued: its report names no attempt, so a late report could be mistaken for the
+    /// next launch's.
     Launch(ContextId),
     Driver(ContextId, Incarnation),
     Kill(ContextId, Incarnation),
@@ -34,7 +34,7 @@ impl Checks {
         }
     }
 
-    /// Does nothing while the same check is open, whose report will come.
+    /// Does nothing while the same check is running, since that one will report.
     pub(super) fn begin(
         &self,
         check: Check,

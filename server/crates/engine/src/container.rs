@@ -43,8 +43,8 @@ impl PidNamespace {
         self == INITIAL
     }
 
-    /// A boot id or host name as the `owner` record has it. Releases up to 0.2.0 know no namespaces:
-    /// to them a driver in a container is on another machine, of which they prove nothing.
+    /// A boot id or host name as the `owner` record has it. Releases up to 0.2.0 ignore namespaces:
+    /// they take a driver in a container for one on another machine, and so never prove it dead.
     pub(super) fn qualify(self, id: String) -> String {
         match self {
             INITIAL => id,

@@ -1,8 +1,8 @@
 //! A driver's private copies of binaries, which jobs share: `packages/` in its folder.
 //!
-//! The fetched file is another's: its mode and its name are not ours to change. A copy stays while a job uses it,
-//! and while it is the version of its binary that was asked for last. The name of one that went is not used
-//! again: Spark knows it as long as the context lives.
+//! The fetched file belongs to the cache, so its mode and name must not change. A copy is kept
+//! while a job uses it, or while it is the last requested version of its binary. A removed copy's
+//! name is never reused, because Spark remembers it for as long as the context runs.
 
 use super::host_fault::{copy_error_or, error_or};
 use super::paths::plain_name;
@@ -17,9 +17,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// What an engine wants of its copies of binaries.
+/// How an engine wants its copies of binaries.
 pub(super) struct CopyForm {
-    /// What it calls them.
+    /// The word for them in messages.
     pub(super) what: &'static str,
     /// The end of the name.
     pub(super) ending: &'static str,
@@ -36,15 +36,15 @@ pub(super) struct Copies {
 #[derive(Default)]
 struct Known {
     by_path: BTreeMap<PathBuf, Use>,
-    /// How many went: it makes the names of later ones new.
+    /// How many copies were removed. It makes the names of later ones unique.
     gone: u64,
 }
 
-/// Why a copy stays.
+/// The reasons to keep a copy.
 struct Use {
     content: String,
     jobs: usize,
-    /// The binaries of which it is the version that was asked for last.
+    /// The binaries whose last requested version it is.
     last_of: BTreeSet<String>,
 }
 
@@ -86,7 +86,7 @@ impl Copies {
             })
     }
 
-    /// Those that need not stay any more: the caller sees to it that they go.
+    /// Forgets and returns the copies that are no longer needed. The caller deletes them.
     pub(super) fn unused(&self) -> Vec<PathBuf> {
         let mut known = self.known();
         let is_used = |one: &Use| one.jobs > 0 || !one.last_of.is_empty();
@@ -99,8 +99,8 @@ impl Copies {
         unused.into_keys().collect()
     }
 
-    /// Without a hash the content gives the name: else each job would leave a file of its own. `user` names it
-    /// until then.
+    /// Without a hash, the copy is named after its content, so that jobs do not each leave a file.
+    /// Until it is hashed, it is named `user`.
     fn make(
         self: &Arc<Self>,
         from: &Path,
@@ -120,7 +120,7 @@ impl Copies {
         Ok(copy)
     }
 
-    /// The place of a copy with this content, which is in use from now on.
+    /// The path for a copy with this content. The copy counts as in use from now on.
     fn take(self: &Arc<Self>, binary: &str, hash: &str, ending: &str) -> UsedCopy {
         let mut known = self.known();
         for one in known.by_path.values_mut() {
@@ -159,7 +159,7 @@ impl UsedCopy {
         &self.path
     }
 
-    /// Has it stay as long as the engine.
+    /// Keeps it for as long as the engine runs.
     pub(super) fn keep(self) -> PathBuf {
         if let Some(one) = self.copies.known().by_path.get_mut(&self.path) {
             one.jobs += 1;
@@ -189,7 +189,7 @@ fn private_copy(from: &Path, to: &Path, mode: u32) -> io::Result<()> {
     copy.as_file()
         .set_permissions(fs::Permissions::from_mode(mode))?;
     share(copy.path(), Access::Use)?;
-    // The writing handle is closed before the name appears: else its execution may be refused.
+    // The writing handle is closed before the rename, since an open file may not be executed.
     copy.into_temp_path()
         .persist(to)
         .map_err(|e| named(&e.error, "cannot make", to))

@@ -101,10 +101,10 @@ enum Runner {
 }
 
 impl DriverLauncher {
-    /// A launcher of this driver. Nothing is started.
+    /// Starts nothing yet.
     ///
     /// # Errors
-    /// The context's id is no file name.
+    /// The context's id is not a valid file name.
     pub fn new(setup: DriverSetup) -> io::Result<Self> {
         Self::with_variables(setup, BTreeMap::new())
     }
@@ -175,7 +175,7 @@ impl DriverLauncher {
         let _ = self.shared.context_defaults.set(defaults);
     }
 
-    /// Lays the configuration of every job over this JSON object.
+    /// Sets the JSON object that the configuration of every job is merged over.
     #[doc(hidden)]
     pub fn set_job_defaults(&self, defaults: Arc<str>) {
         let _ = self.shared.job_defaults.set(defaults);
@@ -222,7 +222,7 @@ impl Launcher for DriverLauncher {
                 if let Some(kill) = kill {
                     kill.send_replace(true);
                 } else {
-                    // Nothing runs of it: it is over, or was never started.
+                    // The job is not running: it has ended, or never started.
                     let rung = "cancelled".to_owned();
                     let report = EffectReport::JobKilled { job, rung };
                     tokio::spawn(async move { reports.send(report).await });
@@ -255,7 +255,7 @@ impl Shared {
         };
         let report = EffectReport::EngineEnded { orderly, error };
         let report = host_fault::publish(report, self.folder.path());
-        // Sockets, shuffle files, copies of binaries and the like; logs stay.
+        // Removes sockets, shuffle files and copies of binaries. Logs are kept.
         for folder in [self.folder.temporary(), self.folder.packages()] {
             let _ = std::fs::remove_dir_all(folder);
         }
@@ -384,7 +384,7 @@ impl Shared {
         if timeout(limit, all_over()).await.is_err() {
             tracing::error!("jobs did not end with their engine in time");
             if grace.is_some() {
-                // A script must not live to see Spark stop.
+                // A script must end before Spark stops.
                 let why = JobError::new("doyen.EngineEnded", "the context was stopped");
                 engine.gone.send_replace(Some(why));
                 let _ = timeout(KILLED_WITHIN, all_over()).await;
@@ -533,7 +533,7 @@ impl Shared {
 }
 
 impl Engine {
-    /// A spare has got its owner.
+    /// Called when a spare gets its owner.
     fn adopt(&self, context: &ContextRecord) {
         let spare = &self.base.context.name;
         let name = &context.name;
@@ -590,7 +590,7 @@ impl Engine {
         }
     }
 
-    /// Returns when the engine died, with why.
+    /// Returns the reason when the engine dies.
     async fn ended(&self) -> JobError {
         let keeper_gone = async {
             self.base.keeper.wait_gone().await;
@@ -668,7 +668,7 @@ fn report_of(job: &JobRecord, end: JobEnd) -> EffectReport {
             job,
             rung: rung.into(),
         },
-        // Returned is answered by `finish`, which knows the result.
+        // `Returned` is reported by `finish`, which knows the result.
         JobEnd::Returned => EffectReport::JobFailed {
             job,
             error: JobError::new("doyen.DriverError", "a result was not kept"),

@@ -1,4 +1,4 @@
-//! What a driver's launcher is made of: the seams to the stores, and the server's defaults.
+//! The dependencies of a driver's launcher: access to the stores, and the server's defaults.
 
 use super::keeper_client::KeeperCommand;
 use super::lock::DriverLock;
@@ -13,9 +13,9 @@ use std::sync::Arc;
 /// Why a binary is not on this host.
 #[derive(Debug)]
 pub enum NotFetched {
-    /// Known at once: the submitter is told, and no job remains.
+    /// Known at once: the submission is refused, and no job remains.
     Refused(JobError),
-    /// Known after a wait, when the submitter may have been told that the job goes on: it fails.
+    /// Known after a wait. The submission may have been acknowledged, so the job fails.
     Failed(JobError),
 }
 
@@ -41,7 +41,7 @@ pub trait BinaryFetcher: Send + Sync + 'static {
     /// lies on the file system of the driver's folder and is the caller's own.
     ///
     /// # Errors
-    /// What the store said.
+    /// The store's error.
     async fn object(&self, name: &str) -> io::Result<PathBuf>;
 }
 
@@ -51,20 +51,20 @@ pub trait ResultStore: Send + Sync + 'static {
     /// Stores an object under this name; one that is there already is left as it is.
     ///
     /// # Errors
-    /// What the store said; it is tried again, without a limit if the error's kind is that of a
+    /// The store's error. The write is retried, without a limit if the error's kind is that of a
     /// broken connection (J4).
     async fn put(&self, name: &str, bytes: Bytes) -> io::Result<()>;
 
     /// Removes an object, so that another one can take its name. By default it stays.
     ///
     /// # Errors
-    /// What the store said.
+    /// The store's error.
     async fn remove(&self, _name: &str) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// What the server's configuration says where a context says nothing.
+/// The server's defaults for settings that a context does not set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineDefaults {
     /// `python.executable`.
@@ -82,13 +82,13 @@ impl Default for EngineDefaults {
     }
 }
 
-/// What a driver's launcher is made of.
+/// Everything that a driver's launcher needs.
 pub struct DriverSetup {
     /// The data directory, absolute.
     pub data_dir: PathBuf,
     /// The context.
     pub context: ContextId,
-    /// Which life of a driver this is.
+    /// The driver's incarnation.
     pub incarnation: Incarnation,
     /// The driver's lock, held (E2).
     pub lock: DriverLock,

@@ -55,11 +55,11 @@ pub fn mark(context: &ContextId, driver: Incarnation) -> String {
     format!("{context}/{driver}")
 }
 
-/// What is allowed of the variables of this process.
+/// The allowed variables of this process.
 #[must_use]
 pub fn allowed() -> BTreeMap<String, String> {
     allowed_of(std::env::vars_os().filter_map(|(name, value)| {
-        // What is not UTF-8 is left out: commands to the keeper are JSON.
+        // Variables that are not UTF-8 are skipped, because commands to the keeper are JSON.
         Some((name.into_string().ok()?, value.into_string().ok()?))
     }))
 }

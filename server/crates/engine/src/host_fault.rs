@@ -1,4 +1,4 @@
-//! Tells the failures of this host from those of users (rule E10).
+//! Distinguishes failures of this host from users' errors (rule E10).
 //!
 //! Only the result of a system call of Doyen's own counts, never a text or an exit code of users' code.
 //! An error's stack holds users' output, so inside the engine the fault is a tag on its class.
@@ -16,9 +16,10 @@ use std::error::Error;
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
-/// A disk with less room counts as full.
+/// A disk with less free space counts as full.
 const ROOM_MIN: u64 = 4 * 1024 * 1024;
-/// Once a file has not fitted, so does one with less than this, and less than a twentieth of its size.
+/// After a write has failed, a disk also counts as full if it has less free space than both this
+/// and a twentieth of its size.
 const AMPLE_ROOM: u64 = 1024 * 1024 * 1024;
 
 /// The error with this cause, or with none.
@@ -73,14 +74,14 @@ fn is_nearly_full(folder: &Path) -> bool {
         })
 }
 
-/// What keeps drivers from writing into this folder, if its disk does.
+/// The disk fault that keeps drivers from writing into this folder, if any.
 #[must_use]
 pub fn of_disk(folder: &Path) -> Option<HostFault> {
     let fault = of(&check_room(folder).err()?)?;
     matches!(fault, HostFault::DiskFull | HostFault::DiskUnusable).then_some(fault)
 }
 
-/// A missing or forbidden file is not among them: a user may have named it.
+/// A missing or forbidden file is no host fault, since a user may have named it.
 pub(crate) fn of(error: &(dyn Error + 'static)) -> Option<HostFault> {
     // `tempfile` keeps only the kind.
     let has = |kind| has_cause(error, |cause: &io::Error| cause.kind() == kind);
@@ -96,7 +97,7 @@ pub(crate) fn of(error: &(dyn Error + 'static)) -> Option<HostFault> {
     }
 }
 
-/// The fault behind an error of a step in which users have no say, such as a launch.
+/// The fault behind an error of a step that users cannot influence, such as a launch.
 pub(crate) fn of_own_step(error: &io::Error) -> HostFault {
     of(error).unwrap_or(match error.kind() {
         ErrorKind::PermissionDenied | ErrorKind::NotADirectory => HostFault::DiskUnusable,
@@ -119,7 +120,7 @@ pub(crate) fn copy_error_or(
     tagged(of_copy(cause), JobError::new(class, message))
 }
 
-/// Leaves out the errors that the source of a copy may have caused.
+/// Ignores the errors that the source of a copy may have caused.
 pub(crate) fn of_copy(error: &(dyn Error + 'static)) -> Option<HostFault> {
     match os_error(error).map(Errno::from_raw_os_error) {
         Some(Errno::IO | Errno::STALE | Errno::AGAIN) => None,
@@ -183,7 +184,7 @@ pub(crate) fn check_executable(class: &str, folder: &Path) -> Result<(), JobErro
 }
 
 /// Tests the host after an engine has failed to start: a JVM or a compiler gives its cause only as
-/// text. It needs no other thread, since there may be none to have.
+/// text. It needs no other thread, since the host may be out of threads.
 pub(crate) fn diagnose(error: JobError, folder: &Path) -> JobError {
     let start_thread = || std::thread::Builder::new().spawn(|| ()).map(drop);
     let tested = check_room(folder).and_then(|()| start_thread());

@@ -1,4 +1,4 @@
-//! What all engines share about jobs: their files, and their child under control.
+//! What all engines share about jobs: their files, and the control of their process.
 
 use super::driver_setup::{BinaryFetcher, NotFetched};
 use super::host_fault;
@@ -29,7 +29,7 @@ const TERMINATE_WITHIN: Duration = Duration::from_secs(2);
 /// How a job ended, its result still on this host.
 #[derive(Debug)]
 pub(super) enum JobEnd {
-    /// It returned JSON, which lies in its result file.
+    /// It returned JSON, which is in its result file.
     Returned,
     /// It was refused before it ran.
     Refused(JobRefusal),
@@ -37,7 +37,7 @@ pub(super) enum JobEnd {
     Failed(JobError),
     /// It is an application, and failed with this exit code.
     Exited(i32, JobError),
-    /// It was killed, by this rung.
+    /// It was killed, by this step of the escalation.
     Killed(&'static str),
 }
 
@@ -97,7 +97,7 @@ impl JobEnd {
     }
 }
 
-/// A job that its host cannot prepare is refused, so that it may start elsewhere (E10).
+/// A job that this host cannot prepare is refused, so that it may start elsewhere (E10).
 impl From<JobError> for JobEnd {
     fn from(error: JobError) -> Self {
         match host_fault::tag_of(&error) {
@@ -120,7 +120,7 @@ impl From<NotFetched> for JobEnd {
     }
 }
 
-/// Where a job's files lie.
+/// The paths of a job's files.
 #[derive(Clone)]
 pub(super) struct JobFiles {
     /// Its configuration.
@@ -213,7 +213,7 @@ pub(super) fn note_beside(log: &Path) -> PathBuf {
 /// Makes the folders of a driver.
 pub(super) fn make_folders(folder: &DriverFolder) -> io::Result<()> {
     folder.make()?;
-    // What an earlier attempt left of half-written things is of no use.
+    // Removes an earlier attempt's partial files.
     let _ = fs::remove_dir_all(folder.temporary());
     for inner in [
         folder.jobs(),
@@ -229,7 +229,7 @@ pub(super) fn make_folders(folder: &DriverFolder) -> io::Result<()> {
     }
 }
 
-/// Opens to the engine's account what it needs of them.
+/// Gives the engine's account the access to them that it needs.
 fn share_folders(folder: &DriverFolder) -> io::Result<()> {
     let temporary = folder.temporary();
     let warehouses = folder.warehouses();
@@ -278,7 +278,7 @@ fn prune_logs(jobs: &Path) {
     }
 }
 
-/// What may end a job from outside.
+/// The signals that may end a job from outside.
 #[derive(Clone)]
 pub(super) struct JobControl {
     /// A kill was asked for.
@@ -296,14 +296,14 @@ impl JobControl {
     }
 }
 
-/// Returns once the flag is up; never when it cannot be raised any more.
+/// Returns once the flag is set. Never returns if it can no longer be set.
 pub(super) async fn raised(flag: &mut watch::Receiver<bool>) {
     if flag.wait_for(|flag| *flag).await.is_err() {
         std::future::pending::<()>().await;
     }
 }
 
-/// Does something for a job that has no process yet, unless it is killed or its engine ends first.
+/// Runs a step of a job that has no process yet, unless the job is killed or its engine ends first.
 pub(super) async fn unless_over<T>(
     control: &JobControl,
     work: impl Future<Output = Result<T, JobEnd>>,
@@ -325,7 +325,7 @@ pub(super) async fn unless_over<T>(
     }
 }
 
-/// Returns once the engine has ended, with why.
+/// Returns the reason once the engine has ended.
 pub(super) async fn why_gone(gone: &mut watch::Receiver<Option<JobError>>) -> JobError {
     match gone.wait_for(Option::is_some).await {
         Ok(why) => why.clone().unwrap_or_default(),
@@ -335,12 +335,12 @@ pub(super) async fn why_gone(gone: &mut watch::Receiver<Option<JobError>>) -> Jo
 
 /// The process of a job.
 pub(super) trait JobProcess {
-    /// `None` if nothing more can be known of it.
+    /// `None` if no further event can come.
     async fn next(&mut self) -> Option<ChildEvent>;
 
     async fn signal(&self, rung: Rung);
 
-    /// Cancels what it runs in Spark; whether there was anything.
+    /// Cancels its work in Spark. Returns whether there was any.
     async fn cancel(&self) -> bool {
         false
     }
@@ -356,13 +356,13 @@ impl JobProcess for ChildHandle {
     }
 }
 
-/// A job's process, followed until it ends, however.
+/// A job's process, which is followed until it ends.
 pub(super) struct JobChild<P> {
     pub(super) handle: P,
     pub(super) control: JobControl,
 }
 
-/// What a job's process did.
+/// An event of a job's process.
 pub(super) enum Step {
     Started,
     Line(String),
@@ -413,7 +413,8 @@ impl<P: JobProcess> JobChild<P> {
         }
     }
 
-    /// The rungs of a kill, from the mildest that may work; says which one did.
+    /// Escalates a kill, starting with the mildest step that may work. Reports which step ended the
+    /// job.
     async fn kill(&mut self) -> &'static str {
         if let Some(grace) = self.control.grace {
             return self.stop_application(grace).await;
@@ -428,8 +429,8 @@ impl<P: JobProcess> JobChild<P> {
         self.force().await
     }
 
-    /// Nothing is cancelled while an application lives: it would take a stopped stream for a
-    /// complete one, and its handler needs Spark.
+    /// Nothing is cancelled while the application runs: it would mistake a stopped stream for a
+    /// complete one, and its signal handler needs Spark.
     async fn stop_application(&mut self, grace: Duration) -> &'static str {
         self.handle.signal(Rung::TerminateAlone).await;
         tokio::select! {

@@ -1,4 +1,4 @@
-//! Lays a job's posted configuration over the keys of the server's file that jobs may read.
+//! Merges a job's posted configuration over the keys of the server's file that jobs may read.
 //!
 //! That happens here, and not on submission, so that those keys are never stored with the job.
 

@@ -23,11 +23,11 @@ use tokio::time::timeout;
 use tokio_stream::StreamExt;
 use tokio_util::codec::{FramedRead, LinesCodec};
 
-/// Commands that wait to be written; each waits for its sender's turn, none is dropped.
+/// The max number of commands that wait to be written. Further senders wait, so none is dropped.
 const COMMANDS_MAX: usize = 16;
-/// Events of one child that wait for their reader, who does nothing but read them.
+/// The max number of one child's events that wait for their reader, which does no other work.
 const EVENTS_MAX: usize = 64;
-/// The keeper's grace of 1.5 s, and what SIGKILL needs.
+/// The keeper's grace period of 1.5 s, plus time for SIGKILL.
 const END_WITHIN: Duration = Duration::from_secs(6);
 
 static IS_SWEEP_REQUIRED: AtomicBool = AtomicBool::new(false);
@@ -70,7 +70,7 @@ enum KeeperEnd {
 
 type Routes = Arc<Mutex<BTreeMap<String, mpsc::Sender<ChildEvent>>>>;
 
-/// What is told of a child. The channel ends without `Exited` when the keeper died.
+/// An event of a child. If the keeper dies, the channel ends without `Exited`.
 pub(super) enum ChildEvent {
     Started,
     Failed(String),
@@ -78,7 +78,7 @@ pub(super) enum ChildEvent {
     Exited(Exit),
 }
 
-/// A child as the driver holds it.
+/// The driver's handle of a child.
 pub(super) struct ChildHandle {
     name: String,
     keeper: Arc<Keeper>,
@@ -120,7 +120,7 @@ impl Keeper {
                 let end = if child.wait().await.is_ok_and(is_driver_alone) {
                     KeeperEnd::Clean
                 } else {
-                    // A keeper that was killed leaves its children to init: they carry the mark.
+                    // A killed keeper leaves its children to init. They are found by their mark.
                     let swept = tokio::task::spawn_blocking(move || sweep(mark.as_deref()));
                     let _ = swept.await;
                     KeeperEnd::Swept
@@ -138,7 +138,7 @@ impl Keeper {
         }))
     }
 
-    /// Starts a child. What becomes of it is told by the handle.
+    /// Starts a child. The handle delivers its events.
     pub(super) async fn child(self: &Arc<Self>, spec: ChildSpec) -> ChildHandle {
         let (route, events) = mpsc::channel(EVENTS_MAX);
         let name = spec.child.clone();
@@ -153,7 +153,7 @@ impl Keeper {
         }
     }
 
-    /// Tells the keeper the lease, if there is one, and from then on each renewal (E7).
+    /// Sends the keeper the lease, if there is one, and from then on each renewal (E7).
     pub(super) async fn follow_lease(self: &Arc<Self>, mut lease: watch::Receiver<Option<u64>>) {
         // A spare gets its first lease at the hand-out.
         let first = *lease.borrow_and_update();
@@ -169,7 +169,7 @@ impl Keeper {
         });
     }
 
-    /// What the leader of this group has started, which is not the keeper's own child.
+    /// The descendants of this group's leader, which is not the keeper's own child.
     pub(super) const fn background(&self, group: i32, mark: String) -> Background {
         Background {
             keeper: self.pid,
@@ -178,11 +178,11 @@ impl Keeper {
         }
     }
 
-    /// Ends it, after that process. Returns the warning that names what was killed.
+    /// Ends them after their leader has ended. Returns a warning that names the killed ones.
     pub(super) async fn end_background(&self, background: Background) -> Option<String> {
         let warning = background.wait().await;
         if let Some(group) = Pid::from_raw(background.group) {
-            // Mostly it is empty.
+            // Usually there are none.
             let _ = kill_process_group(group, Signal::KILL);
         }
         if let Some(child) = background.mark {
@@ -251,7 +251,7 @@ async fn write_commands(mut write: OwnedWriteHalf, mut queue: mpsc::Receiver<Com
             return;
         }
     }
-    // Dropping the half shuts the socket's way to the keeper: it ends everything.
+    // Dropping this half closes the keeper's input, so the keeper ends all its children.
 }
 
 async fn route_reports(read: OwnedReadHalf, routes: &Routes) {
@@ -287,8 +287,9 @@ fn is_driver_alone(keeper: ExitStatus) -> bool {
         && !process_table::has_child(WaitIdOptions::empty())
 }
 
-/// Kills what carries the attempt's mark or is in the driver's session, but this process and those
-/// above it. What is left after a second has SIGKILL pending in a system call, and runs no more code.
+/// Kills the processes that have the attempt's mark or are in the driver's session, except this
+/// process and its ancestors. One that is left after a second has SIGKILL pending in a system call,
+/// and runs no more code.
 fn sweep(mark: Option<&str>) {
     let Some(mark) = mark else { return };
     let table = process_table::all();

@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use tokio::sync::{mpsc, watch};
 
-/// What a server knows of the cluster when it starts a driver; kept up to date by its host.
+/// What a server knows of the cluster when it starts a driver. The server's host keeps it up to date.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Surroundings {
     /// The cluster, once known.
@@ -68,7 +68,7 @@ pub struct DriverCommand {
     pub intent: IntentNumber,
     /// The cluster.
     pub cluster: ClusterId,
-    /// Which life of a driver; drawn anew for every launch.
+    /// The driver's incarnation, which is random and new for every launch.
     pub incarnation: Incarnation,
     /// Servers to dial first.
     pub servers: Vec<Address>,
@@ -127,8 +127,8 @@ impl ServerLauncher {
         })
     }
 
-    /// Drivers see these `KEY=VALUE` settings too, and these variables that their file names; other
-    /// processes do not see the variables.
+    /// Passes these `KEY=VALUE` settings to drivers, and the variables that their file refers to.
+    /// Other processes do not see the variables.
     #[must_use]
     pub fn with_overrides(
         mut self,
@@ -197,7 +197,7 @@ impl ServerLauncher {
             .kill_on_drop(false)
             .spawn()
             .map_err(|e| doyen_support::errors::named(&e, "cannot start", &self.program))?;
-        // Reaps it, should it end before this server does.
+        // Reaps the driver if it ends before this server does.
         tokio::spawn(async move {
             if let Ok(status) = child.wait().await {
                 note_signal(&folder, status);
@@ -207,7 +207,8 @@ impl ServerLauncher {
     }
 }
 
-/// A killed driver cannot say why it ended. The end of its log becomes the stack of its jobs' errors.
+/// A killed driver cannot report why it ended. The end of its log becomes the stack of its jobs'
+/// errors.
 fn note_signal(folder: &DriverFolder, status: ExitStatus) {
     let Some(signal) = status.signal() else {
         return;
@@ -271,11 +272,11 @@ impl Launcher for ServerLauncher {
     }
 }
 
-/// Makes the calling process the leader of a session of its own: what ends its server's session
-/// does not end it (E1). `doyen driver` calls it first.
+/// Makes the calling process the leader of a new session, so that it survives the end of its
+/// server's session (E1). `doyen driver` calls it first.
 ///
 /// # Errors
-/// The process leads a group already: it was started by hand from a shell, which is as good.
+/// The process already leads a group, as when a shell has started it. That is harmless.
 pub fn own_session() -> io::Result<()> {
     rustix::process::setsid()?;
     Ok(())

@@ -1,5 +1,5 @@
-//! Folders of drivers that are past, on this host: their logs go when the records of their contexts do.
-//! A driver that was killed also leaves Spark's files behind.
+//! Removes the folders of ended drivers on this host. Their logs are kept for as long as their
+//! contexts' records. A killed driver also leaves Spark's files behind.
 
 use super::lock::{LockState, probe};
 use super::paths::DriverFolder;
@@ -8,10 +8,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-/// How often they are looked at.
+/// The interval between two cleanups.
 const EVERY: Duration = Duration::from_secs(3_600);
 
-/// Removes them again and again, for ever. Who wants no history at all still gets an hour to read logs.
+/// Runs the cleanup for ever. Even with a retention of zero, logs are kept for an hour.
 pub async fn keep_removing(data_dir: PathBuf, unused_for: Duration) {
     keep_removing_every(EVERY, data_dir, unused_for).await;
 }
@@ -29,13 +29,14 @@ pub async fn keep_removing_every(interval: Duration, data_dir: PathBuf, unused_f
     }
 }
 
-/// Removes the folders below `data_dir` that nobody has used for so long; returns how many. Blocks.
+/// Removes the folders below `data_dir` that nobody has used for this long. Returns their number.
+/// Blocks.
 pub fn remove_past(data_dir: &Path, unused_for: Duration) -> usize {
     let past = folders(data_dir).filter(|(_, folder)| is_past(folder, unused_for));
     past.filter(|(_, folder)| remove(folder)).count()
 }
 
-/// The contexts of which a driver, or what it started, stands on this host. Blocks.
+/// The contexts whose driver, or one of its descendants, is running on this host. Blocks.
 pub fn standing(data_dir: &Path) -> Vec<ContextId> {
     let held = folders(data_dir).filter(|(_, folder)| probe(&folder.lock()) == LockState::Held);
     held.map(|(context, _)| context).collect()
@@ -51,7 +52,7 @@ fn folders(data_dir: &Path) -> impl Iterator<Item = (ContextId, DriverFolder)> {
     })
 }
 
-/// Whether no process has the attempt, and none wrote a log lately.
+/// Whether no process holds the attempt's lock, and none has written a log recently.
 fn is_past(folder: &DriverFolder, unused_for: Duration) -> bool {
     let written = |path: &Path| fs::metadata(path).and_then(|found| found.modified()).ok();
     let logs = [folder.driver_log(), folder.engine_log(), folder.jobs()];

@@ -57,7 +57,7 @@ pub mod variables;
 use doyen_jobs::application;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Locks a mutex. A task that panicked with it leaves nothing half-changed here.
+/// Locks a mutex, also after a panic: no critical section here leaves invalid state.
 fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

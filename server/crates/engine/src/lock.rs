@@ -1,8 +1,8 @@
 //! The lock file of a driver (rules E2, E3).
 //!
-//! The lock lies on the open file, so it lives as long as any process that inherited it: driver,
-//! keeper, engine child. All drivers of a context use one file, so each signs it with a line: a free
-//! lock says nothing about a driver that never held it.
+//! The lock belongs to the open file, so it is held while any process that inherited it runs:
+//! driver, keeper or engine child. All drivers of a context use one file, so each signs it with a
+//! line: a free lock proves nothing about a driver that never held it.
 
 use doyen_core::identity::Incarnation;
 use doyen_support::errors::named;
@@ -16,8 +16,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
-/// A verifier holds the lock for an instant, and a driver of an earlier launch until it sees that it comes too
-/// late: whoever comes then tries again for so long.
+/// How long to retry. A verifier holds the lock for an instant, and an earlier launch's driver
+/// holds it until it notices that it is superseded.
 const TAKE_WITHIN: Duration = Duration::from_secs(10);
 
 /// Signatures that a lock file keeps. Only superseded drivers sign after the one that is checked.
@@ -40,16 +40,15 @@ struct CleanEnd {
     clean_end: Incarnation,
 }
 
-/// The lock of a driver, held.
+/// A driver's lock, while it is held.
 #[derive(Debug)]
 pub struct DriverLock(File);
 
 impl DriverLock {
-    /// Takes the lock, making its file if needed. Blocks for at most ten seconds.
+    /// Takes the lock, creating its file if needed. Blocks for at most ten seconds.
     ///
     /// # Errors
-    /// `WouldBlock` when another process holds it (another attempt of the context lives); else what
-    /// the file system said.
+    /// `WouldBlock` if another attempt of the context holds it, or else the file system's error.
     pub fn take(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new()
             .create(true)
@@ -87,7 +86,7 @@ impl DriverLock {
             text += &serde_json::to_string(signature)?;
             text.push('\n');
         }
-        // Never empty in between: that is the file of an older release.
+        // The file must never be empty in between, since that identifies an older release.
         self.0.write_all_at(text.as_bytes(), 0)?;
         self.0.set_len(text.len() as u64)
     }
@@ -108,7 +107,7 @@ impl DriverLock {
     }
 }
 
-/// What a look at a lock file shows.
+/// The state of a lock file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockState {
     /// Some process holds it.
@@ -117,11 +116,11 @@ pub enum LockState {
     Free,
     /// There is no such file, which proves nothing (E3).
     Missing,
-    /// It cannot be looked at.
+    /// It cannot be read.
     Unreadable,
 }
 
-/// Looks whether anybody holds the lock; holds it (shared) for an instant.
+/// Checks whether anybody holds the lock, by taking a shared lock for an instant.
 #[must_use]
 pub fn probe(path: &Path) -> LockState {
     inspect(path).0

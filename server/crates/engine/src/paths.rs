@@ -1,4 +1,4 @@
-//! Where a driver's files lie under the data directory.
+//! The paths of a driver's files below the data directory.
 
 pub use doyen_auth::engine_user::make_private;
 use doyen_auth::engine_user::{Access, share};
@@ -16,9 +16,9 @@ use std::path::{Path, PathBuf};
 pub struct DriverFolder(PathBuf);
 
 impl DriverFolder {
-    /// The folder of this context's driver. Nothing is made.
+    /// The folder of this context's driver. It creates nothing.
     ///
-    /// An id that is no plain file name (it comes from a store that others write too) is refused.
+    /// The id must be a plain file name, since it comes from a store that others write too.
     ///
     /// # Errors
     /// `InvalidInput`, naming the id.
@@ -28,10 +28,10 @@ impl DriverFolder {
         ))
     }
 
-    /// Makes the folder, readable by its user only: job authors' secrets pass through it.
+    /// Creates the folder, which only its owner may read: jobs' secrets pass through it.
     ///
     /// # Errors
-    /// What the file system said.
+    /// The file system's error.
     pub fn make(&self) -> io::Result<()> {
         make_private(&self.0)
     }
@@ -60,13 +60,13 @@ impl DriverFolder {
         self.0.join("engine.log")
     }
 
-    /// What jobs get and leave: `<job>.config`, `<job>.result`, `<job>.log`.
+    /// The files of jobs: `<job>.config`, `<job>.result`, `<job>.log`.
     #[must_use]
     pub fn jobs(&self) -> PathBuf {
         self.0.join("jobs")
     }
 
-    /// Private copies of binaries: executables, and packages under a name that Spark takes.
+    /// Private copies of binaries: executables, and packages under a name that Spark accepts.
     #[must_use]
     pub fn packages(&self) -> PathBuf {
         self.0.join("packages")
@@ -78,8 +78,9 @@ impl DriverFolder {
         self.0.join("work")
     }
 
-    /// `TMPDIR` of engine and jobs; emptied when the engine ends. Python makes sockets below it, whose paths
-    /// have 107 bytes at most: so it lies near the top, under the end of the context's id, which is random.
+    /// `TMPDIR` of engine and jobs, which is emptied when the engine ends. Python creates sockets
+    /// below it, and their paths are limited to 107 bytes. So the path is short: near the top, and
+    /// named after the random end of the context's id.
     #[must_use]
     pub fn temporary(&self) -> PathBuf {
         let id = self.0.file_name().unwrap_or_default().to_string_lossy();
@@ -103,7 +104,7 @@ impl DriverFolder {
     }
 }
 
-/// A text that is a plain file name: ids of contexts, jobs and binaries come from records.
+/// Checks that a text is a plain file name. Ids of contexts, jobs and binaries come from records.
 ///
 /// # Errors
 /// `InvalidInput`, naming the text.

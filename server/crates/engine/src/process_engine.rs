@@ -165,7 +165,7 @@ async fn fetch(base: &EngineBase, job: &JobRecord) -> Result<UsedCopy, JobEnd> {
     Ok(copy.await?)
 }
 
-/// Whether the system could run it. Without this the C library would try it as a shell script.
+/// Whether the system could run it. Without this check, the C library would try it as a shell script.
 fn is_program(file: &Path) -> Result<bool, JobEnd> {
     let mut head = [0; 4];
     match std::fs::File::open(file).and_then(|mut file| file.read(&mut head)) {

@@ -1,5 +1,5 @@
-//! What the machine's process table says: who a process is, what descends from it, what carries an
-//! attempt's mark (rules E3, E5). Read from `/proc`.
+//! Reads the machine's process table from `/proc`: the identity of a process, its descendants, and
+//! the processes with an attempt's mark (rules E3, E5).
 
 use super::container::PidNamespace;
 use super::environment::ATTEMPT;
@@ -13,9 +13,9 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// The most bytes of one process's environment that are looked at.
+/// The max number of bytes that are read of one process's environment.
 const ENVIRONMENT_BYTES_MAX: usize = 1024 * 1024;
-/// How often, a millisecond apart, a process without any environment is looked at.
+/// How often an empty environment is read, a millisecond apart.
 const LOOKS_AT_ENVIRONMENT: u32 = 20;
 /// How often a changing tree of processes is walked before the whole table is read instead.
 const WALKS_MAX: usize = 8;
@@ -33,7 +33,7 @@ pub fn host_id() -> String {
     )
 }
 
-/// Which boot of the machine this is; empty when the kernel does not say.
+/// The id of this boot of the machine; empty if the kernel has none.
 #[must_use]
 pub fn boot_id() -> String {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
@@ -51,7 +51,7 @@ pub fn in_container() -> bool {
 /// This process, as the owner record names it.
 ///
 /// # Errors
-/// `/proc` is not there, or is that of another PID namespace.
+/// `/proc` is missing, or belongs to another PID namespace.
 pub fn process_id_of_self() -> io::Result<ProcessId> {
     let namespace = PidNamespace::own()?;
     let pid = std::process::id();
@@ -146,9 +146,9 @@ pub(super) fn session_of(pid: u32) -> Option<u32> {
     u32::try_from(process.stat().ok()?.session).ok()
 }
 
-/// The processes whose parent this one is, ended ones included; `None` where the kernel does not say.
+/// The children of this process, including ended ones; `None` if the kernel does not list them.
 ///
-/// Much cheaper than the whole table. None is left out as long as this process reaps none meanwhile.
+/// Much cheaper than the whole table. The list is complete if this process reaps no child meanwhile.
 pub fn own_children() -> Option<BTreeSet<u32>> {
     children_of(std::process::id())
 }
@@ -171,7 +171,7 @@ pub(super) fn children_of(parent: u32) -> Option<BTreeSet<u32>> {
     Some(found)
 }
 
-/// What descends from a process and has not ended, the process itself left out.
+/// The live descendants of a process, without the process itself.
 #[must_use]
 pub fn descendants_of(ancestor: u32) -> BTreeSet<u32> {
     descendants_in(&all(), ancestor)
@@ -242,13 +242,13 @@ pub fn variable_of(pid: u32, name: &str) -> Option<String> {
         .map(str::to_owned)
 }
 
-/// What a process was started with. It has no environment for a moment while it becomes another
-/// program: to take that for an answer would prove the death of what lives.
+/// The environment that a process was started with. It is empty for a moment during `exec`, and
+/// trusting that would declare a live process dead.
 fn environment_of(pid: u32) -> Option<Vec<u8>> {
     for _ in 0..LOOKS_AT_ENVIRONMENT {
         let mut bytes = vec![0; ENVIRONMENT_BYTES_MAX];
         let mut file = fs::File::open(format!("/proc/{pid}/environ")).ok()?;
-        // All at once: between two reads it may become another program, and the second finds nothing.
+        // One read, because after an `exec` between two reads the second would find nothing.
         let length = file.read(&mut bytes).unwrap_or(0);
         if length > 0 {
             bytes.truncate(length);
@@ -262,7 +262,7 @@ fn environment_of(pid: u32) -> Option<Vec<u8>> {
     None
 }
 
-/// The live processes whose attempt mark `is_wanted` takes.
+/// The live processes whose attempt mark satisfies `is_wanted`.
 pub fn marked(is_wanted: impl Fn(&str) -> bool) -> BTreeSet<u32> {
     static MARKS: SharedScan<Vec<(u32, String)>> = SharedScan::new();
     let marks = MARKS.after(Instant::now(), || {

@@ -36,7 +36,7 @@ impl RequestSettings {
     /// Settings that only the operator has written.
     ///
     /// # Errors
-    /// What the text is instead of a JSON object.
+    /// The text is not a JSON object; the error says what it is.
     pub fn of_operator(text: &str) -> Result<Self, String> {
         Self::of_record(text, &TargetPolicy::default())
     }

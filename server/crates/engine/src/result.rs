@@ -13,13 +13,14 @@ use std::io;
 use std::path::Path;
 use tokio::sync::watch;
 
-/// The most bytes of a job's result. A driver holds it in memory, and released servers relay no more.
+/// The max size of a job's result. A driver holds it in memory, and released servers relay no more.
 pub(super) const RESULT_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// How deep a job's result may be nested. Parsers of JSON stop at 128 levels, and a response adds some.
 const RESULT_DEPTH_MAX: usize = 100;
 
-/// Keeps the result in a file: in the record when small, else in the binary store (J4).
-/// While that is away it waits in its file, not in memory. `None` when a kill came first.
+/// Stores the result that is in a file: in the record if it is small, else in the binary store
+/// (J4). While that store is unavailable, the result waits in its file and not in memory. `None` if
+/// a kill came first.
 ///
 /// # Errors
 /// What is wrong with the result, or why the store keeps refusing it.
@@ -69,7 +70,7 @@ pub(super) async fn keep_result(
     kept
 }
 
-/// Reads a result file and checks that it is JSON; nothing at all is `null`.
+/// Reads a result file and checks that it is JSON; an empty file is `null`.
 fn read_result(path: &Path) -> anyhow::Result<String> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
@@ -97,7 +98,7 @@ fn read_result(path: &Path) -> anyhow::Result<String> {
     Ok(trimmed.to_owned())
 }
 
-/// How deep JSON is nested. Its check takes any depth, its readers 128 levels.
+/// The nesting depth of JSON. The syntax check accepts any depth, but readers only 128 levels.
 fn depth_of(json: &str) -> usize {
     let mut depth = 0_usize;
     let mut deepest = 0;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 /// How long jobs and engines get to end gracefully.
 const GRACEFUL_TIMEOUT: Duration = Duration::from_secs(10);
-/// After that, the keeper's kill and the driver's last write.
+/// The further time for the keeper's kill and the driver's last write.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Terminates the drivers that this process launched, and waits until they have recorded their end
@@ -50,7 +50,7 @@ fn terminate(processes: &[(u32, OwnedFd)]) {
     }
 }
 
-/// Those that still run after this time.
+/// The processes that still run after this time.
 fn outlasting(mut processes: Vec<(u32, OwnedFd)>, timeout: Duration) -> Vec<(u32, OwnedFd)> {
     let deadline = Instant::now() + timeout;
     let left = || deadline.saturating_duration_since(Instant::now());

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 const RETRY: RetryPolicy = RetryPolicy::backoff(Duration::from_millis(250), Duration::from_secs(5));
 
-/// What a job stores.
+/// The kind of data that a job stores.
 #[derive(Clone, Copy)]
 pub(crate) enum Output {
     Result,
@@ -25,7 +25,7 @@ pub(crate) enum Output {
 }
 
 impl Output {
-    /// How long an error is retried that only an operator can end. A result may stand for hours of
+    /// How long to retry an error that only an operator can fix. A result may stand for hours of
     /// work. Rows are often what has filled the store, and a failed query deletes them.
     const fn patience(self) -> Duration {
         Duration::from_secs(match self {

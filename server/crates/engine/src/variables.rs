@@ -1,7 +1,8 @@
 //! The server's variables that its configuration names, on their way to a driver.
 //!
-//! Not by the environment: every process of the same user reads what another was started with, so jobs
-//! of other contexts would. They lie in memory that is the driver's standard input, until it took them.
+//! They are not passed in the environment, because every process of the same user could read that,
+//! including jobs of other contexts. They are in a memory file that is the driver's standard input,
+//! which the driver empties after reading.
 
 use crate::target::TargetPolicy;
 use doyen_core::records::cluster::Secret;
@@ -56,7 +57,7 @@ pub fn take_secret(variables: &mut BTreeMap<String, String>) -> Option<Secret> {
     variables.remove(ATTEMPT_SECRET).map(Secret)
 }
 
-/// What becomes the standard input of a driver.
+/// The file that becomes the standard input of a driver.
 pub(super) fn give(variables: &BTreeMap<String, String>) -> io::Result<File> {
     let make = |flags| memfd_create("variables", flags);
     // Some kernels demand the flag, old ones do not know it.
@@ -68,8 +69,8 @@ pub(super) fn give(variables: &BTreeMap<String, String>) -> io::Result<File> {
     Ok(memory)
 }
 
-/// What the server gave to this driver; none for one that was started by hand. The addresses that
-/// came with it go to the resolver.
+/// The variables that the server gave to this driver; none for one that was started by hand. The
+/// addresses that came with it go to the resolver.
 ///
 /// # Errors
 /// Standard input cannot be read, or is something else.
@@ -91,7 +92,8 @@ fn read(mut input: File) -> io::Result<BTreeMap<String, String>> {
     if text.is_empty() {
         return Ok(BTreeMap::new());
     }
-    // Else whoever opens it anew reads it again. What is no file has nothing left.
+    // Otherwise a process that reopens the file could read them again. Anything but a file is
+    // already empty.
     let _ = input.set_len(0);
     Ok(serde_json::from_str(&text)?)
 }

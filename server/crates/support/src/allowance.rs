@@ -10,7 +10,7 @@ const JSON_VALUE_BYTES: usize = 250;
 /// One node of a B-tree.
 const JSON_OBJECT_BYTES: usize = 700;
 
-/// The least by which a limit is raised.
+/// The min amount by which a limit is raised.
 const STEP_BYTES: usize = 1 << 20;
 
 type Extend = Box<dyn Fn(usize) -> bool>;
@@ -26,8 +26,8 @@ thread_local! {
 #[error("the text needs more memory than is reserved for it")]
 pub struct Exceeded;
 
-/// Returns the most bytes that `work` has announced at once, and its result unless they exceed the
-/// limit. That rises for as long as `extend` grants so many more bytes.
+/// Returns the peak number of bytes that `work` has announced, and its result unless they exceed
+/// the limit. The limit rises for as long as `extend` grants more bytes.
 pub fn within<T>(
     limit: usize,
     extend: impl Fn(usize) -> bool + 'static,
@@ -85,7 +85,7 @@ pub fn spend_on_json(text: &str) -> Result<(), Exceeded> {
     spend(bytes)
 }
 
-/// Gives back what was spent during its life.
+/// When dropped, returns the bytes that were spent since its creation.
 pub struct Scope(usize);
 
 impl Scope {

@@ -18,7 +18,7 @@ pub const UNAVAILABLE: u8 = 69;
 pub const DENIED: u8 = 77;
 /// Ctrl-C has ended a command.
 pub const INTERRUPTED: u8 = 130;
-/// Downed or left out of the roster: start me again.
+/// This server was downed and removed from the cluster; restart it to rejoin.
 pub const START_AGAIN: u8 = 75;
 
 /// Why a command ends early: its exit code and its message.

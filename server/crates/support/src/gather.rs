@@ -1,4 +1,4 @@
-//! Tells short streams of bytes from long ones.
+//! Distinguishes short streams of bytes from long ones.
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};

@@ -1,7 +1,7 @@
 //! Reads the files that a configuration names: logins, keys, certificates and passwords.
 //!
 //! They are read more than once, to check them and to follow their changes. A pipe gives its
-//! content only once, so that content is kept for the life of the process.
+//! content only once, so that content is kept until the process exits.
 
 use super::encoding;
 use std::collections::BTreeMap;

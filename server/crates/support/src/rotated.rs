@@ -1,8 +1,8 @@
-//! Logs that nobody looks after: a full one is set aside, and a few of those are kept.
+//! Log rotation: a full log is renamed, and a few old ones are kept.
 //!
-//! `x.log` is the newest; behind it come `x.log.1` to `x.log.3`. Several processes may write to one log: each
-//! appends, and looks before each line whether the file still has its name. So a log may also be moved or
-//! removed by hand.
+//! `x.log` is the newest, followed by `x.log.1` to `x.log.3`. Several processes may write to one
+//! log. Each appends, and checks before each line that its file still has that name, so a log may
+//! also be moved or removed by hand.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Write};
@@ -10,12 +10,12 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// The size at which a log is set aside.
+/// The size at which a log is rotated.
 const BYTES_MAX: u64 = 4 * 1024 * 1024;
-/// So many that were set aside are kept.
+/// The number of rotated files that are kept.
 const KEPT: u32 = 3;
 
-/// A log that this process writes to, beside others perhaps.
+/// A log that this process writes to, perhaps together with others.
 #[derive(Debug)]
 pub struct RotatedLog {
     path: PathBuf,
@@ -30,7 +30,7 @@ impl RotatedLog {
         Self::with_bound(path, BYTES_MAX)
     }
 
-    /// The log that this process has as its standard error; `None` when that is no file.
+    /// The log that is this process's standard error; `None` if that is not a file.
     #[must_use]
     pub fn of_standard_error() -> Option<Self> {
         let link = Path::new("/proc/self/fd/2");
@@ -50,7 +50,7 @@ impl RotatedLog {
         }
     }
 
-    /// Whether the file has its name, and room.
+    /// Whether the file still has its name, and is not full.
     fn is_good(&self) -> bool {
         let own = self.file.as_ref().and_then(|file| file.metadata().ok());
         let there = fs::metadata(&self.path).ok();
@@ -59,11 +59,11 @@ impl RotatedLog {
     }
 
     fn renew(&mut self) {
-        // Another process may have set it aside already.
+        // Another process may have rotated it already.
         if fs::metadata(&self.path).is_ok_and(|there| there.len() >= self.bytes_max) {
             set_aside(&self.path);
         }
-        // Without a new file the old one takes the line, whatever it is called now.
+        // If no new file can be opened, the line goes to the old one, whatever its name is now.
         if let Ok(new) = append(&self.path) {
             if let Some(old) = &self.file {
                 take_along(old, &new);
@@ -74,7 +74,7 @@ impl RotatedLog {
 }
 
 impl Write for RotatedLog {
-    /// Whole lines are not torn apart.
+    /// A line that is written in one call stays in one file.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if !self.is_good() {
             self.renew();
@@ -90,10 +90,10 @@ impl Write for RotatedLog {
     }
 }
 
-/// Opens a log to write at its end, whoever else does.
+/// Opens a log for appending, which is safe with other writers.
 ///
 /// # Errors
-/// What the file system said.
+/// The file system's error.
 pub fn append(path: &Path) -> io::Result<File> {
     OpenOptions::new()
         .create(true)
@@ -115,7 +115,8 @@ fn set_aside(path: &Path) {
     }
 }
 
-/// Standard output and error go where the log goes, if they went there before: panics and libraries write to them.
+/// Redirects standard output and error to the new file if they went to the old one, since panics
+/// and libraries write to them.
 fn take_along(old: &File, new: &File) {
     let went_there = |stream: &dyn AsFd| {
         let stream = stream.as_fd().try_clone_to_owned().map(File::from);
@@ -139,7 +140,7 @@ fn is_same(one: &Metadata, other: &Metadata) -> bool {
 mod tests {
     use super::*;
 
-    /// What is left of the log, the oldest first.
+    /// The remaining lines of the log, oldest first.
     fn read(path: &Path) -> Vec<String> {
         let names = ["log.3", "log.2", "log.1", "log"];
         let texts = names.map(|name| fs::read_to_string(path.with_extension(name)));

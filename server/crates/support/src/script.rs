@@ -1,4 +1,4 @@
-//! Tells from the beginning of a script or a Python file why it will not run.
+//! Predicts from the beginning of a script or a Python file why it will not run.
 //!
 //! Only what fails with certainty is an error. What may still work is a warning.
 
@@ -6,7 +6,7 @@ use anyhow::{anyhow, bail};
 
 use super::encoding::{self, Encoding};
 
-/// How much of a file is looked at.
+/// How much of a file is read.
 pub const HEAD_BYTES: usize = 64 * 1024;
 
 const SAVE: &str = "save it as UTF-8 without a byte order mark";

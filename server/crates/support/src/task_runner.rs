@@ -1,4 +1,4 @@
-//! Carries out the steps of core's tasks: waits and store calls here, all else through the caller.
+//! Carries out the steps of core's tasks: waits and store operations here, all else through the caller.
 
 use async_trait::async_trait;
 use doyen_core::jobs::retention::{StorageRequest, StorageResponse};

@@ -27,7 +27,7 @@ pub fn without_commands(text: &str) -> String {
     plain
 }
 
-/// The first line that is not blank, cut to so many characters.
+/// The first line that is not blank, truncated to this many characters.
 pub fn headline(text: &str, characters: usize) -> String {
     let text = readable(text);
     cut(text.trim().lines().next().unwrap_or_default(), characters)

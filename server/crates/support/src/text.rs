@@ -5,10 +5,10 @@ use std::fmt::Display;
 use std::io::Write;
 use std::process::ExitCode;
 
-/// Width when nobody says: a pipe, a file.
+/// The width if the output is a pipe or a file.
 const WIDTH_DEFAULT: u16 = 100;
 
-/// Writes a line to standard output; a reader that went away is no error.
+/// Writes a line to standard output; a closed pipe is no error.
 pub fn line(text: &str) {
     let _ = writeln!(std::io::stdout().lock(), "{}", plain(text));
 }
@@ -18,20 +18,20 @@ pub fn error(text: &str) {
     let _ = writeln!(std::io::stderr().lock(), "{}", plain(text));
 }
 
-/// An error for people on standard error, and the code for the caller.
+/// Prints an error to standard error, and returns the exit code.
 #[must_use]
 pub fn fail(code: u8, message: &dyn Display) -> ExitCode {
     error(&format!("doyen: {message}"));
     ExitCode::from(code)
 }
 
-/// Names come from anybody, and a terminal obeys what is no text.
+/// Names are users' input, and a terminal would obey control characters in them.
 pub fn plain(text: &str) -> String {
     let is_command = |c: char| c.is_control() && c != '\n' && c != '\t';
     text.replace(is_command, "\u{fffd}")
 }
 
-/// How wide the terminal is: `COLUMNS`, else what it says, else 100.
+/// The width of the terminal: `COLUMNS`, else what the terminal reports, else 100.
 #[must_use]
 pub fn width() -> u16 {
     std::env::var("COLUMNS")
@@ -42,7 +42,7 @@ pub fn width() -> u16 {
         .max(40)
 }
 
-/// A text cut to so many characters, with `…` where it was cut.
+/// A text truncated to this many characters, with `…` if it was longer.
 #[must_use]
 pub fn cut(text: &str, characters: usize) -> String {
     match text.char_indices().nth(characters) {

@@ -1,4 +1,4 @@
-//! Times as responses print them.
+//! The wall clock, and times as responses print them.
 
 use doyen_core::time::{Stamp, Time};
 use time::OffsetDateTime;

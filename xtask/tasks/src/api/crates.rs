@@ -45,7 +45,8 @@ pub(super) enum Hidden {
 
 pub(super) struct Crates {
     crates: Vec<Crate>,
-    /// So many of them, from the first, are for users. The others count where those re-export them.
+    /// The number of crates, from the first, that are for users. The others count where those
+    /// re-export them.
     promised: usize,
     /// The items that these crates define.
     defined: BTreeMap<Definition, Id>,

@@ -1,7 +1,7 @@
 //! `api`: the public Rust items of every release are still there, with the same signatures.
 //!
-//! `xtask/api` has a snapshot for each release. cargo-semver-checks does not serve here: it compares
-//! no types, and takes an item that lives on as a hidden re-export for removed.
+//! `xtask/api` has a snapshot for each release. cargo-semver-checks does not fit: it compares no
+//! types, and reports a hidden re-export as removed.
 
 mod crates;
 mod facts;

@@ -49,7 +49,7 @@ impl Writer<'_> {
         name.unwrap_or_else(|| self.foreign(id)) + &self.arguments(&path["args"])
     }
 
-    /// An item without a public path of ours. Private modules are left out, because they change.
+    /// An item without a public path of ours. Private modules are omitted, because they change.
     pub(super) fn foreign(self, id: Id) -> String {
         let [first, modules @ .., last] = self.crates.definition(id) else {
             return "_".to_owned();

@@ -1,5 +1,5 @@
-//! A client that takes little of the machine that it measures: one request, written once and sent
-//! again and again on a connection of its own.
+//! A client that adds little load to the measured machine: it serialises one request once, and
+//! repeats it on its own connection.
 
 use super::secure::Secure;
 use super::stats::Times;
@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-/// How long an answer may take.
+/// The timeout of a response.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 /// The longest body that is read.
 const BODY_MAX: usize = 1024 * 1024;
 
-/// A request that is always answered in the same way.
+/// A request that always gets the same response.
 #[derive(Clone, Debug)]
 pub(super) struct Post {
     /// The server.
@@ -25,21 +25,21 @@ pub(super) struct Post {
     pub(super) secure: Option<Arc<Secure>>,
     /// Its path and query.
     pub(super) path: String,
-    /// The status of a good answer, and what it says.
+    /// The expected status and text of the response.
     pub(super) expects: (u16, &'static str),
 }
 
-/// What so many clients made of it.
+/// The measurements of all clients.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Asked {
-    /// How long each answer took.
+    /// The latency of each response.
     pub(super) times: Times,
-    /// How long all of it took.
+    /// The duration of the whole run.
     pub(super) took: Duration,
 }
 
 impl Asked {
-    /// Adds what was asked at another time.
+    /// Adds the measurements of another run.
     pub(super) fn add(&mut self, other: Self) {
         self.took += other.took;
         self.times.append(other.times);
@@ -52,11 +52,10 @@ impl Asked {
 }
 
 impl Post {
-    /// So many clients ask one time after the other, each while `goes_on` holds for the number of its
-    /// answers.
+    /// Each client sends requests in sequence, while `goes_on` holds for its number of responses.
     ///
     /// # Errors
-    /// An answer is not as expected, or there is none.
+    /// A response is missing or not as expected.
     pub(super) async fn ask(
         self,
         clients: usize,
@@ -118,7 +117,7 @@ impl Post {
     }
 }
 
-/// The status and the body of an answer that says how long it is.
+/// The status and the body of a response that has a `Content-Length`.
 fn answer(from: &mut impl BufRead) -> Result<(u16, String)> {
     let mut line = String::new();
     from.read_line(&mut line)?;

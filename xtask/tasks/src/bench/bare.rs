@@ -1,6 +1,6 @@
-//! The bare mechanism of a failover, the limit of what can be reached here: a process is killed; its
-//! peer sees the connection reset, dials again, is refused, commits once (an append and an
-//! `fdatasync`), and answers the next call of a client that calls every 10 ms.
+//! The bare mechanism of a failover, which is the best possible time on this machine. A process is
+//! killed. Its peer sees the connection reset, dials again, is refused, and commits once (an append
+//! and an `fdatasync`). It then answers the next request of a client that sends one every 10 ms.
 
 use anyhow::{Result, anyhow, bail, ensure};
 use doyen_tests::load::millis;
@@ -19,27 +19,28 @@ const PERIOD: Duration = Duration::from_millis(10);
 /// More than any round can take, even on a busy machine.
 const ROUND_MAX: Duration = Duration::from_secs(20);
 
-/// The life of the process that is killed: listens, says where, keeps what connects.
+/// Runs the process that is killed: it listens, prints its port, and keeps its connections open.
 ///
 /// # Errors
-/// No port, or nobody reads where it listens.
+/// It cannot listen, or cannot print its port.
 pub(crate) fn hold() -> Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut output = std::io::stdout().lock();
     writeln!(output, "{}", listener.local_addr()?.port())?;
     output.flush()?;
     let mut kept = Vec::new();
-    // Bounded by its parent: a round makes two connections.
+    // The list stays short: a round makes two connections.
     while kept.len() < 16 {
         kept.push(listener.accept()?.0);
     }
     Ok(())
 }
 
-/// Whether the office has been claimed, and who waits for it.
+/// Whether the take-over is committed, and the condition variable for those that wait for it.
 type Office = Arc<(Mutex<bool>, Condvar)>;
 
-/// One round: from the kill to the first answer of a call that was sent after it, in milliseconds.
+/// Runs one round. Returns the milliseconds from the kill to the first response to a request that
+/// was sent after it.
 ///
 /// # Errors
 /// The round could not be set up, or took too long.
@@ -112,7 +113,7 @@ fn measure(holder: &mut Child, port: u16, folder: &Path, phase: Duration) -> Res
 
 /// The peer: sees the end of the connection, dials again until refused, commits.
 fn claim(mut link: TcpStream, port: u16, mut log: &File, office: &Office) -> Result<()> {
-    // An end of file and a reset are the same news.
+    // An end of file and a reset mean the same.
     let _ = link.read(&mut [0]);
     while TcpStream::connect(("127.0.0.1", port)).is_ok() {}
     log.write_all(&[b'.'; COMMIT_BYTES])?;
@@ -123,7 +124,7 @@ fn claim(mut link: TcpStream, port: u16, mut log: &File, office: &Office) -> Res
     Ok(())
 }
 
-/// Holds each call until the office is claimed, then answers it.
+/// Holds each request until the take-over, then answers it.
 fn answer(mut gateway: TcpStream, office: &Office) -> Result<()> {
     let (claimed, changed) = &**office;
     while gateway.read(&mut [0])? == 1 {

@@ -1,5 +1,4 @@
-//! How long a disk may take for a write, with nothing else to do: nobody who answers
-//! after a write is faster.
+//! How long an idle disk takes for a write. No response that needs a write can be faster.
 
 use anyhow::Result;
 use doyen_tests::load::millis;
@@ -9,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// A disk that stalls does so every few seconds.
 const LOOK: Duration = Duration::from_secs(20);
-/// As often as a client of `bench failover` calls.
+/// As often as a client of `bench failover` sends a request.
 const PERIOD: Duration = Duration::from_millis(10);
 const PAGE: [u8; 4096] = [1; 4096];
 

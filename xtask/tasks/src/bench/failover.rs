@@ -1,5 +1,5 @@
-//! `bench failover`: the singleton's holder is killed, stopped or asked to go, again and again,
-//! while calls go on at the other servers.
+//! `bench failover`: repeatedly kills, pauses or shuts down the singleton holder, while requests go
+//! to the other servers.
 
 use super::disk::longest_sync_ms;
 use super::machine::Machine;
@@ -20,25 +20,26 @@ use doyen_tests::wait;
 use serde_json::{Map, Value};
 use std::time::{Duration, Instant};
 
-/// How long a stopped holder stays silent.
+/// How long a paused holder stays silent.
 const SILENCE: Duration = Duration::from_secs(5);
-/// The longest that a gateway holds a call is 30 s: after this nothing more can come.
+/// A gateway holds a request for at most 30 s, so no response can come after this.
 const GAP_MAX: Duration = Duration::from_secs(45);
-/// Deciding calls at each survivor, and contexts that come and go beside them.
+/// Requests that need the singleton at each survivor, while contexts are created and deleted.
 const PLAN: Plan = Plan {
     deciding: Duration::from_millis(10),
     contexts: Some(Duration::from_millis(500)),
     jobs: None,
 };
-/// So long a server in Java is called before it is measured.
+/// How long a server in Java gets requests before it is measured.
 const COMPILE: Duration = Duration::from_secs(20);
-/// So long a stop in order is compared with: about as long as the holder takes for it.
+/// The time without a fault that a graceful shutdown is compared with. The shutdown takes about as
+/// long.
 const CALM: Duration = Duration::from_millis(2_500);
-/// What a stop in order has upset shows within this after the holder's end.
+/// The effects of a graceful shutdown show within this time after the holder's exit.
 const AFTER_END: Duration = Duration::from_millis(300);
-/// Bare rounds are enough for a median after this many.
+/// This many bare rounds are enough for a median.
 const BARE_ROUNDS_MAX: usize = 100;
-/// So many rounds are told one by one.
+/// This many of the slowest rounds are listed.
 const SLOWEST: usize = 5;
 
 const HELP: &str = "\
@@ -102,24 +103,24 @@ enum FaultKind {
     Graceful,
 }
 
-/// What one round gave.
+/// The measurements of one round.
 #[derive(Default)]
 struct Round {
     gap_ms: f64,
     detect_ms: Option<f64>,
     claim_ms: Option<f64>,
     context_ms: Option<f64>,
-    /// The longest silence before a stop in order: what the machine does by itself.
+    /// The longest gap before a graceful shutdown, which is the machine's own noise.
     calm_ms: Option<f64>,
-    /// The longest one while the holder drains, before it gives its office away.
+    /// The longest gap while the holder drains, before the hand-over.
     drain_ms: Option<f64>,
     samples: Vec<Sample>,
     downed: usize,
 }
 
 impl Round {
-    /// A holder that drains decides on: what a stop in order costs is the silence around the moment at
-    /// which its office moves, and any later one.
+    /// A draining holder still serves requests. So the cost of a graceful shutdown is the gap
+    /// around the hand-over, and any later one.
     fn stopped_in_order(&mut self, at: &[usize], calm: Instant, start: Instant, end: Instant) {
         let moved = Duration::from_secs_f64(self.claim_ms.unwrap_or_default() / 1_000.0);
         let moved = start + moved;
@@ -131,7 +132,7 @@ impl Round {
     }
 }
 
-/// What all rounds gave.
+/// The measurements of all rounds.
 #[derive(Default)]
 struct Totals {
     gaps: Times,
@@ -144,7 +145,7 @@ struct Totals {
     calls: usize,
     failed: usize,
     downed: usize,
-    /// Each round's gap, its number, when the death was seen and when the office was taken.
+    /// Each round's gap, its number, and the times of the detection and of the take-over.
     rounds: Vec<(f64, u64, Option<f64>, Option<f64>)>,
 }
 
@@ -175,7 +176,7 @@ impl Totals {
 }
 
 /// # Errors
-/// The cluster does not come up, a round never ends, or processes do not do as told.
+/// The cluster does not come up, a round never ends, or a process ignores a signal.
 pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let servers = usize::try_from(options.servers).unwrap_or(usize::MAX);
     let ground = match (options.fault, options.store) {
@@ -277,7 +278,7 @@ fn lines(options: &Options, totals: &mut Totals) -> Map<String, Value> {
         .collect()
 }
 
-/// Does it, and says from when on it holds.
+/// Injects the fault, and returns the time from which it is in effect.
 fn begin(
     cluster: &mut Cluster,
     beside: &mut Beside,
@@ -290,7 +291,7 @@ fn begin(
         FaultKind::Stop => cluster.fault(victim, Fault::Stop)?,
         FaultKind::Cut => {
             beside.network()?.around(victim, Way::Cut)?;
-            // Until the rules are there, calls are answered as ever.
+            // Requests are still answered until the firewall rules are in place.
             return Ok(Instant::now());
         }
         FaultKind::Graceful => cluster.fault(victim, Fault::Terminate)?,
@@ -298,7 +299,7 @@ fn begin(
     Ok(start)
 }
 
-/// Calls as those of a round, and no fault: Java begins at a tenth of its speed, which would be measured.
+/// Sends a round's requests without a fault, to warm up: Java starts at a tenth of its speed.
 async fn keep_busy(cluster: &Cluster) -> Result<()> {
     let all: Vec<usize> = (0..cluster.len()).collect();
     let load = Load::start(&cluster.targets(&all), &PLAN, "warm");
@@ -376,7 +377,7 @@ async fn round(
     })
     .await?;
     if fault == FaultKind::Graceful {
-        // Calls that are not made any more would be a silence, too.
+        // Stopping the requests earlier would look like a gap.
         let over = end + AFTER_END;
         tokio::time::sleep(over.saturating_duration_since(Instant::now())).await;
     }
@@ -397,18 +398,19 @@ async fn round(
     Ok(round)
 }
 
-/// The news that the victim is not there any more.
+/// Whether the event reports the victim's failure.
 fn is_death(event: &Event, victim: &str) -> bool {
     ["proof-of-death", "challenged", "unreachable"].contains(&event.name.as_str())
         && event.text("member").contains(victim)
 }
 
-/// The office is taken under a later epoch.
+/// Whether the event reports a new singleton holder, with a later epoch.
 fn is_claim(event: &Event, epoch: u64) -> bool {
     event.name == "office-taken" && event.number("epoch").is_some_and(|taken| taken > epoch)
 }
 
-/// Until each survivor answers deciding calls and contexts come and go.
+/// Waits until each survivor serves requests that need the singleton, and contexts are created and
+/// deleted.
 async fn warm_up(load: &Load, survivors: &[usize]) -> Result<()> {
     wait::until(
         "calls succeed before the fault",
@@ -435,7 +437,7 @@ async fn warm_up(load: &Load, survivors: &[usize]) -> Result<()> {
     .await
 }
 
-/// Ends the fault. Returns when the victim was gone, or the fault over.
+/// Ends the fault. Returns the time at which the victim exited or the fault ended.
 async fn recover(
     cluster: &mut Cluster,
     beside: &mut Beside,
@@ -465,7 +467,7 @@ async fn recover(
     }
 }
 
-/// The old holder, continued, serves as an ordinary member.
+/// Checks that the resumed old holder serves as an ordinary member.
 async fn check_ordinary(cluster: &Cluster, victim: usize) -> Result<()> {
     let api = cluster.api(victim);
     api.delete_context("absent-after-stop")
@@ -479,7 +481,7 @@ async fn check_ordinary(cluster: &Cluster, victim: usize) -> Result<()> {
     Ok(())
 }
 
-/// From the fault to the first context that was created and deleted after it.
+/// The time from the fault until a context was first created and deleted after it.
 fn context_ms(samples: &[Sample], fault: Instant) -> Option<f64> {
     let created = samples
         .iter()

@@ -1,4 +1,4 @@
-//! `bench flap`: the machine is busy, nobody is broken: how often does the singleton move?
+//! `bench flap`: how often the singleton moves on a busy machine without faults.
 
 use super::machine::Machine;
 use super::stats::rounded;
@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 
 /// Other work, at the same nice value.
 const BUSY_PROCESSES: usize = 4;
-/// A deciding call at each of three servers: 100 commits a second.
+/// A request that needs the singleton, at each of three servers: 100 commits a second.
 const DECIDING_EVERY: Duration = Duration::from_millis(30);
-/// How often the epoch is looked at.
+/// How often the epoch is read.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 const HELP: &str = "\
@@ -55,7 +55,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let mut failed = 0;
     let mut minute = 0_u64;
     while Instant::now() < end {
-        // A load of its own for each minute bounds what is kept of it.
+        // A new load for each minute limits the samples that are kept.
         let plan = Plan {
             deciding: DECIDING_EVERY,
             contexts: None,

@@ -50,7 +50,7 @@ pub(crate) struct Options {
 }
 
 /// # Errors
-/// The server does not come up, or a follower is cut off or gets nothing.
+/// The server does not come up, or a follower is disconnected or gets nothing.
 pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let program = build_doyen(Profile::from(options.common.profile))?;
     let mut site = cluster::Options::new(&program, 1);

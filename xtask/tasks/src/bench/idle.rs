@@ -1,4 +1,4 @@
-//! `bench idle`: what three servers, two idle drivers and the store cost when nobody asks anything.
+//! `bench idle`: what three servers, two idle drivers and the store cost without requests.
 
 use super::machine::Machine;
 use super::stats::rounded;
@@ -12,7 +12,7 @@ use doyen_tests::procfs::{processor_time, resident_bytes};
 use serde_json::{Map, Value, json};
 use std::time::{Duration, Instant};
 
-/// From the last start to the first look: founding and joining are no rest.
+/// The wait before the first sample, so that bootstrapping and joining are not measured.
 const SETTLE: Duration = Duration::from_secs(5);
 
 const HELP: &str = "\
@@ -29,12 +29,12 @@ Fields of --json:
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,
-    /// How long to look.
+    /// How long to measure.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(5..))]
     seconds: u64,
 }
 
-/// A process that is looked at.
+/// A measured process.
 struct Subject {
     what: &'static str,
     pid: u32,
@@ -105,7 +105,7 @@ impl Subject {
         } else if verb("store") {
             "store"
         } else {
-            // A keeper or an engine child: shown, so that nothing is hidden.
+            // A keeper or an engine child. It is listed for completeness.
             "other"
         };
         Ok(Self {

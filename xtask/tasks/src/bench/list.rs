@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 use tokio::process::Command;
 
-/// How often a page is asked for.
+/// How often a page is requested.
 const PAGES: usize = 100;
 
 const HELP: &str = "\
@@ -44,7 +44,7 @@ pub(crate) struct Options {
     /// What the server keeps its records in.
     #[arg(long, value_enum, default_value_t = StoreKind::Zookeeper)]
     store: StoreKind,
-    /// How many final jobs there are.
+    /// How many ended jobs there are.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..))]
     jobs: u32,
     /// Over how many hours they were submitted, up to now.
@@ -122,7 +122,7 @@ pub(super) fn history_program() -> Result<PathBuf> {
     build_example(Profile::Debug, "history")
 }
 
-/// Stores so many copies of the last job that ended, over the last hours.
+/// Stores this many copies of the last job that ended, over the last hours.
 pub(super) async fn add_history(cluster: &Cluster, jobs: u32, hours: u32) -> Result<()> {
     let mut command = Command::new(history_program()?);
     command.arg(&cluster.server(0).config);
@@ -146,7 +146,7 @@ async fn deep_page(api: &Api, errors: u32) -> Result<(String, u32)> {
     Ok((format!("{FILTER}&cursor={cursor}"), errors - skipped))
 }
 
-/// Asks for a page again and again, which has 50 of `all` jobs.
+/// Requests a page repeatedly. It must have 50 of `all` jobs.
 pub(super) async fn pages(api: &Api, path: &str, all: u32, rounds: usize) -> Result<Times> {
     let mut times = Times::default();
     for _ in 0..rounds {

@@ -1,5 +1,5 @@
-//! How far the machine let itself be measured on: `commit profile load steal_percent
-//! calibration_ms noisy` of every bench's line.
+//! How quiet the machine was: the fields `commit profile load steal_percent calibration_ms noisy`
+//! of every benchmark's JSON.
 
 use super::stats::rounded;
 use crate::BenchCommon;
@@ -22,7 +22,7 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// Looks at it.
+    /// Measures it.
     pub(super) fn before() -> Self {
         Self {
             before_ms: calibrate_ms(),
@@ -30,7 +30,7 @@ impl Machine {
         }
     }
 
-    /// Looks again, after the run, and adds the members to its line.
+    /// Measures it again after the run, and adds the fields to the run's JSON.
     pub(super) fn after(self, common: &BenchCommon, result: &mut Map<String, Value>) {
         let ticks = MachineTicks::now();
         let load = procfs::load_average();

@@ -1,4 +1,4 @@
-//! Measuring. Every bench ends with one line whose field names stay the same in later releases.
+//! The benchmarks. Each ends with one line whose field names stay the same in later releases.
 
 pub(crate) mod all;
 pub(crate) mod application;
@@ -56,7 +56,7 @@ async fn start_cluster(common: &BenchCommon, servers: usize) -> Result<Cluster> 
     Ok(cluster)
 }
 
-/// The same on other ground. What runs beside the servers ends when it is dropped.
+/// The same with another placement. The services stop when they are dropped.
 async fn start_cluster_on(
     ground: Ground,
     common: &BenchCommon,
@@ -65,7 +65,7 @@ async fn start_cluster_on(
     ground.start(built_servers(common, servers)?).await
 }
 
-/// Builds the program, and returns the options for so many servers of it.
+/// Builds the program, and returns the options for this many servers of it.
 fn built_servers(common: &BenchCommon, servers: usize) -> Result<Options> {
     let profile = Profile::from(common.profile);
     let step = Step::begin(format!("build doyen ({})", profile.folder()));
@@ -74,7 +74,7 @@ fn built_servers(common: &BenchCommon, servers: usize) -> Result<Options> {
     Ok(Options::new(&program, servers))
 }
 
-/// Ends a bench: stops everything in order, and says if something was left over.
+/// Ends a benchmark: stops everything gracefully, and reports leftover processes.
 async fn stop_cluster(mut cluster: Cluster) -> Result<()> {
     let step = Step::begin("stop all");
     let left = cluster.stop_all().await?;
@@ -86,7 +86,7 @@ async fn stop_cluster(mut cluster: Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Copies the servers' logs to a folder of their own under `target/bench`, and says where.
+/// Copies the servers' logs to a folder of their own under `target/bench`, and prints its path.
 fn keep_logs(cluster: &Cluster, bench: &str) {
     let run = cluster.path().file_name().unwrap_or_default();
     let folder = target().join("bench").join(bench).join(run);
@@ -96,7 +96,7 @@ fn keep_logs(cluster: &Cluster, bench: &str) {
     });
 }
 
-/// The table for people and, if asked for, the line for programs.
+/// Prints the table and, with `--json`, the line of JSON.
 pub(crate) fn report(common: &BenchCommon, result: Map<String, Value>) {
     if common.json {
         say::json(&Value::Object(result));

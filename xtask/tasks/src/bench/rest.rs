@@ -24,7 +24,7 @@ const CONNECTIONS: usize = 16;
 /// Jobs that run at a time in one context, and that wait behind them.
 const SLOTS: usize = 8;
 const QUEUED: usize = 1_000;
-/// So many of these make the queue.
+/// This many submissions create the queue.
 const QUEUE_BEGINS: usize = 2;
 
 const HELP: &str = "\
@@ -47,7 +47,7 @@ pub(crate) struct Options {
     /// What the server keeps its records in.
     #[arg(long, value_enum, default_value_t = StoreKind::Embedded)]
     store: StoreKind,
-    /// How long reads, and whole jobs, are asked for.
+    /// How long reads and whole jobs are measured.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// Measure again with tokens, TLS and the audit log, and report the ratios.
@@ -55,7 +55,7 @@ pub(crate) struct Options {
     secure: bool,
 }
 
-/// What one kind of request gave.
+/// The measurements of one kind of request.
 struct Rate {
     per_second: f64,
     p99_ms: Value,
@@ -143,7 +143,7 @@ impl Rate {
     }
 }
 
-/// `wrk` asks: a client of ours would need more of the machine than the server.
+/// Uses `wrk`, since our own client would need more processor time than the server.
 async fn reads(
     wrk: &debian::Tool,
     url: &str,
@@ -196,8 +196,8 @@ async fn submits(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration
         let context = format!("full-{round}");
         let api = cluster.api(0);
         fill_slots(&api, &context).await?;
-        // The first that waits makes the driver offer room, the second lets the server learn of it
-        // (ADR 0022): what is measured is a queue that exists.
+        // The first queued job makes the driver offer room, and the second lets the server learn of
+        // it (ADR 0022). So the measurement begins with an existing queue.
         for _ in 0..QUEUE_BEGINS {
             api.start_job(&context, "quick", "quick", &json!({}))
                 .await?;
@@ -226,7 +226,7 @@ async fn submits(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration
     Ok(Rate::of(&all))
 }
 
-/// Makes a context that runs as many jobs as it may; one of them.
+/// Creates a context and fills all its slots. Returns one of the jobs.
 async fn fill_slots(api: &Api, context: &str) -> Result<String> {
     api.create_process_context(context).await?;
     let config = json!({"seconds": 3_600});
@@ -237,7 +237,7 @@ async fn fill_slots(api: &Api, context: &str) -> Result<String> {
     Ok(running)
 }
 
-/// Jobs that do nothing, from the request to its result, on all slots.
+/// Measures empty jobs from the request to the result, on all slots.
 async fn lives(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration) -> Result<Rate> {
     let query = [
         ("cp", "quick"),

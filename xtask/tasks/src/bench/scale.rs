@@ -1,5 +1,5 @@
-//! `bench scale`: what one more member costs, and how soon all know of one that joins, leaves or
-//! crashes.
+//! `bench scale`: what one more member costs, and how soon all members learn of one that joins,
+//! leaves or crashes.
 
 use super::machine::Machine;
 use super::stats::rounded;
@@ -33,7 +33,7 @@ pub(crate) struct Options {
     /// How many servers.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(3..=16))]
     members: u8,
-    /// How often one leaves, comes back, crashes and comes back; the longest times are told.
+    /// How often one leaves, comes back, crashes and comes back; the longest times are reported.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     rounds: u64,
     /// How long the traffic at rest is counted.
@@ -64,7 +64,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let mut join = Duration::ZERO;
     let step = Step::begin(format!("{} rounds of coming and going", options.rounds));
     for round in 0..options.rounds {
-        // Any but the oldest: how the office moves is what `bench failover` measures.
+        // Any server but the oldest: `bench failover` measures how the singleton moves.
         let victim = cluster.others(cluster.holder().await?)
             [usize::try_from(round).unwrap_or_default() % (members - 1)];
         leave = leave.max(gone(&mut cluster, victim, Fault::Terminate).await?);
@@ -94,8 +94,8 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     Ok(Verdict::Good)
 }
 
-/// Ends a server; how long until no other one lists it as reachable. One that crashed stays listed for
-/// `stable-after`.
+/// Ends a server. Returns the time until no other one sees it as reachable. A crashed server stays
+/// a member for `stable-after`.
 async fn gone(cluster: &mut Cluster, victim: usize, fault: Fault) -> Result<Duration> {
     let address = cluster.server(victim).address();
     let start = Instant::now();
@@ -116,7 +116,7 @@ async fn gone(cluster: &mut Cluster, victim: usize, fault: Fault) -> Result<Dura
     Ok(took)
 }
 
-/// Starts it again; how long until all see all Up.
+/// Starts it again. Returns the time until every member sees all as Up.
 async fn back(cluster: &mut Cluster, victim: usize) -> Result<Duration> {
     let start = Instant::now();
     cluster.start_server(victim)?;

@@ -1,4 +1,4 @@
-//! What the servers of a bench stand on: the store that they share, and their hosts.
+//! The infrastructure of a benchmark's servers: the store that they share, and their hosts.
 
 use crate::say::{self, Step};
 use anyhow::{Context, Result};
@@ -10,7 +10,7 @@ use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use doyen_tests::site::Site;
 use std::any::Any;
 
-/// ZooKeeper is three servers, as in production; one lone job server has one.
+/// ZooKeeper has three servers, as in production. With a single job server, it has one.
 const ZOOKEEPERS: usize = 3;
 /// PostgreSQL's default `max_connections`.
 const DEFAULT_CONNECTIONS: u32 = 100;
@@ -20,7 +20,7 @@ const DEFAULT_CONNECTIONS: u32 = 100;
 pub(crate) enum StoreKind {
     /// The `doyen store` process.
     Embedded,
-    /// On this machine: an ensemble of three, but for one job server one.
+    /// On this machine: an ensemble of three, or one server for a single job server.
     Zookeeper,
     /// One server, on this machine.
     Postgres,
@@ -37,11 +37,11 @@ pub(crate) fn name(choice: &impl ValueEnum) -> String {
 pub(super) enum Ground {
     /// All on loopback, with this store.
     Loopback(StoreKind),
-    /// Each on a host of its own, ZooKeeper apart.
+    /// Each on its own host, and ZooKeeper on a separate one.
     Hosts,
 }
 
-/// What runs beside the servers; it ends when this is dropped.
+/// The services that the servers need. They stop when this is dropped.
 #[derive(Debug, Default)]
 pub(super) struct Beside {
     _store: Option<Box<dyn Any + Send>>,
@@ -52,7 +52,7 @@ impl Beside {
     /// The network between the servers' hosts.
     ///
     /// # Errors
-    /// They are on loopback.
+    /// The servers are on loopback.
     pub(super) fn network(&mut self) -> Result<&mut Network> {
         let network = self.network.as_mut();
         network.context("these servers have no hosts of their own")
@@ -60,7 +60,7 @@ impl Beside {
 }
 
 impl Ground {
-    /// Starts servers, and before them what they need.
+    /// Starts the services, and then the servers.
     ///
     /// # Errors
     /// Something does not come up.
@@ -68,7 +68,7 @@ impl Ground {
         self.start_for(options, 0).await
     }
 
-    /// The same, with room in PostgreSQL for the connections of so many drivers.
+    /// The same, with room in PostgreSQL for the connections of this many drivers.
     pub(super) async fn start_for(
         self,
         mut options: Options,

@@ -21,12 +21,12 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-/// A session of Spark with nothing around it; a line says when it is there.
+/// A plain Spark session, which prints a line when it has started.
 const BARE: &str = "from pyspark.sql import SparkSession\n\
                     SparkSession.builder.master('local[4]').getOrCreate()\n\
                     print('up', flush=True)";
 const CONTEXT: &str = "bench";
-/// The least that a job costs.
+/// The min cost of a job.
 const FLOOR: Job = (fixtures::CONTEXT, "quick", "quick");
 /// The first start of Spark on a machine reads a third of a gigabyte.
 pub(super) const START_WITHIN: Duration = Duration::from_secs(120);
@@ -71,7 +71,7 @@ Fields of --json:
 pub(crate) struct JobOptions {
     #[command(flatten)]
     common: BenchCommon,
-    /// How long jobs are given, one after the other.
+    /// How long jobs are submitted, one after the other.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// What the job is written in; `process` is an executable.
@@ -238,7 +238,7 @@ async fn repeat_statement(session: &Session, length: Duration) -> Result<Times> 
     Ok(times)
 }
 
-/// Runs a job again and again; the times, and how many ran a second.
+/// Runs a job repeatedly. Returns the times, and the jobs per second.
 async fn repeat(api: &Api, job: Job, pause: Duration, length: Duration) -> Result<(Times, f64)> {
     let (context, binary, class) = job;
     let mut times = Times::default();
@@ -308,12 +308,12 @@ pub(super) async fn delete(api: &Api, context: &str) -> Result<()> {
     deleted.expect(&[200, 202]).map(drop)
 }
 
-/// From the start of Python until the session is there.
+/// The time from the start of Python until the session has started.
 pub(super) async fn bare_start(python: &Path) -> Result<f64> {
     bare_line(python, BARE).await
 }
 
-/// From the start of Python until this script prints a line.
+/// The time from the start of Python until this script prints a line.
 pub(super) async fn bare_line(python: &Path, script: &str) -> Result<f64> {
     let begun = Instant::now();
     let mut process = Command::new(python)

@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 use tokio::process::Command;
 
 pub(super) const CONTEXT: &str = "bench";
-/// The large result is read so often on each side, and the fastest time counts.
+/// The large result is read this often on each side, and the fastest time counts.
 const LARGE_ROUNDS: u32 = 3;
 
 /// The loops run in the JVM: `collectAsList` leaves its rows there, and `Iterators.size` reads them.

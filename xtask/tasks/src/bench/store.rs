@@ -1,4 +1,4 @@
-//! `bench store`: the `doyen store` process is killed or stopped under load, again and again.
+//! `bench store`: the `doyen store` process is repeatedly killed or paused under load.
 
 use super::machine::Machine;
 use super::stats::Times;
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 /// The context that takes the jobs.
 const CONTEXT: &str = "steady";
-/// The longest that a gateway holds a call is 30 s.
+/// A gateway holds a request for at most 30 s.
 const AWAY_MAX: Duration = Duration::from_secs(45);
 /// An acknowledged quick job that is not over after this is lost.
 const JOB_WITHIN: Duration = Duration::from_secs(60);

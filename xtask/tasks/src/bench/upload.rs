@@ -1,4 +1,4 @@
-//! `bench upload`: one large binary through a server, how fast, and what it costs in memory.
+//! `bench upload`: the speed and the memory cost of uploading one large binary through a server.
 
 use super::disk::write_seconds;
 use super::machine::Machine;
@@ -36,7 +36,7 @@ Fields of --json:
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,
-    /// Where binaries lie.
+    /// Where binaries are stored.
     #[arg(long, value_enum, default_value = "files")]
     store: StoreKind,
     /// How large the binary is, in MiB.
@@ -101,7 +101,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     Ok(Verdict::Good)
 }
 
-/// Seconds, and the most bytes of memory that the server took for it.
+/// Returns the seconds, and the server's peak growth of memory in bytes.
 async fn upload(cluster: &Cluster, mib: u64) -> Result<(f64, u64)> {
     let server = cluster.server(0);
     let pid = server.pid().context("the server has ended")?;
@@ -117,7 +117,7 @@ async fn upload(cluster: &Cluster, mib: u64) -> Result<(f64, u64)> {
     Ok((seconds, peak_bytes(pid)?.saturating_sub(before)))
 }
 
-/// Seconds of the same bytes without a server.
+/// The seconds to write the same bytes without a server.
 async fn bare(profile: Profile, hdfs: &Hdfs, mib: u64) -> Result<f64> {
     let mut command = Command::new(build_example(profile, "hdfs_put")?);
     command.env("HADOOP_CONF_DIR", hdfs.config_dir());

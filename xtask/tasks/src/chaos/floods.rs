@@ -12,9 +12,9 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 const LASTS: Duration = Duration::from_secs(8);
-/// For so long after a flood, requests may still be refused.
+/// For this long after a flood, requests may still be refused.
 pub(super) const DRAIN: Duration = Duration::from_secs(5);
-/// For so long after a refusal HAProxy repeats no request, and a fault would fail some.
+/// For this long after a refusal HAProxy repeats no request, and a fault would fail some.
 pub(super) const NO_RETRIES: Duration = Duration::from_secs(20);
 
 /// The floods so far.

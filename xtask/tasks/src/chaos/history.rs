@@ -1,4 +1,4 @@
-//! Has `doyen-sim history` check what the clients were told.
+//! Has `doyen-sim history` check the responses that the clients got.
 
 use serde_json::{Map, Value};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! `chaos --lost-commits`: PostgreSQL goes back under running servers, again and again.
+//! `chaos --lost-commits`: PostgreSQL repeatedly loses commits under running servers.
 
 use super::Options;
 use super::plan::SERVERS;
@@ -22,7 +22,7 @@ const DURATIONS: [&str; 4] = ["0", "0.3", "1", "2.5"];
 struct Run {
     site: LossySite,
     random: SplitMix64,
-    /// Every cluster that the site has been.
+    /// Every cluster id that the site has had.
     clusters: Vec<String>,
     /// The last base backup, if the primary is still on its timeline.
     backup: Option<Postgres>,

@@ -1,4 +1,4 @@
-//! `chaos`: a whole site, one fault after the other, and a customer who notices or does not.
+//! `chaos`: injects faults into a whole site, one after another, while a client checks its jobs.
 
 mod floods;
 mod history;
@@ -251,7 +251,7 @@ fn failures(start: Instant, samples: &[Sample]) -> impl Iterator<Item = String> 
     })
 }
 
-/// The members of the last line, without the holders.
+/// The fields of the JSON summary, except those about singleton holders.
 fn lines(start: Instant, past: &[Past], account: &Account) -> Map<String, Value> {
     let summary = sum_up(&account.samples);
     let jobs = account.samples.iter().filter(|s| s.job.is_some()).count();

@@ -1,4 +1,4 @@
-//! Which faults fall when: drawn from a seed, the same for the same seed.
+//! The sequence of faults, which is drawn from a seed.
 
 use doyen_core::splitmix::SplitMix64;
 use doyen_tests::site::{Fault, InfrastructureFault, Store, Who};
@@ -21,7 +21,7 @@ pub(super) enum Mode {
     Infrastructure(Store),
 }
 
-/// A fault, how long it lasts, and how long all is well after it.
+/// A fault, its duration, and the quiet time after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Turn {
     pub(super) fault: Fault,
@@ -48,7 +48,7 @@ impl Turn {
     }
 }
 
-/// Turns without end.
+/// An endless sequence of turns.
 pub(super) struct Plan {
     random: SplitMix64,
     mode: Mode,
@@ -67,7 +67,7 @@ impl Plan {
         }
     }
 
-    /// A number below this (the bias of the remainder is of no matter here).
+    /// A number below `limit`. The bias of the remainder does not matter here.
     fn below(&mut self, bound: u64) -> u64 {
         self.random.next() % bound
     }
@@ -126,7 +126,7 @@ impl Plan {
             18 => Fault::KillDriver(Who::WithDriver),
             _ => Fault::PauseDriver(Who::WithDriver),
         };
-        // One in six lasts beyond `stable-after`, so that somebody is left out.
+        // One in six lasts beyond `stable-after`, so that a server is downed.
         let lasts = match self.below(6) {
             0 => 10_000 + self.below(5_000),
             _ => 300 + self.below(6_000),

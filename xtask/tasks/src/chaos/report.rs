@@ -5,11 +5,11 @@ use doyen_tests::site::Past;
 use std::fmt::Write;
 use std::time::Instant;
 
-/// A line of the picture is so many seconds, each of so many points.
+/// The seconds in one line of the picture, and the points for each second.
 const LINE_SECONDS: usize = 240;
 const SECOND: usize = 5;
 const HEIGHT: usize = 60;
-/// A call that took so long, or longer, fills the height.
+/// A request that took at least this long fills the height.
 const FULL_MS: f64 = 10_000.0;
 
 const STYLE: &str = "body{font:14px sans-serif;margin:2em;color:#222}svg{display:block;margin:6px 0}\
@@ -24,7 +24,7 @@ struct Second {
     longest_ms: f64,
 }
 
-/// The page: how long calls took, second by second, over the faults of that time.
+/// The page: the latency of requests in each second, over the faults of that time.
 pub(super) fn html(
     start: Instant,
     past: &[Past],

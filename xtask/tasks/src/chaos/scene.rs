@@ -16,14 +16,14 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Each of three kinds of calls so often.
+/// The interval between two requests of each of the three kinds.
 const EVERY: Duration = Duration::from_millis(100);
 const EVERY_ON_SPARK: Duration = Duration::from_millis(500);
 /// The requests that wait during a long outage must fit into the proxy.
 const EVERY_WITH_OUTAGES: Duration = Duration::from_millis(250);
-/// For at most so long after an outage of the store, requests may get `overloaded`.
+/// For at most this long after an outage of the store, requests may get `overloaded`.
 const BACKLOG_MAX: Duration = Duration::from_secs(45);
-/// What was accepted is done after this, at the latest.
+/// The timeout for accepted jobs to end.
 const DONE_WITHIN: Duration = Duration::from_secs(60);
 /// The lease, the master's timeout for a worker, and the start of two JVMs.
 const RESTARTED_WITHIN: Duration = Duration::from_secs(300);
@@ -37,12 +37,12 @@ const RESTART_POLICY: &str = "spark.context-settings.doyen.restart.max-restarts 
                             spark.context-settings.spark.driver.supervise = true\n";
 const SHORT_LEASE: &str = "spark.context-settings.doyen.restart.lease = 20s\n";
 
-/// What ends first stands first.
+/// The fields are dropped in this order.
 pub(super) struct Scene {
     orders: Orders,
     auditor: Auditor,
     stream: Option<Stream>,
-    /// The times in which no server ran or the store took no writes, so that calls had to fail.
+    /// The times in which no server ran or the store took no writes, so that requests had to fail.
     outages: Vec<Range<Instant>>,
     /// The times after an outage of the store in which the site was overloaded.
     backlogs: Vec<Range<Instant>>,
@@ -114,7 +114,8 @@ impl Scene {
         })
     }
 
-    /// One fault, until the servers are back, the stream goes on, and the turn's rest is over.
+    /// Injects one fault. Waits until the servers are back, the stream goes on, and the turn's
+    /// quiet time is over.
     pub(super) async fn suffer(&mut self, turn: Turn) -> Result<Past> {
         let restarts = self.restarts();
         let mut past = self.site.suffer(turn.fault, turn.lasts).await?;

@@ -1,4 +1,4 @@
-//! What only computes goes on beside tests that mostly wait.
+//! Runs steps that only compute in the background, beside tests that mostly wait.
 
 use super::Steps;
 use super::call::Call;
@@ -10,10 +10,10 @@ use std::path::PathBuf;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// Calls that are made one after the other, with the time that the processors have left.
+/// Calls that run one after another, at idle priority.
 pub(super) struct Beside(JoinHandle<Vec<Made>>);
 
-/// A call that was made.
+/// The result of a call.
 struct Made {
     name: String,
     took: Duration,
@@ -22,10 +22,10 @@ struct Made {
 }
 
 impl Beside {
-    /// Begins with the first; each has a name for its step.
+    /// Starts the calls. Each has a name for its step.
     ///
     /// # Errors
-    /// There can be no files for what they say.
+    /// The folder for their logs cannot be created.
     pub(super) fn begin(calls: Vec<(String, Call)>) -> Result<Self> {
         let logs = calls.iter().map(|(name, _)| log_file(name));
         let logs = logs.collect::<Result<Vec<_>>>()?;
@@ -42,10 +42,10 @@ impl Beside {
         Ok(Self(thread::spawn(|| calls.collect())))
     }
 
-    /// Waits for the last one and tells what all of them said.
+    /// Waits for the last call, and prints the output of all.
     ///
     /// # Errors
-    /// The first that failed.
+    /// The first call that failed.
     pub(super) fn end(self, steps: &mut Steps) -> Result<()> {
         let made = self.0.join().map_err(|_| anyhow!("a call panicked"))?;
         for one in made {

@@ -17,8 +17,9 @@ pub(super) struct Call {
     pub(super) folder: PathBuf,
 }
 
-/// Lets a program have what nobody else wants of the processors, and ends it with its caller. Sessions
-/// share the processors evenly, whoever is idle in them, unless one says that it is nice.
+/// Runs a program at idle priority, and ends it with its caller. Linux shares the processors evenly
+/// between sessions whatever their processes' priorities, so the session's autogroup is made nice
+/// too.
 const IDLE: [&str; 7] = [
     "setpriv",
     "--pdeathsig",
@@ -67,7 +68,7 @@ impl Call {
         variables.fold(self, |call, (name, value)| call.env(name, value))
     }
 
-    /// Makes it.
+    /// Runs it.
     ///
     /// # Errors
     /// The program cannot be run, or fails.
@@ -76,7 +77,7 @@ impl Call {
         self.end(command.args(&self.arguments))
     }
 
-    /// Makes it with the time that the processors have left; its output goes into a file.
+    /// Runs it at idle priority, with its output in a file.
     ///
     /// # Errors
     /// The program cannot be run, or fails.
@@ -88,7 +89,7 @@ impl Call {
         self.end(command.args(&self.arguments).stderr(said))
     }
 
-    /// Makes it, and returns its standard output.
+    /// Runs it, and returns its standard output.
     ///
     /// # Errors
     /// The program cannot be run, or fails.

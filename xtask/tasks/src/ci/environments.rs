@@ -147,7 +147,7 @@ impl Packages {
     }
 }
 
-/// Says which patch that has found.
+/// Upgrades an environment, and prints the patch version that it got.
 fn upgrade(spark: &Environment) -> Result<()> {
     let step = Step::begin(format!("the newest {}", spark.requirements));
     match spark.upgrade(&|line| step.progress(line)) {

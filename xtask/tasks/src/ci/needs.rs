@@ -31,7 +31,7 @@ pub(super) struct Provided {
     pub(super) scope: Scope,
     /// Variables that name what was installed.
     pub(super) environment: Vec<(&'static str, PathBuf)>,
-    /// What cannot be had, with the reason and the remedy.
+    /// The needs that cannot be provided, with the reason and the remedy.
     pub(super) missing: BTreeMap<Need, String>,
 }
 
@@ -57,7 +57,7 @@ impl Provided {
         Ok(provided)
     }
 
-    /// Why the runner leaves this test out, if it does.
+    /// Why the runner skips this test, if it does.
     pub(super) fn reason_to_skip(&self, test: &Test) -> Option<String> {
         if test.is_ignored {
             return Some("#[ignore]: measurements, and child processes of other tests".to_owned());
@@ -79,7 +79,7 @@ impl Provided {
         }
         let found = match (need, Packages::of(need)) {
             (Need::Heavy, _) => Ok(None),
-            // A version that the machine lacks leaves tests out. A failed download is an error.
+            // A version that the machine lacks only skips tests. A failed download is an error.
             (_, Some(packages)) => match check_versions(need, &packages) {
                 Ok(()) => Ok(Some(packages.install()?)),
                 Err(why) => Err(why),

@@ -115,7 +115,7 @@ pub(super) enum Part {
     Features,
     /// Each fuzz target, briefly
     Fuzz,
-    /// The model of the cluster's records, with larger bounds
+    /// The model of the cluster's records, with larger limits
     Model,
     /// The simulator's optimised build, its named schedules, and partitions with a second fault
     SimCorpus,

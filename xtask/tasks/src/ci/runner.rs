@@ -129,8 +129,8 @@ impl Runner {
     }
 }
 
-/// Gives a call of the profile `waiting` so many of nextest's threads for each processor, and one for
-/// the group `sleeping`, unless the user has set their number.
+/// Gives a call of the profile `waiting` this many of nextest's threads for each processor, and one
+/// for the group `sleeping`, unless the user has set their number.
 ///
 /// # Errors
 /// The number of processors is unknown.

@@ -13,7 +13,7 @@ use std::path::Path;
 /// The simulator's checks of itself in `ci`, in a quick build with core's assertions: a name and the
 /// arguments of `doyen-sim`.
 const SELF_CHECKS: [(&str, &str); 5] = [
-    // It must fail, or nothing here is worth anything.
+    // If this planted bug is not found, no other simulation can be trusted.
     ("canary", "selfcheck --planted --bug canary"),
     (
         "what named schedules catch",

@@ -34,7 +34,7 @@ impl Steps {
         self.over(name, start.elapsed(), outcome)
     }
 
-    /// Makes each call as a step of that name, also after a failure.
+    /// Runs each call as a step of that name, also after a failure.
     pub(super) fn calls(&mut self, calls: &[(String, Call)]) -> Result<()> {
         let run = |(name, call): &(String, Call)| self.step(name, || call.run());
         first_failure(calls.iter().map(run))
@@ -50,7 +50,7 @@ impl Steps {
             .with_context(|| format!("`{name}` failed"))
     }
 
-    /// Counts a test or a check that is left out. One that `is_ignored` never runs.
+    /// Counts a test or a check that is skipped. One that `is_ignored` never runs.
     pub(super) fn skip(&mut self, reason: String, is_ignored: bool) {
         *self.skipped.entry(reason).or_default() += 1;
         self.is_incomplete |= !is_ignored;

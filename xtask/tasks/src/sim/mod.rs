@@ -6,7 +6,7 @@
 //! with fixed seeds (`ci/simulations.rs`) find regressions.
 //!
 //! The book's figure for line coverage is `llvm-cov`'s count for a build with
-//! `-Cinstrument-coverage`, run on one thread. It leaves out tests, planted bugs, recordings, the
+//! `-Cinstrument-coverage`, run on one thread. It excludes tests, planted bugs, recordings, the
 //! wire codec and the restore of backups.
 
 mod mutants;
@@ -23,7 +23,7 @@ use std::process::{Command, ExitCode};
 
 /// `doyen-sim`'s exit code for an error in the simulator or its use.
 const FAULT: u8 = 3;
-/// The profile of the workspace that it is built with, and the folder of what it builds.
+/// The Cargo profile of the simulator, which is also the name of its output folder.
 const PROFILE: &str = "sim";
 
 #[derive(Args, Clone, Debug)]
@@ -34,8 +34,8 @@ pub(crate) struct Options {
     arguments: Vec<String>,
 }
 
-/// How the simulator is compiled. The simulated runtime has a folder of its own, for all its
-/// dependencies differ; the others differ in crates of ours only.
+/// How the simulator is compiled. Madsim has its own target folder, because all its dependencies
+/// differ. The other flavours differ only in our own crates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flavour {
     /// Core in a discrete-event world.
@@ -82,7 +82,7 @@ impl Flavour {
     pub(crate) fn environment(self) -> Vec<(&'static str, String)> {
         let mut variables = vec![("CARGO_TARGET_DIR", self.target().display().to_string())];
         if self == Self::Madsim {
-            // These win over everybody's own `RUSTFLAGS`.
+            // These override the user's `RUSTFLAGS`.
             for name in ["CARGO_ENCODED_RUSTFLAGS", "CARGO_ENCODED_RUSTDOCFLAGS"] {
                 variables.push((name, "--cfg\x1fmadsim".to_owned()));
             }
@@ -90,18 +90,18 @@ impl Flavour {
         variables
     }
 
-    /// Builds `doyen-sim` in this flavour and says where it is.
+    /// Builds `doyen-sim` in this flavour, and returns its path.
     fn build(self) -> Result<PathBuf> {
         compile(self.features(), self.environment())?;
         Ok(self.program())
     }
 
-    /// Where `doyen-sim` lies once it is built.
+    /// The path of the built `doyen-sim`.
     pub(crate) fn program(self) -> PathBuf {
         self.program_in(PROFILE)
     }
 
-    /// The same of another profile, by the name of its folder.
+    /// The same for another profile, by the name of its folder.
     pub(crate) fn program_in(self, profile: &str) -> PathBuf {
         self.target().join(profile).join("doyen-sim")
     }
@@ -141,10 +141,10 @@ fn backend_of_suite(arguments: &[String]) -> Option<String> {
     Some(backend.as_str()?.to_owned())
 }
 
-/// Puts the simulator into a folder, in the flavours that it is used in outside of the repository.
+/// Installs the flavours of the simulator that are used outside the repository.
 ///
 /// # Errors
-/// It cannot be built, or the folder not be written to.
+/// It cannot be built, or the folder is not writable.
 pub(crate) fn install(folder: &Path, tuned: bool) -> Result<Verdict> {
     std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     let flavours = [
@@ -169,7 +169,8 @@ fn doyen_for(arguments: &[String]) -> Result<Option<PathBuf>> {
     doyen.transpose()
 }
 
-/// Builds it and becomes it, so that signals and exit codes are its own; returns only if that fails.
+/// Builds the simulator and calls `exec`, so that signals and exit codes are its own. Returns only
+/// if that fails.
 pub(crate) fn main(options: &Options) -> ExitCode {
     let arguments = &options.arguments;
     if arguments.first().is_some_and(|verb| verb == "mutants") {

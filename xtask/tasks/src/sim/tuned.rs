@@ -11,7 +11,7 @@ use std::process::{Command, ExitStatus, Stdio};
 /// The training run; more schedules change nothing.
 const TRAINING: [&str; 3] = ["run", "--seeds", "0..600"];
 
-/// Builds it and says where it is.
+/// Builds it, and returns its path.
 pub(super) fn build() -> Result<PathBuf> {
     let tools = Tools::find()?;
     let folder = std::path::absolute(program::target().join("tuned"));

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 use std::{fmt, io};
 
-/// The result lists so many findings of a kind; the journal has all.
+/// The result lists this many findings of a kind; the journal has all.
 const LISTED_MAX: usize = 100;
 
 pub(super) type Checked<T = ()> = Result<T, Failure>;

@@ -20,7 +20,7 @@ const PERMISSIONS: &str =
     "binaries,contexts,jobs,data,objects,events:read,cluster:read,spark-connect";
 /// A server sees a new token within a second.
 const SPREAD: Duration = Duration::from_secs(5);
-/// Tokens stay in the file for so many days, which is longer than their lifetime.
+/// Tokens stay in the file for this many days, which is longer than their lifetime.
 const GENERATIONS: usize = 6;
 const CERTIFICATE: &str = "server";
 

@@ -196,8 +196,8 @@ fn folders(site: &Site, sample: &mut Sample) {
     }
 }
 
-/// The relative paths of all files and folders below `root`, with the bytes of each file. What is
-/// deleted meanwhile is left out.
+/// The relative paths of all files and folders below `root`, with the bytes of each file. Files
+/// that are deleted meanwhile are skipped.
 pub(super) fn entries(root: &Path) -> Vec<(PathBuf, u64)> {
     let mut found = Vec::new();
     let mut folders = vec![PathBuf::new()];

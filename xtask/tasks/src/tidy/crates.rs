@@ -48,7 +48,7 @@ const CORE_USES: [&str; 6] = [
     "thiserror",
 ];
 
-/// What cargo knows of the workspace.
+/// Cargo's metadata of the workspace.
 ///
 /// # Errors
 /// Cargo fails.
@@ -65,7 +65,7 @@ pub(super) fn metadata(root: &Path) -> Result<Value> {
     Ok(serde_json::from_slice(&output.stdout)?)
 }
 
-/// Checks what cargo knows.
+/// Checks the dependencies in that metadata.
 pub(super) fn check(metadata: &Value) -> Vec<Complaint> {
     let mut complaints = Vec::new();
     let empty = Vec::new();

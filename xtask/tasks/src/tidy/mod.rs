@@ -1,4 +1,4 @@
-//! `tidy`: the rules of the repository that no compiler knows.
+//! `tidy`: the rules of the repository that no compiler checks.
 
 mod citations;
 mod connections;
@@ -18,7 +18,7 @@ use std::fmt;
 use std::fs;
 use std::path::Path;
 
-/// Something that breaks a rule: where, and what to do about it.
+/// A violation of a rule: its place, and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Complaint {
     /// The file, from the root of the repository.
@@ -52,7 +52,7 @@ impl fmt::Display for Complaint {
 pub(crate) struct Source {
     /// Its path from the root, with `/`.
     pub(crate) path: String,
-    /// What is in it.
+    /// Its content.
     pub(crate) text: String,
 }
 
@@ -70,7 +70,7 @@ pub(crate) const TOP_PAGES: [&str; 4] = [
 ];
 
 /// # Errors
-/// Files cannot be read, or cargo does not tell the dependencies.
+/// Files cannot be read, or `cargo metadata` fails.
 pub(crate) fn run() -> Result<Verdict> {
     let step = Step::begin("tidy");
     let complaints = check(&program::root())?;

@@ -34,7 +34,7 @@ pub(super) fn check(source: &Source) -> Vec<Complaint> {
     }
     let (place, words) = match path {
         _ if path.starts_with("core/src/") => ("core", NOT_IN_CORE.as_slice()),
-        // What talks with people measures real time.
+        // The command line measures real time.
         _ if path.starts_with("sim/src/cli/") => ("", [].as_slice()),
         _ if path.starts_with("sim/src/") => ("what is simulated", NOT_SIMULATED.as_slice()),
         _ => ("", [].as_slice()),
@@ -69,7 +69,7 @@ pub(super) fn code(line: &str) -> &str {
     line.split("//").next().unwrap_or("")
 }
 
-/// Whether a word stands in the text, not as a part of another one.
+/// Whether the text has this word, other than as a part of another one.
 fn has_word(text: &str, word: &str) -> bool {
     let part = |c: char| c.is_alphanumeric() || c == '_';
     text.match_indices(word).any(|(at, _)| {

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// All launches and checks share a list for so long.
+/// All launches and checks share a list for this long.
 const LIST_FRESH_FOR: Duration = Duration::from_millis(900);
-/// A cluster without applications of ours is no longer polled after so long.
+/// A cluster without applications of ours is no longer polled after this time.
 const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 
 type Listing = Result<Vec<Application>, Arc<anyhow::Error>>;
@@ -19,7 +19,7 @@ type Listing = Result<Vec<Application>, Arc<anyhow::Error>>;
 /// One Spark cluster.
 pub(super) struct Cluster {
     pub(super) manager: Arc<dyn Manager>,
-    /// With the Doyen cluster that it is for.
+    /// With the id of the Doyen cluster that it works for.
     pub(super) reaper: tokio::sync::Mutex<Option<(ClusterId, Reaper)>>,
     listed: tokio::sync::Mutex<Option<(Instant, Listing)>>,
     used: Mutex<Instant>,

@@ -39,7 +39,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc;
 
-/// What Spark allows beyond the heap in the pods of a Python application. Ours is a jar to it.
+/// The memory overhead that Spark gives the pods of a Python application. It sees ours as a jar.
 const PYTHON_OVERHEAD: (&str, &str) = ("spark.kubernetes.memoryOverheadFactor", "0.4");
 
 /// YARN's application master otherwise fails an application that starts Spark after 100 s.
@@ -244,7 +244,7 @@ impl Launch {
 
     /// Rule E14. Returns a warning if some may still run.
     async fn end_earlier_executors(&self, id: &ClusterId, target: &Target) -> Option<String> {
-        // No driver is drawn yet; the intent alone orders attempts.
+        // The driver has no incarnation yet, so the intent alone orders attempts.
         let tag = Tag::new(id, &self.context, self.intent, Incarnation(0));
         let earlier = Earlier::before(tag, &self.record)?;
         self.waits_for("the executors of its previous attempt to end".to_owned());
@@ -388,7 +388,7 @@ impl Launch {
     }
 }
 
-/// What a launch with this application waits for.
+/// Describes what the launch is waiting for, given the state of its application.
 pub(super) fn describe(application: &Application) -> String {
     let Application { id, detail, .. } = application;
     match application.state {
@@ -397,7 +397,7 @@ pub(super) fn describe(application: &Application) -> String {
     }
 }
 
-/// A missing folder has none.
+/// A missing folder counts as empty.
 fn files_of(folder: &Path, extension: &str) -> io::Result<BTreeMap<String, PathBuf>> {
     let paths: io::Result<Vec<PathBuf>> = std::fs::read_dir(folder)
         .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());

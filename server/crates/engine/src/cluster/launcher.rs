@@ -41,7 +41,7 @@ use tokio::time::Instant;
 
 /// How long a proof of death waits for the manager to say how the driver ended.
 const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a REST request waits for the cluster manager's word on a launch.
+/// How long a REST request waits for the cluster manager's status of a launch.
 const DESCRIBE_WITHIN: Duration = Duration::from_secs(2);
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -83,7 +83,7 @@ pub struct ClusterMode {
     pub(super) staging: OnceCell<Staging>,
     /// What each launch of this server waits for.
     pub(super) waiting: Mutex<BTreeMap<(ContextId, IntentNumber), String>>,
-    /// The drivers that the manager is asked about, and whether with a kill.
+    /// The drivers that are being checked with the manager, and whether the check includes a kill.
     checks: Mutex<BTreeSet<(Incarnation, bool)>>,
     /// By `spark.home`: finding PySpark starts a Python.
     installations: Mutex<BTreeMap<Option<String>, Installation>>,
@@ -266,7 +266,7 @@ impl ClusterMode {
             (target, true) => target,
             (target, false) => target.in_client_mode(),
         };
-        // What is wrong with the settings is reported when executors are to be ended.
+        // Invalid settings are reported later, when executors have to be ended.
         let _ = self.clusters.of(&target);
         let cluster = self.setup.surroundings.borrow().cluster.clone()?;
         let attempts = Earlier::of_ending(&cluster, &record)?;
@@ -313,7 +313,8 @@ pub struct ClusterLauncher {
 }
 
 impl ClusterLauncher {
-    /// This host answers first, since a worker may share it; the manager is asked if it cannot tell.
+    /// This host answers first, since a worker may share it; the manager is asked if that is
+    /// inconclusive.
     async fn check(&self, effect: Effect, reports: mpsc::Sender<EffectReport>) {
         let kill = matches!(effect, Effect::Kill { .. });
         if let Effect::Kill { context, .. } = &effect {

@@ -54,7 +54,7 @@ pub(super) struct Package {
     pub(super) executor_variables: Vec<String>,
     /// The JVM's variables that Python jobs get too.
     pub(super) jvm_variables: Vec<String>,
-    /// Of Spark's settings.
+    /// Warnings about Spark's settings.
     pub(super) warnings: Vec<String>,
     /// What the worker must have in common with the server.
     pub(super) needs: super::reach::Needs,

@@ -103,7 +103,7 @@ impl Needs {
     }
 }
 
-/// Of `HOST:PORT,HOST:PORT`.
+/// The hosts in `HOST:PORT,HOST:PORT`.
 fn hosts(addresses: &str) -> impl Iterator<Item = &str> {
     addresses.split(',').map(|address| {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);

@@ -17,7 +17,8 @@ impl ClusterMode {
             tokio::time::sleep(Reaper::INTERVAL).await;
             let view = handle.view();
             let Some(id) = &view.cluster else { continue };
-            // What an earlier holder left in the site's own cluster is found without any record.
+            // The site's own Spark cluster is always watched, so an earlier holder's leftovers are
+            // found without a record.
             if view.holder.as_ref() == Some(&view.identity) {
                 self.use_default_cluster().await;
             }

@@ -37,7 +37,7 @@ use tokio_util::io::ReaderStream;
 pub(super) const PACKAGE: &str = "package";
 pub(super) const FAILURE: &str = "failure";
 const PROGRAM: &str = "doyen";
-/// Still this release if the file was replaced since the start.
+/// This path still leads to the running release if the file was replaced since the start.
 const OWN_PROGRAM: &str = "/proc/self/exe";
 const FAILURE_BYTES_MAX: usize = 32 * 1024;
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -53,7 +53,7 @@ struct Shared {
     launches: Mutex<BTreeMap<Tag, Staged>>,
 }
 
-/// What one launch is served.
+/// The files that are served for one launch.
 pub(super) struct Staged {
     pub(super) token: String,
     /// By name, with [`HOST_JAR`].
@@ -150,7 +150,7 @@ impl Offer {
         shared.unwrap_or_else(|| format!("{}/{}", self.url, tag_jar::NAME))
     }
 
-    /// Why the worker cannot start the driver, if it has said so.
+    /// Why the worker cannot start the driver, if it has reported that.
     pub(super) fn failure(&self) -> Option<String> {
         held(&self.shared.launches).get(&self.tag)?.failure.clone()
     }

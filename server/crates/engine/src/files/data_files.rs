@@ -48,7 +48,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 const PRUNE_KEYS: usize = 200;
 
-/// The path of the copy, or why there is none, as it is sent.
+/// The response as it is sent: the path of the copy, or the error.
 type Response = Result<PathBuf, String>;
 
 /// Who checks a job's right to a data file.
@@ -259,7 +259,7 @@ impl DataFiles {
     }
 }
 
-/// With the same retries as every other read of data files.
+/// Uses the same retries as every other read of data files.
 #[async_trait]
 impl TaskStore for DataFiles {
     async fn read_for_task(&self, query: Query) -> ReadOutcome {
@@ -276,7 +276,7 @@ impl TaskStore for DataFiles {
     }
 }
 
-/// A name that a JVM can open in any locale, and that Hadoop takes neither for a pattern nor for a
+/// A name that a JVM can open in any locale, and that Hadoop does not treat as a pattern or a
 /// hidden file. The upload time in it keeps it unique.
 fn local_name(name: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');

@@ -1,7 +1,7 @@
 //! How a driver gets binaries and spilled payloads, and where it puts large results.
 //!
-//! A job that was acknowledged waits for a binary store that is away, as its result does (J4); not for
-//! ever for an object that a store which answers cannot give.
+//! An acknowledged job waits without a limit for an unavailable binary store, as its result does
+//! (J4). If the store is available but cannot return the object, the wait has a timeout.
 
 use super::url::Downloader;
 use crate::driver_setup::{BinaryFetcher, NotFetched, ResultStore};
@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 /// While the binary store is unavailable.
 const RETRY: RetryPolicy = RetryPolicy::backoff(Duration::from_millis(250), Duration::from_secs(5));
-/// How long a store that answers may fail to give an object: its blocks may be lost.
+/// How long an available store may fail to return an object, whose blocks may be lost.
 const LOST_AFTER: Duration = Duration::from_secs(60);
 
 /// Fetches through the host's cache of binaries.
@@ -88,7 +88,7 @@ impl Fetcher {
         })
     }
 
-    /// A whole object as a file of its own; nothing is left of one that broke off.
+    /// Downloads a whole object into a new file. An interrupted download leaves no file.
     async fn download(&self, name: &str) -> Result<PathBuf, BinaryError> {
         let mut content = self.binaries.get(name).await?;
         let temporary = tempfile::NamedTempFile::new_in(&self.temporary)?;
@@ -181,7 +181,7 @@ fn local_file(entry: &ClassPathEntry) -> Result<PathBuf, JobError> {
         .name
         .strip_prefix("file://")
         .or_else(|| entry.name.strip_prefix("file:"));
-    // With another account for jobs, only its rights may tell what exists.
+    // If jobs run under another account, only that account's rights may reveal which files exist.
     let is_checked_later = doyen_auth::engine_user::current().is_some();
     match path
         .map(PathBuf::from)
@@ -224,11 +224,11 @@ mod tests {
     use doyen_stores::binaries::hdfs::HdfsOptions;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    // Names that are hashes, too.
+    // These names are valid hashes too.
     const DENIED: &str = "dddddddddddddddddddddddddddddddd";
     const LOST: &str = "11111111111111111111111111111111";
 
-    /// Breaks off twice in different ways, then gives its object; [`LOST`] it never gives.
+    /// Fails twice in different ways, then returns its object. It never returns [`LOST`].
     struct Shaky {
         gets: AtomicUsize,
         reach: Reach,

@@ -1,5 +1,5 @@
-//! Binaries that a job names by an `http:`, `https:` or `hdfs:` URI. The driver fetches them again for
-//! each job, since what lies there may change.
+//! Binaries that a job names by an `http:`, `https:` or `hdfs:` URI. The driver fetches them again
+//! for each job, since the content may change.
 //!
 //! No proxy is used. The system's certificate authorities are trusted, and those in
 //! `doyen.http-client.ca-file`. HDFS is read with the files in `HADOOP_CONF_DIR`, as the server's
@@ -22,17 +22,17 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 
-/// The most bytes of one binary: far above an uploaded one, and only against a response without an end.
+/// The max size of one binary. It is far above that of an upload, and only stops an endless response.
 const BYTES_MAX: u64 = 16 << 30;
-/// How long a web server may send nothing: the submitter waits, and is to learn the cause.
+/// How long a web server may send nothing. The submitter is waiting, and should get the cause.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// Below that, so that an error names its step. The look-up after a redirect is part of it.
+/// Shorter than that, so that an error names its step. It includes the look-up after a redirect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 const REDIRECTS_MAX: usize = 5;
 
 pub struct Downloader {
     client: LazyClient,
-    /// As whom HDFS is read; the folder in it is not used.
+    /// The login for HDFS. The folder in these settings is not used.
     hdfs: HdfsOptions,
 }
 
@@ -113,7 +113,7 @@ fn check_login(options: &HdfsOptions) -> io::Result<()> {
     }
 }
 
-/// Artifact repositories redirect to their storage. Code that was asked for over TLS must come that way.
+/// Artifact repositories redirect to their storage. A redirect from HTTPS must stay on HTTPS.
 fn redirect(attempt: Attempt<'_>) -> Action {
     let was_secure = attempt.previous().iter().any(|url| url.scheme() == "https");
     if was_secure && attempt.url().scheme() != "https" {

@@ -1,4 +1,4 @@
-//! The processes that a job leaves running. They are killed with it, so its user is told.
+//! The processes that a job leaves running. They are killed with it, so its user is warned.
 //!
 //! Most end by themselves a moment later, when their input does: a `gzip` or `tee` behind a pipe,
 //! Spark's Python workers. These get the time to finish their output.
@@ -14,7 +14,7 @@ pub(crate) const GRACE: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const SHOWN_MAX: usize = 5;
 
-/// What a process that has ended had started. The keeper has adopted it.
+/// The descendants of an ended process, which the keeper has adopted.
 pub(crate) struct Background {
     pub(crate) keeper: u32,
     /// The process had led this group.
@@ -24,10 +24,11 @@ pub(crate) struct Background {
 }
 
 impl Background {
-    /// Waits for its end. If some of it still runs after [`GRACE`], returns the warning that it is killed.
+    /// Waits for them to end. If some still run after [`GRACE`], returns the warning that they are
+    /// killed.
     pub(crate) async fn wait(&self) -> Option<String> {
         let ended = timeout(GRACE, async {
-            // The end of one may bring its own children to the keeper.
+            // When one ends, the keeper may adopt its children.
             while let Some((pid, _)) = self.orphans().pop() {
                 while start_time_of(pid).is_some() {
                     sleep(POLL_INTERVAL).await;

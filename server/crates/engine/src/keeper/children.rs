@@ -28,7 +28,7 @@ use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-/// What is missing when a file that is there is not found.
+/// The explanation of "not found" for a file that exists.
 const NO_INTERPRETER: &str =
     " (the program that its first line names, or that line ends as in Windows)";
 
@@ -40,7 +40,7 @@ pub(super) struct Children {
     reports: mpsc::Sender<Report>,
     spawner: Spawner,
     by_pid: BTreeMap<i32, Child>,
-    /// By the names of ended children: the tasks that name and kill what those have left.
+    /// The tasks that report and kill the leftovers of ended children, by the children's names.
     ending: BTreeMap<String, JoinHandle<()>>,
 }
 
@@ -52,7 +52,7 @@ struct Child {
     role: Role,
 }
 
-/// What a child's user is told of, at its end.
+/// Decides which warnings a child's user gets at its end.
 enum Role {
     /// An engine or a tool.
     Other,
@@ -97,7 +97,7 @@ impl Children {
             Command::Start(spec) => self.start(*spec).await,
             Command::Write { child, text } => {
                 let input = self.named(&child).and_then(|(_, c)| c.input.clone());
-                // A child that reads too slowly for its few short texts is not waited for.
+                // The keeper does not wait for a child that reads its input too slowly.
                 if input.is_some_and(|input| input.try_send(text).is_err()) {
                     tracing::warn!("{child} does not read its input; a text is dropped");
                 }
@@ -114,7 +114,7 @@ impl Children {
                     match rung {
                         Rung::Terminate => signal_group(pid, Signal::TERM),
                         Rung::TerminateAlone => signal_alone(pid, Signal::TERM),
-                        // Its end brings that of the processes outside its group.
+                        // When it ends, the processes outside its group are killed too.
                         Rung::Kill => {
                             signal_group(pid, Signal::KILL);
                             // It may have left that group itself.
@@ -137,7 +137,7 @@ impl Children {
         }
     }
 
-    /// Takes note of all that have ended, adopted ones included.
+    /// Reaps all ended children, including adopted ones.
     pub(super) fn reap(&mut self) {
         loop {
             match wait(WaitOptions::NOHANG) {
@@ -148,8 +148,7 @@ impl Children {
         }
     }
 
-    /// Whether there may be processes whose parents ended before them. All that a child left behind are
-    /// such, or descend from such.
+    /// Whether there may be adopted processes. Every leftover of a child is one, or descends from one.
     fn has_adopted(&self) -> bool {
         let is_known =
             |pid: &u32| i32::try_from(*pid).is_ok_and(|pid| self.by_pid.contains_key(&pid));
@@ -277,7 +276,7 @@ impl Children {
                 kill_leftovers(pid, &child.name);
             }
             warnings.extend(child.role.left_files());
-            // Answers first: a line must be reported before the end.
+            // Answers come first: a line must be reported before the end.
             let answer_bytes = match child.answer {
                 Some(answer) => answer.finish().await.unwrap_or(ANSWER_LOST),
                 None => 0,
@@ -404,7 +403,7 @@ fn make_private_file(path: &Path) -> io::Result<File> {
         .map_err(|e| doyen_support::errors::named(&e, "cannot write", path))
 }
 
-/// For a child that is not reaped yet, so that the number is still its own.
+/// For a child that is not reaped yet, so that its pid cannot have been reused.
 fn signal_alone(pid: i32, signal: Signal) {
     if let Some(pid) = Pid::from_raw(pid) {
         let _ = rustix::process::kill_process(pid, signal);
@@ -417,8 +416,8 @@ fn signal_group(pid: i32, signal: Signal) {
     }
 }
 
-/// SIGKILL to a child's process group and to every descendant of ours under the child's mark: what
-/// made a session of its own was adopted by this process.
+/// Sends SIGKILL to a child's process group, and to every descendant with the child's mark. That
+/// includes processes in their own sessions, which the keeper has adopted.
 fn kill_leftovers(pid: i32, child: &str) {
     signal_group(pid, Signal::KILL);
     kill_marked(child);

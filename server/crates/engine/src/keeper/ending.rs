@@ -5,15 +5,16 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long children may take to end in order.
+/// How long children may take to end gracefully.
 pub(super) const GRACE: Duration = Duration::from_millis(1_500);
-/// How often descendants are looked for meanwhile.
+/// How often the remaining descendants are listed meanwhile.
 const LOOK: Duration = Duration::from_millis(25);
-/// What SIGKILL does not end in so long sits in the kernel (a dead disk); it is looked at less often.
+/// A process that survives SIGKILL for this long is stuck in the kernel, as on a dead disk. It is
+/// polled less often.
 const STUBBORN_AFTER: Duration = Duration::from_secs(10);
 
-/// SIGTERM, a grace, then SIGKILL until no descendant is left. Returns only then: the lock, which
-/// this process holds, must not come free before.
+/// Sends SIGTERM, waits for the grace period, and then sends SIGKILL until no descendant is left.
+/// It returns only then, because this process's lock must not be released earlier.
 pub(super) async fn end_everything(ended: &mut tokio::signal::unix::Signal, grace: Duration) {
     let begun = Instant::now();
     if !grace.is_zero() && reap_all() {
@@ -21,7 +22,7 @@ pub(super) async fn end_everything(ended: &mut tokio::signal::unix::Signal, grac
     }
     while reap_all() {
         if begun.elapsed() >= grace {
-            // Again and again: a fork that was not yet in the table is met in the next round.
+            // Repeats, so that the next round finds a fork that was not in the table yet.
             signal_all(Signal::KILL);
         }
         let pause = if begun.elapsed() > STUBBORN_AFTER {
@@ -37,13 +38,13 @@ pub(super) async fn end_everything(ended: &mut tokio::signal::unix::Signal, grac
     }
 }
 
-/// Reaps what has ended; whether any descendant is left.
+/// Reaps ended children. Returns whether any descendant is left.
 fn reap_all() -> bool {
     loop {
         match wait(WaitOptions::NOHANG) {
             Ok(Some(_)) | Err(rustix::io::Errno::INTR) => {}
             Ok(None) => return true,
-            // Adopted children are children: without any there is no descendant.
+            // Orphans become children of this process, so without children there is no descendant.
             Err(_) => return false,
         }
     }
@@ -53,9 +54,9 @@ fn signal_all(signal: Signal) {
     for pid in own_descendants() {
         let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
         if let Some(pid) = pid {
-            // Only this process reaps its children, so that the number is theirs still; a deeper
-            // descendant that ended since the look is reaped by its parent within the same instant
-            // and its number is not given out again before all others were.
+            // Only this process reaps its children, so their pids are not reused. A deeper
+            // descendant may have ended since the listing, but the kernel reuses its pid only after
+            // all other pids.
             let _ = kill_process(pid, signal);
         }
     }

@@ -58,7 +58,7 @@ impl LeftFiles {
         }
     }
 
-    /// Names the entries that have a file which was written since.
+    /// Names the entries that contain a file which was written since the start.
     pub(crate) fn warning(&self) -> Option<String> {
         let mut room = SEARCHED_MAX;
         let list = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten();

@@ -21,10 +21,10 @@ const LOSS_CAUSE: &str = "the driver's disk was full or failed";
 /// Set in the mode of the head while the last output is lost: a full disk has no room for a note.
 const LOSS_MARK: u32 = 0o100;
 
-/// The bounded log of one child: `<name>.log`, then in turn `<name>.log.tail-a` and `-b`.
+/// The size-limited log of one child: `<name>.log`, then in turn `<name>.log.tail-a` and `-b`.
 ///
-/// What cannot be written (a full disk) is dropped, since a child must not stop for its log. A note
-/// precedes the next output that fits.
+/// Output that cannot be written, as on a full disk, is dropped, since a child must not stop for
+/// its log. A note precedes the next output that fits.
 pub(crate) struct BoundedLog {
     path: PathBuf,
     head: File,
@@ -54,10 +54,10 @@ enum Part {
 }
 
 impl BoundedLog {
-    /// An empty log; what an earlier child left under this name is replaced.
+    /// An empty log. It replaces an earlier child's log of this name.
     ///
     /// # Errors
-    /// The head cannot be made.
+    /// The file for the head cannot be created.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         Self::bounded(
             path,
@@ -87,7 +87,7 @@ impl BoundedLog {
         })
     }
 
-    /// Takes output.
+    /// Appends output.
     pub(crate) fn write(&mut self, bytes: &[u8]) {
         self.remember(bytes);
         if self.lost > 0 {
@@ -192,8 +192,9 @@ impl BoundedLog {
     }
 }
 
-/// The output from `offset` to the end of the file that holds it, while the log is being written. If
-/// that part is gone, the next one that is not. Returns the offset at which it really begins.
+/// The output from `offset` to the end of the file that holds it, while the log is being written.
+/// If that part is gone, it opens the next one that exists. Returns the offset at which it really
+/// begins.
 pub(crate) fn open_at(path: &Path, offset: u64) -> io::Result<Option<(u64, impl Read + use<>)>> {
     if offset < HEAD_BYTES {
         let Some(mut head) = open_if_exists(path)? else {

@@ -1,10 +1,11 @@
 //! `doyen keeper`: starts the children of one driver and ends them with it (rule E4).
 //!
-//! Standard input is a socket pair to the driver, standard output the driver's lock (E3), standard
-//! error the driver's log. The keeper is a subreaper: what a child leaves behind is adopted by it.
-//! When the socket closes (the driver is gone, however) it kills everything and ends after its last
-//! descendant. It does the same, without a grace period, when the driver's lease expires (E7).
-//! It has no cgroup yet: descent and process groups are what it kills by.
+//! Standard input is a socket pair to the driver, standard output is the driver's lock (E3), and
+//! standard error is the driver's log. The keeper is a subreaper, so it adopts its children's
+//! orphans. When the socket closes, because the driver has ended in any way, the keeper kills all
+//! its descendants and exits after the last one. It does the same, without a grace period, when the
+//! driver's lease expires (E7). It finds processes by descent and by process group, and uses no
+//! cgroup.
 
 pub(super) mod background;
 mod children;
@@ -31,10 +32,10 @@ use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_util::codec::{FramedRead, LinesCodec};
 
-/// Reports that wait for the driver to read them; a driver that is stopped holds its children back.
+/// The max number of reports that wait for the driver. A paused driver then blocks its children.
 const REPORTS_MAX: usize = 64;
 
-/// The whole of `doyen keeper`. Exit code 0 when everything that it started is gone.
+/// Runs `doyen keeper`. Exits with 0 when all its descendants are gone.
 #[must_use]
 pub fn run() -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -53,7 +54,7 @@ async fn serve() -> io::Result<()> {
     rustix::process::set_child_subreaper(rustix::process::Pid::from_raw(1))?;
     let mut ended = signal(SignalKind::child())?;
     let mut terminated = signal(SignalKind::terminate())?;
-    // A hang-up of the driver's terminal ends the driver; the socket tells.
+    // A hang-up of the terminal ends the driver, which the keeper learns from the socket.
     let _hung_up = signal(SignalKind::hangup())?;
     let socket = std::os::unix::net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.set_nonblocking(true)?;
@@ -64,7 +65,7 @@ async fn serve() -> io::Result<()> {
     let lines = FramedRead::new(read, LinesCodec::new_with_max_length(LINE_BYTES_MAX));
     let mut children = Children::new(lock, reports, spawner::Spawner::new()?);
     let lease = Lease::default();
-    // Beside `follow`, which waits while a paused driver does not read its reports.
+    // Runs beside `follow`, which blocks while a paused driver does not read its reports.
     tokio::select! {
         biased;
         () = lease.expired() => {}

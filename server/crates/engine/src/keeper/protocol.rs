@@ -1,12 +1,12 @@
-//! What driver and keeper say to each other: JSON lines over one socket pair.
+//! The messages between driver and keeper: JSON lines over one socket pair.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// The most bytes of one line, either way.
+/// The max length of one line, in either direction.
 pub const LINE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The most bytes of one line that a child answers on descriptor 3.
+/// The max length of one line that a child writes to descriptor 3.
 pub const ANSWER_LINE_BYTES_MAX: usize = 256 * 1024;
 /// [`Exit::answer_bytes`] of an answer that could not be read or written.
 pub(crate) const ANSWER_LOST: u64 = u64::MAX;
@@ -15,7 +15,7 @@ pub const ANSWER_FD: i32 = 3;
 /// The descriptor under which children inherit the driver's lock.
 pub const LOCK_FD: i32 = 4;
 
-/// What the driver wants. No `Debug`: a child's input carries secrets.
+/// A command from the driver. No `Debug`: a child's input carries secrets.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "kebab-case")]
 pub enum Command {
@@ -23,20 +23,20 @@ pub enum Command {
     Start(Box<ChildSpec>),
     /// Write to the standard input of a child that was started with [`ChildInput::Open`].
     Write {
-        /// Which child.
+        /// The child's name.
         child: String,
         /// The text, written as it is.
         text: String,
     },
     /// Close the standard input of a child.
     CloseInput {
-        /// Which child.
+        /// The child's name.
         child: String,
     },
     /// Signal the process group of a child. SIGKILL to a name that no child has kills the orphans
     /// with that mark.
     Signal {
-        /// Which child.
+        /// The child's name.
         child: String,
         /// Which signal: SIGTERM or SIGKILL.
         rung: Rung,
@@ -48,22 +48,22 @@ pub enum Command {
     },
 }
 
-/// How a child is ended.
+/// A step in the escalation of a kill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Rung {
     /// SIGTERM.
     Terminate,
-    /// SIGKILL. What it started under its mark is killed after its end.
+    /// SIGKILL. Descendants with its mark are killed after its end.
     Kill,
     /// SIGTERM to the child alone, which still needs the processes that it has started.
     TerminateAlone,
 }
 
-/// A child as the driver wants it.
+/// How to start a child.
 #[derive(Serialize, Deserialize)]
 pub struct ChildSpec {
-    /// Its name, unique in the life of the keeper.
+    /// Its name, which is unique for this keeper.
     pub child: String,
     /// The program, found through `PATH` when it is a bare name.
     pub program: PathBuf,
@@ -77,9 +77,9 @@ pub struct ChildSpec {
     pub input: ChildInput,
     /// Its output.
     pub output: ChildOutput,
-    /// Where standard output and error go, bounded.
+    /// The size-limited log for standard output and error.
     pub log: PathBuf,
-    /// What descriptor 3 is.
+    /// The use of descriptor 3.
     pub answer: AnswerChannel,
     /// Whether it inherits the driver's lock on descriptor 4 (E3).
     pub shares_lock: bool,
@@ -107,51 +107,51 @@ pub enum ChildOutput {
     Pipes,
 }
 
-/// What a child's descriptor 3 is.
+/// The use of a child's descriptor 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AnswerChannel {
-    /// Not there.
+    /// It is not open.
     None,
-    /// What is written goes to this file, up to a bound; the rest is counted and dropped.
+    /// Output goes to this file, up to a limit. The rest is counted and dropped.
     File {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// The bound.
+        /// The limit.
         bytes_max: u64,
     },
     /// Each line is reported.
     Lines,
 }
 
-/// What the keeper has to say. No `Debug`: what children print may hold secrets.
+/// A report from the keeper. No `Debug`: children's output may hold secrets.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "report", rename_all = "kebab-case")]
 pub enum Report {
     /// A child was started.
     Started {
-        /// Which child.
+        /// The child's name.
         child: String,
         /// Its process id.
         pid: u32,
     },
     /// A child could not be started; nothing more is reported of it.
     Failed {
-        /// Which child.
+        /// The child's name.
         child: String,
-        /// Why, for people; with the tag of a fault if the cause is the host's.
+        /// The reason as a message, with the tag of a fault if the cause is the host's.
         reason: String,
     },
     /// A child answered a line.
     Line {
-        /// Which child.
+        /// The child's name.
         child: String,
         /// The line.
         text: String,
     },
-    /// A child ended, and what it left in its group and under its mark was killed.
+    /// A child ended, and the processes left in its group or with its mark were killed.
     Exited {
-        /// Which child.
+        /// The child's name.
         child: String,
         /// How it ended.
         exit: Exit,
@@ -179,7 +179,7 @@ impl Exit {
         self.code == Some(0)
     }
 
-    /// In words, for errors.
+    /// A description for error messages.
     #[must_use]
     pub fn in_words(&self) -> String {
         match (self.code, self.signal) {

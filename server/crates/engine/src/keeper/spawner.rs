@@ -1,4 +1,5 @@
-//! Starts a keeper's children so that adopted ones can be told from them without a scan of `/proc`.
+//! Starts a keeper's children so that adopted ones can be distinguished from them without a scan of
+//! `/proc`.
 //!
 //! Most kernels list a process's children. On the others, a second thread starts them. Linux gives
 //! an orphan to the first live thread of its subreaper (`find_new_reaper` in `kernel/exit.c`), so
@@ -10,7 +11,7 @@ use std::io;
 use std::process::{Child, Command};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-/// `__WNOTHREAD` of `wait(2)`: leaves out the children of other threads.
+/// `__WNOTHREAD` of `wait(2)`: excludes the children of other threads.
 const OF_THIS_THREAD: WaitIdOptions = WaitIdOptions::from_bits_retain(0x2000_0000);
 
 /// Use it only on the thread that created it.

@@ -1,4 +1,4 @@
-//! The pipes of a child: its input, its output into a bounded log, its answers.
+//! The pipes of a child: its input, its output into a size-limited log, its answers.
 
 use super::log::BoundedLog;
 use super::protocol::{ANSWER_LINE_BYTES_MAX, ANSWER_LOST, Report};
@@ -14,7 +14,7 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
 
-/// How long the pipes of an ended child may stay open: what it started is killed by then.
+/// How long the pipes of an ended child may stay open. Its descendants are killed by then.
 const DRAIN: Duration = Duration::from_secs(2);
 
 /// A task that reads one pipe of a child.

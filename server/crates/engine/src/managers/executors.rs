@@ -1,8 +1,8 @@
 //! Ends the executors of a context's earlier attempts (rule E14), as [`Clearance`] decides.
 //!
-//! Before a restart this is done by whoever starts Spark: in cluster mode the launching server,
-//! since the old executors may hold the cores that the new driver needs, and in client mode the
-//! new driver.
+//! Before a restart, the process that starts Spark does this: in cluster mode the launching server,
+//! since the old executors may hold the cores that the new driver needs, and in client mode the new
+//! driver.
 //!
 //! The wait for the confirmation lasts at most 30 s, and at most a third of `context-init-timeout`
 //! (client mode) or `forked-jvm-init-timeout` (cluster mode). Without a confirmation the attempt
@@ -31,7 +31,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 const POLL_EVERY: Duration = Duration::from_millis(300);
-/// How long a request that is under way at the limit may still take.
+/// How long a request that is in flight at the timeout may still take.
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const KILLS_AT_ONCE: usize = 16;
 
@@ -43,7 +43,7 @@ pub struct Succession {
     pub start_timeout: Duration,
 }
 
-/// Returns a warning if executors may still run. A local master is asked nothing.
+/// Returns a warning if executors may still run. It sends no request for a local master.
 pub(crate) async fn end_executors(
     target: &Target,
     earlier: &Earlier,
@@ -77,7 +77,7 @@ async fn kill_and_confirm(
     let mut listed = Err(anyhow!("{cluster} did not answer"));
     let mut refusal = None;
     loop {
-        // Only the limit interrupts a request, and then the last list is the best reason.
+        // Only the timeout interrupts a request, and then the last list is the best explanation.
         if let Ok(answer) = timeout_at(last_answer, manager.executors(earlier)).await {
             listed = answer;
         }

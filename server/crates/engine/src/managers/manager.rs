@@ -17,7 +17,7 @@ pub(crate) const BOOTSTRAP_CLASS: &str = "doyen.host.Bootstrap";
 /// The name of the jar with that class.
 pub(crate) const HOST_JAR: &str = "doyen-host.jar";
 
-/// One cluster. Every method bounds its own time; errors are sentences for operators.
+/// One cluster. Every method has its own timeout; errors are sentences for operators.
 #[async_trait]
 pub(crate) trait Manager: Send + Sync {
     /// Names the cluster in messages. Managers of one name list the same applications.
@@ -33,7 +33,7 @@ pub(crate) trait Manager: Send + Sync {
     /// Asks for its end. An application that has ended or is unknown is no error.
     async fn kill(&self, application: &Application) -> anyhow::Result<()>;
 
-    /// Why an application ended, for managers whose list does not say.
+    /// Why an application ended, for managers whose list lacks that.
     async fn diagnostics(&self, application: &Application) -> String {
         application.detail.clone()
     }
@@ -41,8 +41,8 @@ pub(crate) trait Manager: Send + Sync {
     /// At least the executors of these attempts, in both deploy modes (rule E14).
     async fn executors(&self, earlier: &Earlier) -> anyhow::Result<Vec<Executors>>;
 
-    /// What holds resources under a tag and does not end with [`Self::kill`]: executors, and pods
-    /// whose driver has exited.
+    /// The objects that hold resources under a tag and do not end with [`Self::kill`]: executors,
+    /// and pods whose driver has exited.
     async fn remains(&self) -> anyhow::Result<Vec<Executors>> {
         Ok(Vec::new())
     }

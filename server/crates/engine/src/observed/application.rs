@@ -12,9 +12,10 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, sleep_until};
 
 const BATCH_BYTES: usize = 1 << 20;
-/// Later output takes about so long to push standard output from the log, so followers get it all.
+/// Later output takes about this long to push standard output out of the log, so followers get all
+/// of it.
 const KEPT_FOR: Duration = Duration::from_secs(4);
-/// The changes between the streams that keep their order: a burst, and then for each batch.
+/// How many switches between the two streams keep their order: a burst, and then some for each batch.
 const CHANGES_BURST: usize = 1_024;
 const CHANGES_PER_BATCH: usize = 4;
 
@@ -41,7 +42,7 @@ impl ApplicationOutput {
     }
 
     /// Ships until the sender of `over` is dropped, and then the rest. The record is written at
-    /// once, so that the next attempt and all readers can tell if this driver dies.
+    /// once, so that the next attempt and all readers can detect it if this driver dies.
     pub(super) async fn ship(mut self, mut writer: LogWriter, mut over: oneshot::Receiver<()>) {
         let mut batch = Batch::default();
         let mut is_all = false;

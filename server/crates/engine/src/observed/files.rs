@@ -32,7 +32,7 @@ pub(super) struct ChildOutput {
 }
 
 impl ChildOutput {
-    /// Must be made before the child starts. Removes what an earlier attempt left.
+    /// Call it before the child starts. Removes an earlier attempt's files.
     pub(super) fn new(path: PathBuf) -> Self {
         let _ = fs::remove_file(&path);
         Self {

@@ -43,12 +43,12 @@ use tokio::time::{sleep, timeout};
 const HOLD_MAX: Duration = Duration::from_secs(2);
 /// An application's output is its result, and the driver of its own context ends with the report.
 const OUTPUT_HOLD_MAX: Duration = Duration::from_secs(60);
-/// A job has two reports at most, and an engine too.
+/// A job has at most two reports, and so does an engine.
 const REPORTS_MAX: usize = 4;
 
 type Reports = mpsc::Sender<EffectReport>;
 
-/// Where a driver publishes, and as whom.
+/// Where a driver publishes, and under which identity.
 pub struct Publication {
     pub stores: SharedStores,
     pub folder: DriverFolder,
@@ -74,7 +74,7 @@ struct Shared {
     /// Until the engine starts: only the driver that owns the context writes its log.
     context_output: Mutex<Option<ContextOutput>>,
     context_log: Mutex<Option<Shipping>>,
-    /// The way of each job's reports, until its last one has been passed on.
+    /// The channel for each job's reports, until its last one has been passed on.
     jobs: watch::Sender<BTreeMap<JobId, Reports>>,
     /// Applications, until a kill or the engine's end makes their report urgent.
     unhurried: watch::Sender<BTreeSet<JobId>>,

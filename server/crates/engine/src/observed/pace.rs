@@ -1,6 +1,6 @@
-//! When a driver looks for its context's output, progress and summaries (rule E21).
+//! When a driver polls its context's output, progress and summaries (rule E21).
 //!
-//! It looks at multiples of an interval by core's clock, so these polls and the heartbeat share one
+//! It polls at multiples of an interval by core's clock, so these polls and the heartbeat share one
 //! wake-up. inotify would need no polls, but Linux allows a user only 128 instances by default.
 
 use doyen_core::time::Time;

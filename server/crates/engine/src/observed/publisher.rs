@@ -95,7 +95,7 @@ impl Publisher {
         }
     }
 
-    /// Whoever learns that a job has ended finds the objects that it left.
+    /// A client that sees a job's end must also find the objects that the job left.
     pub(super) async fn after_job(&self) {
         let Some(now) = self.launcher.inspect(&BTreeSet::new()).await else {
             return;

@@ -289,7 +289,7 @@ async fn connect_to_ui(port: u16) -> Result<TcpStream, NoUi> {
     Err(NoUi::Busy)
 }
 
-/// Until both sides have closed, so that neither loses what the other has sent last.
+/// Relays until both sides have closed, so that neither loses the other's last bytes.
 async fn join(mut tunnel: Tunnel, mut jvm: TcpStream) -> io::Result<()> {
     jvm.set_nodelay(true)?;
     let copied = copy_bidirectional_with_sizes(&mut tunnel, &mut jvm, BUFFER_BYTES, BUFFER_BYTES);

@@ -167,7 +167,7 @@ impl Drop for Capture {
 }
 
 impl Pipe {
-    /// What waits in `ahead` is logged first.
+    /// The output that waits in `ahead` is logged first.
     async fn follow(&self, ahead: Option<&Self>) -> io::Result<std::convert::Infallible> {
         loop {
             if held(&self.unfinished).bytes.is_empty() {
@@ -182,7 +182,7 @@ impl Pipe {
                 self.sink.queue.room().await;
             }
             self.read()?;
-            // A pipe that never runs dry must not keep the thread.
+            // A pipe that is never empty must not occupy the thread.
             yield_now().await;
         }
     }

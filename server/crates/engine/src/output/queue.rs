@@ -14,12 +14,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 const BYTES_MAX: usize = 8 << 20;
-/// Room for what does not wait: reads that were under way, notes, and the pipes' rest at the end.
+/// Space for output that cannot wait: reads in flight, notes, and what the pipes hold at the end.
 const RESERVE_BYTES: usize = 3 << 20;
 const CHUNK_BYTES: usize = 64 << 10;
 /// What a chunk costs beside its content.
 const CHUNK_OVERHEAD: usize = 64;
-/// After so long without progress the oldest output is dropped: work must not stop for its log.
+/// After this long without progress the oldest output is dropped: work must not stop for its log.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct OutputQueue(watch::Sender<State>);

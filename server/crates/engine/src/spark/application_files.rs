@@ -17,7 +17,7 @@ pub(super) fn spec_of(files: &JobFiles) -> Result<Spec, JobEnd> {
     Spec::parse(&config).map_err(|error| JobEnd::loading_failed(format!("{error:#}")))
 }
 
-/// The entry of a file that lies in the binary store; `None` for a URI.
+/// The entry of a file that is in the binary store; `None` for a URI.
 pub(super) fn stored<'a>(
     job: &'a JobRecord,
     resource: &Resource,
@@ -48,7 +48,7 @@ pub(super) async fn copy(
         .await?)
 }
 
-/// The URIs of an application in a context of its own. Stored files lie in the working folder under
+/// The URIs of an application in a context of its own. Stored files are in the working folder under
 /// their own names, as they did beside the user's `spark-submit`, until this is dropped.
 #[derive(Default, Serialize)]
 pub(super) struct Located {
@@ -117,7 +117,7 @@ impl Located {
         let mut uri = Url::from_file_path(&link)
             .map_err(|()| JobEnd::loading_failed(format!("{} has no URI", link.display())))?;
         uri.set_fragment(alias);
-        // Java's URIs take fewer characters than those of the web.
+        // Java's URIs allow fewer characters than web URLs do.
         let escaped = |c: char| match c {
             '[' | ']' | '|' | '^' => format!("%{:02X}", u32::from(c)),
             _ => c.to_string(),

@@ -91,7 +91,7 @@ impl Compiler<'_> {
     }
 }
 
-/// What is in a driver's session counts as part of its attempt (E3).
+/// Every process in a driver's session counts as part of its attempt (E3).
 #[expect(unsafe_code, reason = "`Command` has no stable way to start a session")]
 fn in_own_session(program: &Path) -> Command {
     let mut command = Command::new(program);

@@ -1,4 +1,4 @@
-//! The Spark configuration of a context: what its settings say, and Doyen's defaults below that.
+//! The Spark configuration of a context: its own settings over Doyen's defaults.
 
 use super::secrets::{check_in_client_mode, exposure, variable_exposure};
 use super::site_files::{self, SiteDefaults};
@@ -9,7 +9,7 @@ use doyen_stores::binaries::hdfs::KeytabLogin;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// A value that somebody set.
+/// A value that was set explicitly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Explicit {
     pub(super) value: String,
@@ -101,7 +101,7 @@ impl SparkConf {
         }
     }
 
-    /// In client mode: settles Spark's Kerberos login, and refuses one that jobs must not have.
+    /// In client mode: chooses Spark's Kerberos login, and refuses one that jobs must not have.
     pub(super) fn choose_login(
         &mut self,
         spark_home: &Path,

@@ -1,7 +1,7 @@
 //! What factories and jobs get as `contextConfig`: the context's settings, over the defaults of
 //! spark-jobserver and the values that its server adds.
 //!
-//! These are there to be read. They are not stored, and Spark does not get them.
+//! They are only for reading: they are not stored, and Spark does not get them.
 
 use crate::request_settings::RequestSettings;
 use doyen_core::records::context::ContextRecord;

@@ -42,19 +42,20 @@ pub(super) type Lines = FramedRead<OwnedReadHalf, LinesCodec>;
 
 /// A running JVM with its Spark context.
 pub(super) struct Host {
-    /// Bounded by the jobs that run: each has few commands, and `Drop` cannot wait.
+    /// Limited by the number of running jobs, each of which has few commands. `Drop` cannot wait
+    /// for a slot.
     commands: mpsc::UnboundedSender<String>,
     waiting: Arc<Mutex<Option<Waiting>>>,
     ended: watch::Receiver<Option<JobError>>,
 }
 
-/// What the host reports when its context is there.
+/// The host's report when its context has started.
 #[derive(Deserialize)]
 pub(super) struct Ready {
     pub(super) application_id: Option<String>,
     pub(super) url: Option<String>,
     pub(super) admits_python: bool,
-    /// What Spark got, with what it takes for secrets masked.
+    /// Spark's effective settings, with those masked that it considers secret.
     pub(super) conf: BTreeMap<String, String>,
     /// `PYSPARK_PYTHON` and `PYSPARK_DRIVER_PYTHON`, which `spark-env.sh` may have set.
     pub(super) python_variables: BTreeMap<String, String>,
@@ -83,7 +84,7 @@ pub(super) struct WrittenPiece {
     pub(super) warnings: Vec<String>,
 }
 
-/// What is reported of a job, by the host or by a Python process.
+/// An event of a job, from the host or from a Python process.
 #[derive(Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub(super) enum JobEvent {
@@ -136,7 +137,7 @@ enum HostEvent {
     },
 }
 
-/// Who waits for the host. It is dropped when the host ends, which wakes them all.
+/// The requests that wait for the host. It is dropped when the host ends, which wakes them all.
 #[derive(Default)]
 struct Waiting {
     jobs: BTreeMap<JobId, mpsc::Sender<JobEvent>>,
@@ -174,7 +175,7 @@ impl Rendezvous {
         &self.file
     }
 
-    /// A stranger that connects and says nothing holds nobody up.
+    /// A foreign peer that connects and stays silent does not block the JVM.
     pub(super) async fn accept(self) -> io::Result<(Lines, OwnedWriteHalf)> {
         let greeting = async |stream: TcpStream| {
             stream.set_nodelay(true).ok()?;
@@ -199,7 +200,7 @@ impl Rendezvous {
 }
 
 impl Host {
-    /// Waits for the JVM, sends it the first message, and returns when its context is there.
+    /// Waits for the JVM, sends it the first message, and returns when its context has started.
     pub(super) async fn connect(
         rendezvous: Rendezvous,
         mut jvm: ChildHandle,
@@ -243,7 +244,7 @@ impl Host {
         Ok((host, ready))
     }
 
-    /// Returns when the JVM or its context is gone, with why.
+    /// Returns the reason when the JVM or its context is gone.
     pub(super) async fn ended(&self) -> JobError {
         job::why_gone(&mut self.ended.clone()).await
     }
@@ -270,7 +271,7 @@ impl Host {
         }
     }
 
-    /// Cancels what a job runs in Spark; whether there was anything.
+    /// Cancels a job's work in Spark. Returns whether there was any.
     pub(super) async fn cancel(&self, job: &JobId) -> bool {
         let (answer, answered) = oneshot::channel();
         self.ask(&Command::Cancel { job }, |waiting| {
@@ -332,7 +333,7 @@ struct Follower {
 }
 
 impl Follower {
-    /// Until the host ends; returns why it did.
+    /// Runs until the host ends, and returns the reason.
     async fn follow(&self, mut lines: Lines, mut jvm: ChildHandle) -> JobError {
         while let Some(event) = next_event(&mut lines).await {
             if let HostEvent::Ended { error } = event {
@@ -352,7 +353,7 @@ impl Follower {
         }
     }
 
-    /// An event of a job comes back with its route, since sending it may have to wait.
+    /// Returns an event of a job with its channel, since sending it may have to wait.
     fn deliver(&self, event: HostEvent) -> Option<(mpsc::Sender<JobEvent>, JobEvent)> {
         let mut waiting = held(&self.waiting);
         let waiting = waiting.as_mut()?;
@@ -440,7 +441,7 @@ pub(super) fn refused_options(output: &str) -> Option<&str> {
     Some(rest.split_once('\n')?.1).filter(|cause| !cause.is_empty())
 }
 
-/// `spark-submit` or Java gave up before the host could say why; their output does.
+/// `spark-submit` or Java exited before the host could report why, so the cause is in their output.
 pub(super) fn ended_early(exit: Exit) -> JobError {
     let is_cause = |line: &&str| {
         let words = ["Exception", "Error", "Invalid", "Unrecognized"];
@@ -452,7 +453,7 @@ pub(super) fn ended_early(exit: Exit) -> JobError {
         .or_else(|| lines.clone().find(is_cause))
         .or_else(|| lines.next_back());
     let cause = out_of_memory(&exit).or_else(|| crash_at_start(&exit));
-    // What a killed process has printed last is not why it ended.
+    // The last output of a killed process is not the cause of its end.
     let is_killed = exit.signal.is_some() || exit.code.and_then(signals::of_code).is_some();
     let cause = cause.or(line.filter(|_| !is_killed).map(str::to_owned));
     let cause = cause.unwrap_or_else(|| format!("spark-submit {}", signals::explained(&exit)));

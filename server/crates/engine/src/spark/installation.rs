@@ -34,7 +34,7 @@ pub struct Installation {
     /// Scala's binary version, as `2.12`.
     pub scala: String,
     pub java: PathBuf,
-    /// The major version, if the installation says it.
+    /// The major version, if the installation states it.
     pub(super) java_version: Option<u32>,
 }
 
@@ -116,7 +116,7 @@ impl Installation {
         TESTED.iter().any(|(line, _)| *line == self.line())
     }
 
-    /// What starts, but is outside of what Spark's own documentation supports.
+    /// Warnings for combinations that start, but that Spark's documentation does not support.
     pub fn warnings(&self) -> Vec<String> {
         let version = &self.version;
         let supported = self.supported_java();
@@ -304,7 +304,7 @@ fn jars_in(folder: &Path) -> Vec<PathBuf> {
     jars
 }
 
-/// Scala's and Spark's, from `spark-core_2.12-3.5.6.jar`.
+/// The versions of Scala and Spark, from `spark-core_2.12-3.5.6.jar`.
 fn versions(home: &Path) -> Option<(String, String)> {
     jars_of(home).iter().find_map(|jar| {
         let versions = jar.file_stem()?.to_str()?.strip_prefix("spark-core_")?;

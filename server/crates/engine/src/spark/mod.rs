@@ -1,5 +1,5 @@
-//! The engine `spark`: one JVM a context, which runs Scala and Java jobs on threads and lets the
-//! process of each Python job attach to it.
+//! The engine `spark`: one JVM for each context, which runs Scala and Java jobs on threads and lets
+//! the process of each Python job attach to it.
 //!
 //! ```text
 //! driver ─ keeper ─┬─ JVM (doyen.host.Main): owns the SparkContext; connects to the driver
@@ -73,13 +73,13 @@ const STOP_WITHIN: Duration = Duration::from_secs(10);
 const PUBLISH_WITHIN: Duration = Duration::from_secs(2);
 const PUBLISH_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
-/// Spark tells jars by their names.
+/// Spark identifies jars by their names.
 const JAR: CopyForm = CopyForm {
     what: "the jar",
     ending: ".jar",
     mode: 0o600,
 };
-/// Spark puts what ends in `.zip` on the path of Python workers, and what ends in `.whl` not.
+/// Spark puts `.zip` files on the path of Python workers, but not `.whl` files.
 const PACKAGE: CopyForm = CopyForm {
     what: "the package",
     ending: ".zip",
@@ -113,7 +113,7 @@ struct ClassPath {
 }
 
 impl SparkEngine {
-    /// Starts the JVM; returns when the SparkContext is there.
+    /// Starts the JVM; returns when the SparkContext has started.
     pub(super) async fn start(base: &EngineBase) -> Result<Self, JobError> {
         let mut python = Python::of(base).map_err(failed)?;
         let settings = &base.settings;
@@ -195,7 +195,7 @@ impl SparkEngine {
         let _ = self.adopted.set(config);
     }
 
-    /// Returns when the JVM or its context is gone, with why.
+    /// Returns the reason when the JVM or its context is gone.
     pub(super) async fn ended(&self) -> JobError {
         match self.host.ended().await {
             error if self.is_placed => placed::without_exit_code(error),
@@ -213,7 +213,7 @@ impl SparkEngine {
         self.host.start_connect(&self.connect).await
     }
 
-    /// Frees the room of a copy that no job will use again.
+    /// Deletes a copy that no job will use again.
     pub(super) fn retire(&self, copy: &Path) {
         if copy.extension().is_some_and(|ending| ending == "jar") {
             // The JVM has a link of its own.
@@ -231,7 +231,7 @@ impl SparkEngine {
         }
     }
 
-    /// One job, from its binaries to its end. It is a Python job if it brings a Python package.
+    /// Runs one job, from its binaries to its end. It is a Python job if it brings a Python package.
     pub(super) async fn run(
         &self,
         base: &EngineBase,
@@ -288,7 +288,7 @@ impl ClassPath {
         let is_program = |entry: &&ClassPathEntry| entry.binary_type == BinaryType::Executable;
         let mut found = Self::default();
         for entry in job.class_path.iter().filter(|entry| !is_program(entry)) {
-            // A URI has no type: its name tells.
+            // A URI has no binary type, so its name decides.
             let path = entry.name.split(['?', '#']).next().unwrap_or(&entry.name);
             let is_jar = entry.binary_type == BinaryType::Jar
                 || entry.binary_type == BinaryType::Uri && path.to_lowercase().ends_with(".jar");
@@ -384,7 +384,7 @@ async fn connect(
     Host::connect(rendezvous, jvm, &start, base).await
 }
 
-/// Stores what Spark really got, for `GET /contexts/<name>/config` at any server.
+/// Stores Spark's effective settings, for `GET /contexts/<name>/config` at any server.
 async fn publish(base: &EngineBase, spark: &Installation, conf: &SparkConf, ready: &Ready) {
     let master = ready.conf.get("spark.master").map(String::as_str);
     base.view.spark_started(master, ready.url.as_deref());

@@ -25,7 +25,7 @@ const DRIVER_OPTIONS: &str = "spark.driver.extraJavaOptions";
 
 type Properties = BTreeMap<String, String>;
 
-/// What a sidecar tells its driver about the JVM beside it. No `Debug`: it holds secrets.
+/// What a sidecar passes to its driver about the JVM beside it. No `Debug`: it holds secrets.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Placed {
     /// The sidecar's socket.
@@ -43,7 +43,7 @@ pub(crate) struct Placed {
     /// The JVM's variables that the context's settings or `doyen.job-environment` name.
     /// Python jobs get them too.
     pub(crate) variables: Properties,
-    /// What the server found in the settings.
+    /// The server's warnings about the settings.
     pub(crate) warnings: Vec<String>,
 }
 

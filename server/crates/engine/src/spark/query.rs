@@ -3,7 +3,7 @@
 //! The JVM writes one piece to a file when it is asked for one, so a slow store holds the query
 //! back. The driver makes that file, in a folder in which the engine's account can replace nothing.
 //!
-//! A result of up to about 12 KB lies in the job's record, and a larger one in the binary store.
+//! A result of up to about 12 KB is kept in the job's record, and a larger one in the binary store.
 //! `doyen.sql.max-result-size` holds both for Spark's form of the rows, with 8 bytes or more for
 //! each value, and for Arrow's.
 

@@ -115,8 +115,8 @@ fn is_secret_json(key: &str, value: &str) -> bool {
         && !of_manager.any(|prefix| key.starts_with(prefix))
 }
 
-/// Whether `spark-submit` may need a late setting all the same: in client mode it opens the URIs of
-/// jars and files itself, with Hadoop's file systems.
+/// Whether `spark-submit` may need a late setting anyway: in client mode it opens the URIs of jars
+/// and files itself, with Hadoop's file systems.
 pub(super) fn is_file_system_secret(key: &str, value: &str) -> bool {
     key.starts_with("spark.hadoop.") && is_late(key, value)
 }
@@ -180,7 +180,7 @@ fn is_harmless(key: &str, value: &str) -> bool {
 fn is_submitted(key: &str, value: &str) -> bool {
     match key.strip_prefix(KUBERNETES) {
         Some(rest) if REFERENCES.iter().any(|prefix| rest.starts_with(prefix)) => true,
-        // Injectors are told by these which Secret to fetch.
+        // These tell injectors which Secret to fetch.
         Some(rest) if !key.starts_with(POD_VARIABLE) && describes_pod(rest) => {
             let names_secret = key.to_lowercase().contains("secret") && !holds_secret(value);
             names_secret || is_harmless(key, value)
@@ -210,7 +210,7 @@ mod tests {
 
     const K8S: &str = "k8s://https://api";
 
-    /// The way of one setting, and whether it is warned of.
+    /// How one setting reaches Spark, and whether it causes a warning.
     fn way(master: &str, key: &str, value: &str) -> String {
         let split = Split::of(&[(key.to_owned(), value.to_owned())].into(), master);
         let ways = [

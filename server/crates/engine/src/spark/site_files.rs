@@ -1,6 +1,6 @@
 //! Spark's own configuration files, `spark-defaults.conf` and `spark-env.sh`, as editors save them.
 //!
-//! Spark reads the first as plain UTF-8, and drops in silence every line that is something else.
+//! Spark reads the first as plain UTF-8, and silently drops every line in another encoding.
 
 use super::properties::{BadEscape, Property, parse, parse_as_spark};
 use anyhow::anyhow;

@@ -79,7 +79,7 @@ impl Submission<'_> {
         file.map(Some)
     }
 
-    /// The JVM as a child of the keeper. `address` is the file that tells it where the driver is.
+    /// The JVM as a child of the keeper. `address` is the file with the driver's address.
     pub(super) fn child(
         &self,
         address: &Path,
@@ -244,8 +244,8 @@ impl Submission<'_> {
         defaults.chain(self.conf.defaults.clone()).collect()
     }
 
-    /// Hive's folder, by name and owner: only one JVM at a time can open its metastore. An
-    /// ad-hoc context has a name that never comes again, so it gets none; nor does a spare.
+    /// Hive's folder, by name and owner: only one JVM at a time can open its metastore. An ad-hoc
+    /// context has a name that is never reused, so it gets none; nor does a spare.
     fn warehouse(&self) -> Result<Option<PathBuf>, JobError> {
         let context = &self.base.context;
         if context.adhoc || context.is_spare() {

@@ -1,5 +1,5 @@
-//! Predicts from settings and files where a context would keep its tables. A running context
-//! judges by what Spark really got, in `Warehouse.scala`.
+//! Predicts from settings and files where a context would keep its tables. A running context judges
+//! by Spark's effective settings, in `Warehouse.scala`.
 
 use super::{Installation, placed, site_files};
 use crate::request_settings::RequestSettings;
@@ -18,7 +18,7 @@ const REMOTE_METASTORE: [&str; 3] = [
     "hive.imetastoreclient.factory.class",
 ];
 
-/// Over what a cluster places its drivers.
+/// How widely a cluster spreads its drivers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Spread {
     OneServer,
@@ -37,7 +37,7 @@ impl Spread {
         }
     }
 
-    /// The environment variable that tells the JVM.
+    /// The environment variable that passes it to the JVM.
     pub fn variable(self) -> Option<(String, String)> {
         let value = match self {
             Self::OneServer => return None,
@@ -66,7 +66,7 @@ pub struct Places {
 }
 
 impl Places {
-    /// Those of a named context with these settings (JSON).
+    /// The places for a named context with these settings (JSON).
     pub fn predict(
         settings: &str,
         spark: &Installation,

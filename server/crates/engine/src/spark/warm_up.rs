@@ -1,6 +1,6 @@
 //! Runs queries in a spare, so that its owner's first one finds Spark's classes loaded and compiled.
 //!
-//! They take the way of a user's query, but are no jobs of the store, and create nothing in the session.
+//! They run as a user's query does, but are not stored as jobs, and create nothing in the session.
 
 use super::host::Host;
 use super::{failed, query};

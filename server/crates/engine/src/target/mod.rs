@@ -52,7 +52,7 @@ pub(crate) enum Purpose {
     Supervise,
 }
 
-/// The settings that a Spark would use for a context.
+/// The settings that Spark would use for a context, before they are checked.
 pub(crate) struct Unchecked {
     /// The context's over `site`.
     pub(crate) properties: Properties,

@@ -6,7 +6,7 @@
 //! address. On another master a context in cluster mode does not start. One in client mode runs,
 //! but the executors of a lost driver may be left, with a warning.
 //!
-//! With `doyen.engine-user`, root's rights serve nothing that a request names:
+//! With `doyen.engine-user`, root's rights are never used for anything that a request names:
 //!
 //! | a request names | outcome |
 //! | --- | --- |
@@ -50,8 +50,8 @@ const YARN_ADDRESS: [&str; 6] = [
     "resourcemanager.webapp.",
 ];
 
-/// What a setting is to the code that lists and kills applications. With `doyen.engine-user`, that
-/// code gets no setting without a kind.
+/// The role of a setting in the code that lists and kills applications. With `doyen.engine-user`,
+/// that code gets no setting without a kind.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Plain,

@@ -1,6 +1,6 @@
-//! The closed list of causes. Tests hold the shipped alerts and the manual to it.
+//! The closed list of causes. Tests check the shipped alerts and the manual against it.
 
-/// The gravest first. No severity makes `/readyz` answer 503: a proxy gains nothing by dropping
+/// The most severe first. No severity makes `/readyz` answer 503: a proxy gains nothing by dropping
 /// servers that all have the problem, or that still serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -27,7 +27,7 @@ impl Severity {
 
 macro_rules! causes {
     ($($cause:ident: $name:literal, $severity:ident, $title:literal, $remedy:literal;)*) => {
-        /// The gravest first, and a cause before its symptoms.
+        /// The most severe first, and a cause before its symptoms.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Cause {
             $($cause,)*

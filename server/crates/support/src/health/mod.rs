@@ -14,7 +14,7 @@ use std::fmt::{self, Display};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-/// Further sources of one cause are left out.
+/// Further sources of one cause are dropped.
 const SOURCES_MAX: usize = 32;
 
 static REPORTS: Mutex<Reports> = Mutex::new(Reports(BTreeMap::new()));

@@ -17,7 +17,8 @@ pub use doyen_runtime::dial::{
     DialError, LOOKUP_TIMEOUT, LookupProblem, Resolver, SITE_NAMES, Step, USER_NAMES,
 };
 
-/// A password goes to no older address, unless TLS verifies the host: it may be a stranger's by now.
+/// Unless TLS verifies the host, a password is not sent to an older address, which may belong to
+/// somebody else by now.
 pub const PASSWORD_ADDRESS_AGE_MAX: Duration = Duration::from_secs(60);
 /// How long one address or host is awaited while another could be used.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -133,8 +134,8 @@ pub fn describe_all(failures: &[DialError]) -> String {
     messages.join("; ")
 }
 
-/// Finds the step at which a library has failed that does not report it, by repeating the steps
-/// before the request. If they all succeed, it was the response.
+/// Finds the step at which a library failed, if it does not report that, by repeating the steps
+/// before the request. If they all succeed, the response has failed.
 pub async fn diagnose(names: &Resolver, host: &str, port: u16, has_tls: bool) -> DialError {
     let timed_out = |step| DialError::new(step, peer(host, port), ErrorKind::TimedOut.into());
     let addresses = match timeout(PROBE_TIMEOUT, look_up_in(names, host, port)).await {

@@ -87,7 +87,7 @@ pub(crate) struct Options {
     /// How long a step of load is measured. The other phases measure for three steps.
     #[arg(long, default_value_t = 4, value_parser = value_parser!(u64).range(2..=60))]
     seconds: u64,
-    /// A client hangs up after so many seconds.
+    /// A client hangs up after this many seconds.
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u64).range(1..=45))]
     client_timeout: u64,
     /// Draw goodput against offered load into this SVG file.

@@ -33,7 +33,7 @@ const CLOSED_LOOP_CLIENTS: usize = 48;
 const CLOSED_LOOP_TIMEOUT: Duration = Duration::from_secs(30);
 const CLOSED_LOOP_PAUSE: Duration = Duration::from_millis(200);
 const COST_REQUESTS: usize = 20;
-/// Bounds the number of requests of a run.
+/// Limits the number of requests of a run.
 const CAPACITY_MAX: f64 = 500.0;
 
 #[derive(Clone, Copy, Serialize)]

@@ -158,7 +158,7 @@ impl<'a> Survey<'a> {
         self.function = outer;
     }
 
-    /// `forgotten` is what leaving this condition out amounts to.
+    /// `forgotten` is the change that amounts to omitting this condition.
     fn condition(&mut self, condition: &Expr, forgotten: Change) {
         match condition {
             Expr::Paren(inner) => self.condition(&inner.expr, forgotten),

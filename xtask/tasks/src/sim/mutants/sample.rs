@@ -1,6 +1,6 @@
 //! How many mutants of a random sample the simulator's default suite finds.
 //!
-//! Each mutant has the same chance. Left out are the model of the store with its size limits, and
+//! Each mutant has the same chance. Excluded are the model of the store with its size limits, and
 //! the modules that the direct backend never runs: recordings, the wire codec and the restore of
 //! backups. If a deletion does not compile, other mutants replace the deletions of its function. A
 //! harmless mutant that shifts the timing makes new runs, which can fail by chance as fresh seeds

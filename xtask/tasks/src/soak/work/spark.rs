@@ -1,4 +1,4 @@
-//! Work on Spark, through each door.
+//! Work on Spark, through each API.
 
 use crate::soak::account::{Checked, Failure, same};
 use crate::soak::team::{PATIENCE, Team, text};

@@ -53,7 +53,7 @@ impl Server {
         })
     }
 
-    /// Tells the server why the driver does not start. The first line is the reason.
+    /// Reports to the server why the driver does not start. The first line is the reason.
     pub(super) async fn report(&self, why: &str) {
         let request = self.client.post(format!("{}/{FAILURE}", self.url));
         let request = request

@@ -41,7 +41,7 @@ const STOPPED_JVM_EXITS_WITHIN: Duration = Duration::from_secs(10);
 /// How long the output of a JVM that has exited may take to reach the driver.
 const LAST_OUTPUT_WITHIN: Duration = Duration::from_millis(500);
 
-/// What the JVM tells its sidecar.
+/// The arguments that the JVM passes to its sidecar.
 #[derive(Clone, Debug, clap::Args)]
 pub struct SidecarArgs {
     /// Where the server offers this launch
@@ -58,7 +58,7 @@ pub struct SidecarArgs {
     spark_home: Option<PathBuf>,
 }
 
-/// What ended first.
+/// Which side ended first.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
     Driver,
@@ -94,7 +94,7 @@ pub async fn run(args: SidecarArgs) -> io::Result<()> {
         }
     };
     let mut was_attached = false;
-    // The relay ends first, with the JVM's last words, unless another process holds their pipe.
+    // The relay ends first, with the JVM's last output, unless another process holds their pipe.
     let jvm_gone = async {
         jvm.exited().await;
         sleep(LAST_OUTPUT_WITHIN).await;
@@ -145,7 +145,7 @@ fn kill_application(mark: &str) {
     }
 }
 
-/// Tells the JVM where its driver listens, then copies the JVM's output to the stand-in.
+/// Sends the driver's address to the JVM, then copies the JVM's output to the stand-in.
 async fn relay(installed: &Installed, was_attached: &mut bool) -> io::Result<End> {
     let (read, mut write) = installed.listener.accept().await?.0.into_split();
     let mut read = BufReader::new(read);

@@ -1,4 +1,4 @@
-//! Spark's standalone master: its REST port submits, kills and tells why a driver failed.
+//! Spark's standalone master: its REST port submits, kills and reports why a driver failed.
 //!
 //! That port has no list, so applications are found in `/json/` of the master's web UI. There a
 //! driver shows nothing of its own but its main class, which therefore carries the tag.
@@ -207,7 +207,7 @@ impl Manager for Standalone {
         let message = first_line(reply.message.as_deref().unwrap_or("no reason is given"));
         match reply.action.as_str() {
             _ if reply.success => Ok(()),
-            // The master gave up waiting for itself, and may still start the driver.
+            // The master's internal request timed out, and it may still start the driver.
             "ErrorResponse" if !message.contains("Timeout") => Err(SubmitError::Refused(format!(
                 "{rest} refused the driver: {message}"
             ))),
@@ -222,7 +222,7 @@ impl Manager for Standalone {
     async fn kill(&self, application: &Application) -> anyhow::Result<()> {
         let rest = &self.active().await?.0.rest;
         let url = format!("{rest}/v1/submissions/kill/{}", application.id);
-        // It has no success with a driver that has ended.
+        // The master reports a failure for a driver that has already ended.
         match ask::<Reply>(self.client.post(url)).await {
             Ok(reply) if reply.action == "KillSubmissionResponse" => Ok(()),
             Ok(reply) => Err(anyhow!(
@@ -276,9 +276,9 @@ impl Overview {
                 "SUBMITTED" => State::Waiting,
                 "FINISHED" | "FAILED" | "KILLED" => State::Exited,
                 // A master that takes over drops the drivers that no worker has reported, as those
-                // that still waited. Unlisted, they prove nothing, and a launch submits again.
+                // that still waited. Their absence proves nothing, and a launch submits again.
                 "ERROR" if driver.worker == "None" => return None,
-                // Also what the master says of the drivers of a worker that it has lost.
+                // The master also reports this for the drivers of a worker that it has lost.
                 "ERROR" => State::Lost,
                 _ => State::Running,
             };
@@ -374,7 +374,7 @@ mod tests {
         let no_json =
             doyen_support::net::testing::server("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n");
         assert!(!failure(no_json).await.is_refused());
-        // Bound, so that nobody else gets the port, but not listening.
+        // The socket reserves the port, but does not listen.
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let closed = format!("http://{}", socket.local_addr().unwrap());

@@ -29,7 +29,7 @@ pub(super) struct Report {
     am_container_logs: Option<String>,
 }
 
-/// The driver's state, or where to learn it.
+/// The driver's state, or the node to ask for it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Known(State),
@@ -109,8 +109,9 @@ impl Report {
         }
     }
 
-    /// That of the first attempt, in the ResourceManager's own words. The diagnostics of other ends
-    /// come from the driver or from whoever killed it, and may quote another application.
+    /// The exit status of the first attempt, as the ResourceManager reports it. The diagnostics of
+    /// other ends come from the driver or from whoever killed it, and may quote another
+    /// application.
     fn exit_status(&self) -> Option<i32> {
         let number = self.id.strip_prefix("application_")?;
         let words = format!("due to AM Container for appattempt_{number}_000001 exited with ");
@@ -121,7 +122,8 @@ impl Report {
         status.filter(|_| self.state == "FAILED")
     }
 
-    /// That of the first attempt. Only that one gets the launch's package, and starts a driver.
+    /// The container of the first attempt. Only that one gets the launch's package, and starts a
+    /// driver.
     fn container(&self) -> Option<Container> {
         let logs = self.am_container_logs.as_deref()?;
         let (node_url, rest) = logs.split_once("/node/containerlogs/")?;

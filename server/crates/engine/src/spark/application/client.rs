@@ -37,11 +37,11 @@ use zip::{CompressionMethod, ZipWriter};
 
 /// The link to the JVM part, beside the agent's jar.
 const HOST_LINK: &str = "doyen-host.jar";
-/// The agent creates this file when the JVM is told to end, and fills it if it has to use force.
+/// The agent creates this file when the JVM gets a signal to end, and fills it if it has to use force.
 const TERMINATED: &str = "terminated";
 /// The exit code of a JVM after SIGTERM.
 const TERMINATED_CODE: i32 = 143;
-/// The agent keeps the grace period. After it, Spark may take this long to stop.
+/// The agent enforces the grace period. After it, Spark may take this long to stop.
 const SPARK_STOPS_WITHIN: Duration = Duration::from_secs(5);
 
 type Properties = BTreeMap<String, String>;
@@ -91,7 +91,7 @@ impl JobProcess for Submitted<'_> {
 }
 
 impl Submitter {
-    /// Finds Spark and settles the settings.
+    /// Finds Spark and resolves the settings.
     pub(crate) async fn start(base: &EngineBase) -> Result<Self, JobError> {
         let python = Python::of(base).map_err(failed)?;
         let (spark, part) = installed(base, &python).await?;
@@ -211,7 +211,7 @@ impl Submitter {
                 },
             };
             let end_of = |mut exit: Exit| {
-                // An application that has obeyed another's signal has not finished its work.
+                // An application that another process has terminated has not finished its work.
                 if exit.is_success() && terminated.exists() {
                     exit.code = Some(TERMINATED_CODE);
                 }

@@ -31,11 +31,11 @@ struct Outcome {
     error: Option<JobError>,
 }
 
-/// Of `spark-submit`.
+/// The end of a job whose `spark-submit` has exited.
 pub(super) fn of_exit(exit: &Exit, files: &JobFiles) -> JobEnd {
     match exit.code {
         Some(code) => of_code(code, files),
-        // As a shell has it.
+        // The code that a shell would report.
         None => {
             let code = 128 + exit.signal.unwrap_or(0);
             let cause = format!("it {}", signals::explained(exit));
@@ -44,8 +44,8 @@ pub(super) fn of_exit(exit: &Exit, files: &JobFiles) -> JobEnd {
     }
 }
 
-/// Of a script in a shared context. Its result file is missing after `os._exit` or a signal, and
-/// has another code if the interpreter's own exit has failed.
+/// The end of a script in a shared context. Its result file is missing after `os._exit` or a
+/// signal, and has another code if the interpreter's own exit has failed.
 pub(super) fn of_script(exit: Exit, files: &JobFiles) -> JobEnd {
     match serde_json::from_str::<Outcome>(&tail_of(&files.result, RESULT_BYTES_MAX)) {
         Ok(outcome) if exit.code == Some(outcome.exit_code) => JobEnd::Returned,
@@ -55,7 +55,7 @@ pub(super) fn of_script(exit: Exit, files: &JobFiles) -> JobEnd {
     }
 }
 
-/// Of an application that has returned to its host.
+/// The end of an application that has returned to its host.
 pub(super) fn of_result(files: &JobFiles) -> JobEnd {
     match serde_json::from_str(&tail_of(&files.result, RESULT_BYTES_MAX)) {
         Ok(Outcome {
@@ -112,7 +112,7 @@ fn of_code(code: i32, files: &JobFiles) -> JobEnd {
     }
 }
 
-/// An application that has survived the trace says at the end why it failed.
+/// An application that has survived the trace prints at the end why it failed.
 fn both_ends(output: &str) -> String {
     let mut starts = output.char_indices().map(|(at, _)| at);
     let gap = starts.nth(STACK_CHARACTERS_MAX);

@@ -33,7 +33,7 @@ pub(in crate::spark) struct OwnContext {
     is_taken: AtomicBool,
 }
 
-/// An application whose files are there.
+/// An application whose files have been fetched.
 pub(super) struct Launch<'a> {
     pub(super) spec: &'a Spec,
     pub(super) located: &'a Located,

@@ -34,7 +34,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// How often a JVM that dies while it waits is replaced. After that the pool's back-off applies.
 const REPLACEMENTS_MAX: u32 = 3;
-/// On a host with few processors, a warm-up waits so long for the runs that have just started warm.
+/// On a host with few processors, a warm-up waits this long for the runs that have just started warm.
 const HEAD_START: Duration = Duration::from_secs(10);
 const FEW_PROCESSORS: usize = 4;
 const HEAD_START_INTERVAL: Duration = Duration::from_millis(200);
@@ -44,7 +44,7 @@ pub(crate) struct ApplicationSpare {
     template: Submitter,
     /// [`Self::keep_warm`] holds the lock until the hand-out.
     waiting: Mutex<Waiting>,
-    /// The surroundings with the owner's record and settings.
+    /// The base with the owner's record and settings.
     owner: watch::Sender<Option<Arc<EngineBase>>>,
     /// For the settings of the owner.
     submitter: OnceCell<Submitter>,

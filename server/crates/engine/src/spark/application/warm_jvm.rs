@@ -168,7 +168,7 @@ impl WarmJvm {
     }
 }
 
-/// Says why an application that has got a spare starts a new JVM after all.
+/// Reports why an application that has got a spare starts a new JVM after all.
 pub(super) fn announce_cold(files: &JobFiles, reason: &str) {
     let text = format!("no warm spare was used: {reason}");
     tracing::info!("{text}");

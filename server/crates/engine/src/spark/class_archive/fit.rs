@@ -11,8 +11,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 const SETTING: &str = "doyen.class-data-sharing";
-/// Parts of the options with which a user manages class data sharing, with which an archive does not
-/// fit, or behind which such options may hide.
+/// Fragments of JVM options that manage class data sharing, are incompatible with an archive, or
+/// may hide such options.
 const CONFLICTING_OPTIONS: [&str; 14] = [
     "-Xshare",
     "SharedArchive",
@@ -85,7 +85,7 @@ impl Sharing {
         })
     }
 
-    /// For `SPARK_SUBMIT_OPTS`. A JVM that refuses the archive after all would say so on its output.
+    /// For `SPARK_SUBMIT_OPTS`. A JVM that refuses the archive after all would print a warning.
     pub(in crate::spark) fn java_options(&self) -> String {
         let archive = quoted(&format!("-XX:SharedArchiveFile={}", self.file.display()));
         format!("{archive} -Xlog:cds*=off {IN_PLACE}")
@@ -180,7 +180,7 @@ fn conflict_of_scripts(conf: &Path, origin: &Origin, has_heap_size: bool) -> Opt
     })
 }
 
-/// Makes the check that [`class_path`] takes from the JVM.
+/// Does the JVM's check of the folder, which [`class_path`] bypasses.
 fn conflict_of_folder(conf: &Path) -> Option<String> {
     let shown = conf.display();
     if !conf.is_absolute() || conf.to_string_lossy().contains(':') {

@@ -62,7 +62,7 @@ struct Maker<'a> {
 /// is none. It also removes old ones there.
 ///
 /// # Errors
-/// This Java has no archives, the folder does not serve, or a step fails.
+/// This Java has no archives, the folder is unusable, or a step fails.
 pub async fn ensure(
     spark: &Installation,
     part: &JvmPart,
@@ -73,7 +73,7 @@ pub async fn ensure(
     let origin = Origin::of(spark).map_err(io::Error::other)?;
     let (folder, _lock) = match claim(part, progress).await {
         Ok(claimed) => claimed,
-        // A read-only folder, or the package's, may have one that contexts use all the same.
+        // A read-only folder, or the package's, may have one that contexts use anyway.
         Err(error) => {
             let found = origin.find(&part.folders);
             return found.map(|archive| archive.file).map_err(|_| error);

@@ -59,7 +59,7 @@ struct Manifest {
     #[serde(flatten)]
     origin: Origin,
     class_path: ClassPath,
-    /// What `jars/*` stood for where the archive was made.
+    /// The expansion of `jars/*` where the archive was made.
     #[serde(default)]
     listed: Vec<PathBuf>,
     bytes: u64,
@@ -108,7 +108,7 @@ impl Origin {
         format!("{PREFIX}{}-{digest}", self.spark_version)
     }
 
-    /// What `jars/*` stands for on a class path: Java takes the order of the file system.
+    /// The expansion of `jars/*` on a class path: Java uses the order of the file system.
     pub(super) fn jars(&self) -> Vec<PathBuf> {
         let entries = fs::read_dir(self.spark_home.join("jars"));
         let files = entries.into_iter().flatten().flatten();

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 /// The contexts that start with a server come first.
 const FIRST_AFTER: Duration = Duration::from_secs(30);
-/// How often it looks whether a context has built the JVM part.
+/// How often it checks whether a context has built the JVM part.
 const PART_INTERVAL: Duration = Duration::from_secs(60);
 /// Spark and Java may be upgraded under a running server.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -45,7 +45,7 @@ pub async fn keep_archive(server: ServerSettings) {
     }
 }
 
-/// Returns when to look again.
+/// Returns when to check again.
 async fn renew(server: &ServerSettings, context: &RequestSettings) -> std::io::Result<Duration> {
     let environment = environment::allowed();
     // A context's start and `doyen doctor` report a Spark that is missing.

@@ -118,7 +118,7 @@ pub(super) struct QueryTask<'a> {
 /// An application in a shared context, for `doyen.host.SharedMain` or `sparkjobserver.application`.
 #[derive(Serialize)]
 pub(super) struct SharedTask {
-    /// Always true: the readers tell it from a [`JobTask`] by this field.
+    /// Always true: the readers distinguish it from a [`JobTask`] by this field.
     pub(super) application: bool,
     #[serde(flatten)]
     pub(super) attempt: Attempt,
@@ -288,7 +288,7 @@ pub(super) struct AgentSetup<'a> {
     /// Whether a failure starts it again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) supervised: bool,
-    /// The file that the agent creates when the JVM is told to end.
+    /// The file that the agent creates when the JVM gets a signal to end.
     pub(super) terminated: &'a Path,
     /// The URIs of archives on this host, to unpack before the application starts.
     pub(super) archives: &'a [String],

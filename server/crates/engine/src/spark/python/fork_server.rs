@@ -32,7 +32,7 @@ pub(super) struct Launch {
 /// A running fork server.
 pub(super) struct ForkServer {
     requests: mpsc::Sender<Request>,
-    /// What goes into the log of every job.
+    /// A warning for the log of every job.
     pub(super) warning: Option<String>,
 }
 

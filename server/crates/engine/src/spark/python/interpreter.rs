@@ -13,15 +13,15 @@ const EXECUTABLE: &str = HostPath::PYTHON.key();
 
 /// The interpreters of one context, and what they import from.
 pub(in crate::spark) struct Python {
-    /// That of jobs.
+    /// The interpreter of jobs.
     pub(super) driver: String,
-    /// That of tasks.
+    /// The interpreter of tasks.
     workers: String,
     /// Whether a setting names the interpreter; else Spark's own files may.
     is_explicit: bool,
     /// `PYTHONPATH`.
     path: String,
-    /// What jobs get besides the driver's environment.
+    /// The variables that jobs get besides the driver's environment.
     pub(in crate::spark) variables: BTreeMap<String, String>,
 }
 

@@ -1,4 +1,5 @@
-//! Python jobs: each runs in a process of its own, which has attached to the JVM before it comes.
+//! Python jobs: each runs in a process of its own, which has attached to the JVM before the job
+//! arrives.
 
 mod fork_server;
 mod interpreter;
@@ -35,7 +36,7 @@ const SPARES: usize = 2;
 /// A job that is shorter than this does not compete with the process that replaces its own.
 const REFILL_AFTER: Duration = Duration::from_millis(50);
 const ANSWER_TAKES: Duration = Duration::from_millis(10);
-/// How long it may take until the end of a JVM is known, once a job has noticed it.
+/// How long the driver may take to learn of a JVM's end after a job has noticed it.
 const CAUSE_WITHIN: Duration = Duration::from_secs(2);
 
 /// The Python side of one context. Nothing is started before it is needed.
@@ -76,7 +77,8 @@ impl PythonJobs {
         Ok(PythonSession::new(self.take().await?))
     }
 
-    /// One job, until its process is gone. `end_of` judges the exit of one that has reported no end.
+    /// Runs one job, until its process is gone. `end_of` judges the exit of one that has reported
+    /// no end.
     pub(super) async fn run(
         self: &Arc<Self>,
         job: &JobId,
@@ -167,7 +169,8 @@ impl PythonJobs {
         Ok(Arc::clone(server.insert(started)))
     }
 
-    /// A job may notice before the driver that its context is gone; why that ended comes first.
+    /// A job may notice before the driver does that its context is gone. The context's cause takes
+    /// precedence.
     async fn with_cause(&self, end: JobEnd) -> JobEnd {
         let JobEnd::Failed(error) = &end else {
             return end;

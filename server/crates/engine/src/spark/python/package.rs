@@ -42,11 +42,11 @@ const FILES: &[(&str, &str)] = files![
     "working_folder.py",
 ];
 
-/// Unpacks the package under `data-dir/python/<hash>` unless it is there; gives that folder, for
+/// Unpacks the package under `data-dir/python/<hash>` unless it exists. Returns that folder, for
 /// `PYTHONPATH`. Drivers may do so at the same time: the folder appears whole or not at all.
 ///
 /// # Errors
-/// What the file system said, with the path.
+/// The file system's error, with the path.
 pub(super) fn unpack(data_dir: &Path) -> io::Result<PathBuf> {
     let parent = data_dir.join("python");
     let folder = parent.join(digest());
@@ -67,7 +67,7 @@ pub(super) fn unpack(data_dir: &Path) -> io::Result<PathBuf> {
     }
     match fs::rename(temporary.path(), &folder) {
         Ok(()) => Ok(folder),
-        // Another driver was quicker: what it unpacked has the same content.
+        // Another driver was quicker, and has unpacked the same content.
         Err(_) if folder.join("sparkjobserver").join("job.py").exists() => Ok(folder),
         Err(e) => Err(named(&e, "cannot make", &folder)),
     }

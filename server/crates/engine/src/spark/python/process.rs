@@ -68,7 +68,7 @@ struct OpenGateway {
     process: u64,
 }
 
-/// The keeper's mark of what a process starts.
+/// The keeper's mark for the descendants of a process.
 pub(super) fn mark(process: u64) -> String {
     format!("python-{process}")
 }
@@ -130,7 +130,7 @@ impl PythonProcess {
         matches!(self.state, State::Running { .. })
     }
 
-    /// Gives the process its job, which it gets while it is followed.
+    /// Queues the job for the process. It is sent while the process is followed.
     pub(super) fn begin(
         &mut self,
         job: &JobId,
@@ -277,7 +277,7 @@ impl JobProcess for PythonProcess {
         match rung {
             Rung::TerminateAlone => self.signal_alone(Signal::TERM),
             Rung::Terminate => self.signal_group(Signal::TERM),
-            // What an ended process has left is named before it is killed.
+            // The leftovers of an ended process are reported before they are killed.
             Rung::Kill if Pid::from_raw(self.forked.pid).map(test_kill_process) != Some(Ok(())) => {
             }
             Rung::Kill => self.signal_group(Signal::KILL),

@@ -90,7 +90,7 @@ impl PythonSession {
     }
 }
 
-/// Waits for the end of the statement; whether its code succeeded.
+/// Waits for the end of the statement. Returns whether its code succeeded.
 async fn done(process: &mut PythonProcess) -> Result<bool, JobError> {
     loop {
         if let Some(is_ok) = next(process).await? {
@@ -119,7 +119,7 @@ async fn next(process: &mut PythonProcess) -> Result<Option<bool>, JobError> {
     }
 }
 
-/// A statement that succeeds all the same keeps its output.
+/// A statement that succeeds anyway keeps its output.
 async fn cancel(process: &mut PythonProcess) -> Result<JobEnd, JobError> {
     let interrupting = async {
         let mut is_first = true;
@@ -143,7 +143,7 @@ async fn cancel(process: &mut PythonProcess) -> Result<JobEnd, JobError> {
     if is_ok {
         return Ok(JobEnd::Returned);
     }
-    // An interrupt ends only the wait for a Spark job that began after the last look.
+    // An interrupt ends only the wait for a Spark job that began after the last check.
     process.cancel().await;
     Ok(JobEnd::Killed("interrupted"))
 }

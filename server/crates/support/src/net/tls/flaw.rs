@@ -114,7 +114,7 @@ impl Flaw {
     }
 }
 
-/// Why the peer has refused this process's certificate, as far as its alert tells.
+/// Why the peer has refused this process's certificate, as far as its alert shows.
 pub fn refusal(error: &(dyn Error + 'static)) -> Option<&'static str> {
     use AlertDescription as A;
     let error = causes(error).find_map(|cause| cause.downcast_ref::<rustls::Error>())?;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The files are looked at when a connection is made, but not more often than this.
+/// The files are checked when a connection is made, but not more often than this.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type Load<T> = Box<dyn Fn() -> anyhow::Result<T> + Send + Sync>;

@@ -17,7 +17,8 @@ const BROKEN_SIGNATURES: [&str; 3] = [
     "1.2.840.10045.4.1",
 ];
 
-/// What peers with the same authorities hold against it, as the server `host` and as a client.
+/// The flaws that peers with the same authorities would find, in its roles as the server `host` and
+/// as a client.
 pub fn of_member(identity: &Identity, trust: &Trust, host: &str) -> anyhow::Result<Vec<Flaw>> {
     let chain = identity.certified_key()?.cert;
     let (own, intermediates) = chain.split_first().context("there is no certificate")?;
@@ -29,8 +30,8 @@ pub fn of_member(identity: &Identity, trust: &Trust, host: &str) -> anyhow::Resu
     Ok(found.into_iter().flatten().collect())
 }
 
-/// What clients hold against it, whichever authorities they trust. One of `names` must fit, if there
-/// are any: the others may be a proxy's.
+/// The flaws that clients would find, whichever authorities they trust. One of `names` must fit, if
+/// there are any: the others may be a proxy's.
 pub fn of_web_server(identity: &Identity, names: &[&str]) -> anyhow::Result<Vec<Flaw>> {
     let chain = identity.certified_key()?.cert;
     let (own, rest) = chain.split_first().context("there is no certificate")?;
