@@ -4,7 +4,7 @@
 //! processors unused: the ends of builds, downloads, and tests of whole programs, which mostly
 //! wait.
 
-mod beside;
+mod background;
 mod call;
 mod catalog;
 pub(crate) mod check;
@@ -23,12 +23,12 @@ use crate::say;
 use crate::sim::Flavour;
 use crate::{Verdict, book, python, tidy};
 use anyhow::{Context, Result, bail};
-use beside::Beside;
+use background::Background;
 use call::{Call, cargo};
 use catalog::Test;
 use clap::{ArgGroup, Args, ValueEnum};
 use doyen_tests::program;
-use needs::{Provided, Scope};
+use needs::{Prerequisites, Scope};
 use parts::Part;
 use results::Results;
 use runner::{Lints, Runner};
@@ -201,9 +201,9 @@ pub(crate) fn test(options: &TestOptions) -> Result<Verdict> {
     summarised(|steps| {
         let build = || Runner::build(&nextest, &options.arguments, Lints::Off);
         let runner = steps.step("build", build)?;
-        let provide = || Provided::for_tests(&runner.tests, scope);
-        let provided = steps.step("prerequisites", provide)?;
-        let tests = runner.select(|_| true, "waiting", &provided, steps)?;
+        let provide = || Prerequisites::for_tests(&runner.tests, scope);
+        let prerequisites = steps.step("prerequisites", provide)?;
+        let tests = runner.select(|_| true, "waiting", &prerequisites, steps)?;
         let tests = tests.context("no test is selected")?;
         steps.step("tests", || tests.run())?;
         if options.arguments.is_empty() {
@@ -242,36 +242,36 @@ fn run_parts(options: &Options, tools: &Tools, scope: Scope) -> Result<Verdict> 
 /// The parts up to [`Part::Madsim`], overlapped to save time.
 fn run_quick(steps: &mut Steps, options: &Options, tools: &Tools, scope: Scope) -> Result<()> {
     // Much of its build runs on one processor, and should not be what is left at the end.
-    let madsim = Beside::begin(madsim(&tools.nextest))?;
+    let madsim = Background::begin(madsim(&tools.nextest))?;
     check_sources(steps, &tools.deny)?;
     let runner = steps.step("lint and build", || {
         Runner::build(&tools.nextest, &[], Lints::On)
     })?;
-    let provide = || Provided::for_tests(&runner.tests, scope);
-    let provided = steps.step("prerequisites", provide)?;
+    let provide = || Prerequisites::for_tests(&runner.tests, scope);
+    let prerequisites = steps.step("prerequisites", provide)?;
     let is_left = |test: &Test| !(options.after_check && check::includes(test));
     let computing = runner.select(
         |test| is_left(test) && test.computes(),
         "default",
-        &provided,
+        &prerequisites,
         steps,
     )?;
     let waiting = runner.select(
         |test| is_left(test) && !test.computes(),
         "waiting",
-        &provided,
+        &prerequisites,
         steps,
     )?;
     steps.require_prerequisites_if_asked()?;
     let waiting = waiting.context("no test is selected")?;
     // More at once would starve each other on a slow machine. Idle time goes to the work beside them.
     let waiting = runner::with_threads(waiting, 1)?;
-    let mut beside = vec![released_items(), documents(Lints::On), model("")];
-    beside.extend(computing.map(|call| ("tests that compute".to_owned(), call)));
-    let beside = Beside::begin(beside)?;
+    let mut background = vec![released_items(), documents(Lints::On), model("")];
+    background.extend(computing.map(|call| ("tests that compute".to_owned(), call)));
+    let background = Background::begin(background)?;
     steps.step("tests", || waiting.run())?;
     demo(steps, scope)?;
-    beside.end(steps)?;
+    background.end(steps)?;
     madsim.end(steps)?;
     // A time limit means little beside other work, so simulations come last.
     if !options.after_check {

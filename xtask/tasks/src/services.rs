@@ -97,7 +97,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Verdict> {
         }
         running.extend(known(&folder));
     }
-    tell(options, &running).await
+    list(options, &running).await
 }
 
 /// The recorded servers of a service.
@@ -235,7 +235,7 @@ async fn down(name: &str, folder: &Path) -> Result<()> {
 }
 
 /// Lists the servers. The verdict is good if all of them answer.
-async fn tell(options: &Options, servers: &[Kept]) -> Result<Verdict> {
+async fn list(options: &Options, servers: &[Kept]) -> Result<Verdict> {
     let mut rows = Vec::new();
     let mut good = true;
     for server in servers {

@@ -136,7 +136,7 @@ impl AuditLog {
     /// A thread writes the file, so that a slow disk delays no heartbeat.
     pub fn open(path: &Path, bytes_max: u64, server: String) -> io::Result<Self> {
         append(path)?;
-        let mut file = RotatedLog::with_bound(path.to_owned(), bytes_max);
+        let mut file = RotatedLog::with_limit(path.to_owned(), bytes_max);
         let (queue, mut lines) = mpsc::channel::<Queued>(QUEUED_MAX);
         let write = move || {
             let mut batch = Vec::new();

@@ -30,11 +30,11 @@ pub(super) struct CopyForm {
 /// The copies of one driver.
 pub(super) struct Copies {
     folder: PathBuf,
-    known: Mutex<Known>,
+    inventory: Mutex<Inventory>,
 }
 
 #[derive(Default)]
-struct Known {
+struct Inventory {
     by_path: BTreeMap<PathBuf, Use>,
     /// How many copies were removed. It makes the names of later ones unique.
     gone: u64,
@@ -58,7 +58,7 @@ impl Copies {
     pub(super) fn new(folder: PathBuf) -> Arc<Self> {
         Arc::new(Self {
             folder,
-            known: Mutex::default(),
+            inventory: Mutex::default(),
         })
     }
 
@@ -88,14 +88,14 @@ impl Copies {
 
     /// Forgets and returns the copies that are no longer needed. The caller deletes them.
     pub(super) fn unused(&self) -> Vec<PathBuf> {
-        let mut known = self.known();
-        let is_used = |one: &Use| one.jobs > 0 || !one.last_of.is_empty();
-        let (used, unused) = std::mem::take(&mut known.by_path)
+        let mut inventory = self.inventory();
+        let is_used = |usage: &Use| usage.jobs > 0 || !usage.last_of.is_empty();
+        let (used, unused) = std::mem::take(&mut inventory.by_path)
             .into_iter()
-            .partition(|(_, one)| is_used(one));
-        known.by_path = used;
+            .partition(|(_, usage)| is_used(usage));
+        inventory.by_path = used;
         let unused: BTreeMap<PathBuf, Use> = unused;
-        known.gone += unused.len() as u64;
+        inventory.gone += unused.len() as u64;
         unused.into_keys().collect()
     }
 
@@ -122,35 +122,41 @@ impl Copies {
 
     /// The path for a copy with this content. The copy counts as in use from now on.
     fn take(self: &Arc<Self>, binary: &str, hash: &str, ending: &str) -> UsedCopy {
-        let mut known = self.known();
-        for one in known.by_path.values_mut() {
-            one.last_of.remove(binary);
+        let mut inventory = self.inventory();
+        for usage in inventory.by_path.values_mut() {
+            usage.last_of.remove(binary);
         }
         let content = format!("{hash}{ending}");
-        let there = known.by_path.iter().find(|(_, one)| one.content == content);
+        let there = inventory
+            .by_path
+            .iter()
+            .find(|(_, usage)| usage.content == content);
         let path = there.map(|(path, _)| path.clone()).unwrap_or_else(|| {
-            let name = match known.gone {
+            let name = match inventory.gone {
                 0 => content.clone(),
                 gone => format!("{hash}-{gone}{ending}"),
             };
             self.folder.join(name)
         });
-        let one = known.by_path.entry(path.clone()).or_insert_with(|| Use {
-            content,
-            jobs: 0,
-            last_of: BTreeSet::new(),
-        });
-        one.jobs += 1;
-        one.last_of.insert(binary.to_owned());
-        drop(known);
+        let usage = inventory
+            .by_path
+            .entry(path.clone())
+            .or_insert_with(|| Use {
+                content,
+                jobs: 0,
+                last_of: BTreeSet::new(),
+            });
+        usage.jobs += 1;
+        usage.last_of.insert(binary.to_owned());
+        drop(inventory);
         UsedCopy {
             copies: Arc::clone(self),
             path,
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        super::held(&self.known)
+    fn inventory(&self) -> MutexGuard<'_, Inventory> {
+        super::held(&self.inventory)
     }
 }
 
@@ -161,8 +167,8 @@ impl UsedCopy {
 
     /// Keeps it for as long as the engine runs.
     pub(super) fn keep(self) -> PathBuf {
-        if let Some(one) = self.copies.known().by_path.get_mut(&self.path) {
-            one.jobs += 1;
+        if let Some(usage) = self.copies.inventory().by_path.get_mut(&self.path) {
+            usage.jobs += 1;
         }
         self.path.clone()
     }
@@ -170,8 +176,8 @@ impl UsedCopy {
 
 impl Drop for UsedCopy {
     fn drop(&mut self) {
-        if let Some(one) = self.copies.known().by_path.get_mut(&self.path) {
-            one.jobs -= 1;
+        if let Some(usage) = self.copies.inventory().by_path.get_mut(&self.path) {
+            usage.jobs -= 1;
         }
     }
 }

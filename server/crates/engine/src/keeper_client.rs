@@ -108,7 +108,7 @@ impl Keeper {
         let pid = child.id().ok_or(io::ErrorKind::NotFound)?;
         let (read, write) = UnixStream::from_std(ours)?.into_split();
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
-        let (tell_gone, gone) = watch::channel(None);
+        let (gone_sender, gone) = watch::channel(None);
         let routes = Routes::default();
         tokio::spawn(write_commands(write, queue));
         let mark = environment.get(environment::ATTEMPT).cloned();
@@ -126,7 +126,7 @@ impl Keeper {
                     KeeperEnd::Swept
                 };
                 held(&routes).clear();
-                let _ = tell_gone.send(Some(end));
+                let _ = gone_sender.send(Some(end));
             }
         });
         Ok(Arc::new(Self {
@@ -298,14 +298,14 @@ fn sweep(mark: Option<&str>) {
         spared.push(entry.parent);
     }
     for _ in 0..50 {
-        let mut left = process_table::marked(|one| one == mark);
+        let mut left = process_table::marked(|candidate| candidate == mark);
         left.extend(process_table::session(std::process::id()));
         left.retain(|pid| !spared.contains(pid));
         if left.is_empty() {
             return;
         }
         for pid in left {
-            kill_marked(pid, |one| one == mark);
+            kill_marked(pid, |candidate| candidate == mark);
             kill_in_own_session(pid);
         }
         std::thread::sleep(Duration::from_millis(20));

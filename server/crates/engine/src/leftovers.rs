@@ -102,7 +102,7 @@ mod tests {
             [ContextId::new("held-0123456789abcd")]
         );
         assert_eq!(remove_past(data.path(), week), 1);
-        let there = [&past, &young, &held].map(|one| one.path().exists());
+        let there = [&past, &young, &held].map(|folder| folder.path().exists());
         assert_eq!(there, [false, true, true]);
         assert!(!past.temporary().exists() && held.temporary().exists());
         assert_eq!(remove_past(&data.path().join("absent"), week), 0);

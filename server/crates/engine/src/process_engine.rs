@@ -109,14 +109,14 @@ async fn validate(
             Step::NotStarted(reason) => return Some(JobEnd::not_started(reason)),
             Step::Exited(exit) if exit.is_success() => return None,
             Step::Exited(exit) => {
-                let said = exit.last_output.trim().to_owned();
-                let message = if said.is_empty() {
+                let printed = exit.last_output.trim().to_owned();
+                let message = if printed.is_empty() {
                     format!(
                         "`--validate` said nothing and {}",
                         crate::signals::explained(&exit)
                     )
                 } else {
-                    said
+                    printed
                 };
                 let error = JobError::new("java.lang.Throwable", message);
                 return Some(JobEnd::Refused(JobRefusal::ValidationFailed { error }));

@@ -24,7 +24,7 @@ thread_local! {
 
 #[derive(Debug, thiserror::Error)]
 #[error("the text needs more memory than is reserved for it")]
-pub struct Exceeded;
+pub struct LimitExceeded;
 
 /// Returns the peak number of bytes that `work` has announced, and its result unless they exceed
 /// the limit. The limit rises for as long as `extend` grants more bytes.
@@ -50,7 +50,7 @@ pub fn within<T>(
 }
 
 /// After one failure all further calls fail. Outside [`within`] none does.
-pub fn spend(bytes: usize) -> Result<(), Exceeded> {
+pub fn spend(bytes: usize) -> Result<(), LimitExceeded> {
     let spent = SPENT.get().saturating_add(bytes);
     let peak = PEAK.get().max(spent);
     SPENT.set(spent);
@@ -60,7 +60,7 @@ pub fn spend(bytes: usize) -> Result<(), Exceeded> {
         let extend = EXTEND
             .take()
             .filter(|extend| extend(more))
-            .ok_or(Exceeded)?;
+            .ok_or(LimitExceeded)?;
         EXTEND.set(Some(extend));
         LIMIT.set(LIMIT.get() + more);
     }
@@ -68,7 +68,7 @@ pub fn spend(bytes: usize) -> Result<(), Exceeded> {
 }
 
 /// Announces the `serde_json::Value` of this text.
-pub fn spend_on_json(text: &str) -> Result<(), Exceeded> {
+pub fn spend_on_json(text: &str) -> Result<(), LimitExceeded> {
     let mut bytes = 0;
     let mut is_in_string = false;
     let mut rest = text.as_bytes();

@@ -14,12 +14,12 @@ pub fn named(error: &io::Error, what: &str, path: &Path) -> io::Error {
 #[must_use]
 pub fn reworded(error: &io::Error, message: String) -> io::Error {
     let number = os_error(error);
-    io::Error::new(error.kind(), Reworded { message, number })
+    io::Error::new(error.kind(), RewordedError { message, number })
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-struct Reworded {
+struct RewordedError {
     message: String,
     number: Option<i32>,
 }
@@ -28,7 +28,7 @@ struct Reworded {
 pub fn os_error(error: &DynError) -> Option<i32> {
     causes(error).find_map(|cause| match cause.downcast_ref::<io::Error>() {
         Some(error) => error.raw_os_error(),
-        None => cause.downcast_ref::<Reworded>()?.number,
+        None => cause.downcast_ref::<RewordedError>()?.number,
     })
 }
 

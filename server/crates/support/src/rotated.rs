@@ -27,7 +27,7 @@ impl RotatedLog {
     /// Opens a log. One that cannot be opened now is tried again with each line.
     #[must_use]
     pub fn open(path: PathBuf) -> Self {
-        Self::with_bound(path, BYTES_MAX)
+        Self::with_limit(path, BYTES_MAX)
     }
 
     /// The log that is this process's standard error; `None` if that is not a file.
@@ -41,7 +41,7 @@ impl RotatedLog {
     }
 
     #[doc(hidden)]
-    pub fn with_bound(path: PathBuf, bytes_max: u64) -> Self {
+    pub fn with_limit(path: PathBuf, bytes_max: u64) -> Self {
         let file = append(&path).ok();
         Self {
             path,
@@ -132,8 +132,8 @@ fn take_along(old: &File, new: &File) {
     }
 }
 
-fn is_same(one: &Metadata, other: &Metadata) -> bool {
-    (one.dev(), one.ino()) == (other.dev(), other.ino())
+fn is_same(first: &Metadata, second: &Metadata) -> bool {
+    (first.dev(), first.ino()) == (second.dev(), second.ino())
 }
 
 #[cfg(test)]
@@ -152,7 +152,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("driver.log");
         // Driver and keeper.
-        let mut logs = [0, 1].map(|_| RotatedLog::with_bound(path.clone(), 1_000));
+        let mut logs = [0, 1].map(|_| RotatedLog::with_limit(path.clone(), 1_000));
         for number in 0..1_000 {
             let line = format!("line {number:03}\n");
             logs[number % 2].write_all(line.as_bytes()).unwrap();

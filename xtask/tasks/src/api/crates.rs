@@ -38,7 +38,7 @@ impl Id {
 
 /// Whether `#[doc(hidden)]` items count.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Hidden {
+pub(super) enum HiddenItems {
     Include,
     Exclude,
 }
@@ -50,12 +50,12 @@ pub(super) struct Crates {
     promised: usize,
     /// The items that these crates define.
     defined: BTreeMap<Definition, Id>,
-    hidden: Hidden,
+    hidden: HiddenItems,
 }
 
 impl Crates {
     /// Reads `NAME.json` in the folder for each name, and the other crates in it for re-exports.
-    pub(super) fn read(folder: &Path, names: &[&str], hidden: Hidden) -> Result<Self> {
+    pub(super) fn read(folder: &Path, names: &[&str], hidden: HiddenItems) -> Result<Self> {
         let mut crates = Vec::new();
         let mut defined = BTreeMap::new();
         let mut all: Vec<String> = names.iter().map(ToString::to_string).collect();
@@ -97,7 +97,8 @@ impl Crates {
     pub(super) fn children(&self, parent: Id, ids: &Value) -> Vec<Id> {
         let counts = |id: &Id| {
             !self.item(*id).is_null()
-                && (self.hidden == Hidden::Include || !has_attribute(self.item(*id), "doc(hidden)"))
+                && (self.hidden == HiddenItems::Include
+                    || !has_attribute(self.item(*id), "doc(hidden)"))
         };
         let ids = list(ids).iter().map(|id| parent.sibling(id));
         ids.filter(counts).collect()

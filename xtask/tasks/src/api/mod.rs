@@ -12,7 +12,7 @@ mod types;
 use crate::{Verdict, ci, say};
 use anyhow::{Result, ensure};
 use clap::Args;
-use crates::{Crates, Hidden};
+use crates::{Crates, HiddenItems};
 use doyen_tests::program;
 use std::collections::BTreeSet;
 use std::fs;
@@ -50,7 +50,7 @@ pub(crate) fn run(options: &Options) -> Result<Verdict> {
         record(&file, &snapshot(&json, &CRATES)?)?;
         return Ok(Verdict::Good);
     }
-    let crates = Crates::read(&json, &CRATES, Hidden::Include)?;
+    let crates = Crates::read(&json, &CRATES, HiddenItems::Include)?;
     let mut files = fs::read_dir(snapshots)?.collect::<Result<Vec<_>, _>>()?;
     files.sort_by_key(fs::DirEntry::file_name);
     ensure!(!files.is_empty(), "{SNAPSHOTS} has no snapshot");
@@ -82,7 +82,7 @@ fn document() -> Result<PathBuf> {
 
 /// What a release promises. That is what its documentation shows, so no hidden item.
 fn snapshot(json: &Path, names: &[&str]) -> Result<String> {
-    let crates = Crates::read(json, names, Hidden::Exclude)?;
+    let crates = Crates::read(json, names, HiddenItems::Exclude)?;
     Ok(facts::describe(&crates, "").join("\n") + "\n")
 }
 

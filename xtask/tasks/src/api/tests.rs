@@ -35,7 +35,7 @@ fn report(source: &str) -> String {
     assert_ne!(source, RELEASED);
     static SNAPSHOT: LazyLock<String> =
         LazyLock::new(|| snapshot(documented(RELEASED).path(), &["small"]).unwrap());
-    let crates = Crates::read(documented(source).path(), &["small"], Hidden::Include);
+    let crates = Crates::read(documented(source).path(), &["small"], HiddenItems::Include);
     broken(&crates.unwrap(), &SNAPSHOT).join("\n")
 }
 
@@ -99,7 +99,7 @@ fn only_documented_items_are_recorded() {
     for name in ["internal", "jobs", "helper", "former"] {
         assert!(!snapshot.contains(name), "{snapshot}");
     }
-    let crates = Crates::read(json.path(), &["small"], Hidden::Include).unwrap();
+    let crates = Crates::read(json.path(), &["small"], HiddenItems::Include).unwrap();
     assert_eq!(broken(&crates, &snapshot).join("\n"), "");
     // An older snapshot still binds hidden modules.
     let older = "small::jobs::helper fn()\nsmall::jobs::gone fn()";

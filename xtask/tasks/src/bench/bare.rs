@@ -37,7 +37,7 @@ pub(crate) fn hold() -> Result<()> {
 }
 
 /// Whether the take-over is committed, and the condition variable for those that wait for it.
-type Office = Arc<(Mutex<bool>, Condvar)>;
+type TakeOver = Arc<(Mutex<bool>, Condvar)>;
 
 /// Runs one round. Returns the milliseconds from the kill to the first response to a request that
 /// was sent after it.
@@ -79,16 +79,16 @@ fn measure(holder: &mut Child, port: u16, folder: &Path, phase: Duration) -> Res
         .create(true)
         .append(true)
         .open(folder.join("bare.log"))?;
-    let office: Office = Arc::default();
+    let take_over: TakeOver = Arc::default();
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut client = TcpStream::connect(listener.local_addr()?)?;
     client.set_nodelay(true)?;
     client.set_read_timeout(Some(ROUND_MAX))?;
     let gateway = listener.accept()?.0;
     gateway.set_nodelay(true)?;
-    let claimed = Arc::clone(&office);
+    let claimed = Arc::clone(&take_over);
     let claimant = std::thread::spawn(move || claim(link, port, &log, &claimed));
-    let answering = std::thread::spawn(move || answer(gateway, &office));
+    let answering = std::thread::spawn(move || answer(gateway, &take_over));
 
     // The client's clock ticks every 10 ms; the kill falls between two ticks.
     let first_tick = Instant::now() + PERIOD;
@@ -112,21 +112,21 @@ fn measure(holder: &mut Child, port: u16, folder: &Path, phase: Duration) -> Res
 }
 
 /// The peer: sees the end of the connection, dials again until refused, commits.
-fn claim(mut link: TcpStream, port: u16, mut log: &File, office: &Office) -> Result<()> {
+fn claim(mut link: TcpStream, port: u16, mut log: &File, take_over: &TakeOver) -> Result<()> {
     // An end of file and a reset mean the same.
     let _ = link.read(&mut [0]);
     while TcpStream::connect(("127.0.0.1", port)).is_ok() {}
     log.write_all(&[b'.'; COMMIT_BYTES])?;
     log.sync_data()?;
-    let (claimed, changed) = &**office;
+    let (claimed, changed) = &**take_over;
     *claimed.lock().unwrap_or_else(PoisonError::into_inner) = true;
     changed.notify_all();
     Ok(())
 }
 
 /// Holds each request until the take-over, then answers it.
-fn answer(mut gateway: TcpStream, office: &Office) -> Result<()> {
-    let (claimed, changed) = &**office;
+fn answer(mut gateway: TcpStream, take_over: &TakeOver) -> Result<()> {
+    let (claimed, changed) = &**take_over;
     while gateway.read(&mut [0])? == 1 {
         let mut is_claimed = claimed.lock().unwrap_or_else(PoisonError::into_inner);
         while !*is_claimed {

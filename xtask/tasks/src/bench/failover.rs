@@ -3,7 +3,7 @@
 
 use super::disk::longest_sync_ms;
 use super::machine::Machine;
-use super::shared::{Beside, Ground, StoreKind, name};
+use super::shared::{Placement, Services, StoreKind, name};
 use super::stats::{Times, rounded};
 use super::{bare, keep_logs, report, start_cluster_on, stop_cluster};
 use crate::say::{self, Step};
@@ -121,7 +121,7 @@ struct Round {
 impl Round {
     /// A draining holder still serves requests. So the cost of a graceful shutdown is the gap
     /// around the hand-over, and any later one.
-    fn stopped_in_order(&mut self, at: &[usize], calm: Instant, start: Instant, end: Instant) {
+    fn measure_hand_over(&mut self, at: &[usize], calm: Instant, start: Instant, end: Instant) {
         let moved = Duration::from_secs_f64(self.claim_ms.unwrap_or_default() / 1_000.0);
         let moved = start + moved;
         let silence = |from, to, since| longest_silence_ms(&self.samples, at, from..=to, since);
@@ -179,20 +179,20 @@ impl Totals {
 /// The cluster does not come up, a round never ends, or a process ignores a signal.
 pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let servers = usize::try_from(options.servers).unwrap_or(usize::MAX);
-    let ground = match (options.fault, options.store) {
-        (FaultKind::Cut, StoreKind::Zookeeper) => Ground::Hosts,
+    let placement = match (options.fault, options.store) {
+        (FaultKind::Cut, StoreKind::Zookeeper) => Placement::Hosts,
         (FaultKind::Cut, _) => {
             let why = "`--fault cut` cuts a host off, and hosts share no embedded store";
             bail!("{why}: add `--store zookeeper`");
         }
-        (_, store) => Ground::Loopback(store),
+        (_, store) => Placement::Loopback(store),
     };
     let disk = longest_sync_ms(std::env::temp_dir());
     let disk_ms = match options.skip_disk {
         true => None,
         false => Some(say::step("what the disk alone takes", disk).await?),
     };
-    let (mut cluster, mut beside) = start_cluster_on(ground, &options.common, servers).await?;
+    let (mut cluster, mut services) = start_cluster_on(placement, &options.common, servers).await?;
     if options.store == StoreKind::Zookeeper {
         say::step("let ZooKeeper's Java compile", keep_busy(&cluster)).await?;
     }
@@ -205,7 +205,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
         name(&options.fault)
     ));
     for number in 0..options.rounds {
-        let round = round(&mut cluster, &mut beside, options.fault, number, &PLAN).await;
+        let round = round(&mut cluster, &mut services, options.fault, number, &PLAN).await;
         let round = round.inspect_err(|_| keep_logs(&cluster, "failover"))?;
         let failures = totals.failed + totals.downed;
         totals.add(number, &round);
@@ -231,7 +231,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     result.insert("disk_max_ms".to_owned(), disk_ms.map(rounded).into());
     machine.after(&options.common, &mut result);
     stop_cluster(cluster).await?;
-    drop(beside);
+    drop(services);
     report(&options.common, result);
     Ok(Verdict::of(totals.failed == 0 && totals.downed == 0))
 }
@@ -281,7 +281,7 @@ fn lines(options: &Options, totals: &mut Totals) -> Map<String, Value> {
 /// Injects the fault, and returns the time from which it is in effect.
 fn begin(
     cluster: &mut Cluster,
-    beside: &mut Beside,
+    services: &mut Services,
     fault: FaultKind,
     victim: usize,
 ) -> Result<Instant> {
@@ -290,7 +290,7 @@ fn begin(
         FaultKind::Kill => cluster.fault(victim, Fault::Kill)?,
         FaultKind::Stop => cluster.fault(victim, Fault::Stop)?,
         FaultKind::Cut => {
-            beside.network()?.around(victim, Way::Cut)?;
+            services.network()?.around(victim, Way::Cut)?;
             // Requests are still answered until the firewall rules are in place.
             return Ok(Instant::now());
         }
@@ -311,12 +311,12 @@ async fn keep_busy(cluster: &Cluster) -> Result<()> {
 /// Kills the holder and starts it again. Returns the gap in milliseconds.
 pub(super) async fn gap_after_kill(
     cluster: &mut Cluster,
-    beside: &mut Beside,
+    services: &mut Services,
     number: u64,
     deciding: Duration,
 ) -> Result<f64> {
     let plan = Plan { deciding, ..PLAN };
-    let round = round(cluster, beside, FaultKind::Kill, number, &plan).await?;
+    let round = round(cluster, services, FaultKind::Kill, number, &plan).await?;
     match (sum_up(&round.samples).failures.first(), round.downed) {
         (None, 0) => Ok(round.gap_ms),
         (Some(failure), _) => bail!("a request failed in a failover: {failure}"),
@@ -326,7 +326,7 @@ pub(super) async fn gap_after_kill(
 
 async fn round(
     cluster: &mut Cluster,
-    beside: &mut Beside,
+    services: &mut Services,
     fault: FaultKind,
     number: u64,
     plan: &Plan,
@@ -345,10 +345,12 @@ async fn round(
     tokio::time::sleep(Duration::from_micros(number * 3_700 % 10_000)).await;
 
     let since_ms = now_ms();
-    let start = begin(cluster, beside, fault, victim)?;
-    let gap = wait::until("a deciding call is answered", GAP_MAX, async || {
-        gap_ms(&load.samples(), &survivors, start).ok_or_else(|| "none yet".to_owned())
-    });
+    let start = begin(cluster, services, fault, victim)?;
+    let gap = wait::until(
+        "a request that needs the singleton is answered",
+        GAP_MAX,
+        async || gap_ms(&load.samples(), &survivors, start).ok_or_else(|| "none yet".to_owned()),
+    );
     let gap = gap
         .await
         .map_err(|e| anyhow!("{e:#}\n{}", cluster.logs(30)))?;
@@ -356,7 +358,7 @@ async fn round(
         gap_ms: gap,
         ..Round::default()
     };
-    let end = recover(cluster, beside, fault, victim, start).await?;
+    let end = recover(cluster, services, fault, victim, start).await?;
     let ended = cluster.come_back().await?;
     for (index, code) in &ended {
         say::note(format!("server {index} ended by itself with {code:?}"));
@@ -393,7 +395,7 @@ async fn round(
     round.detect_ms = events.iter().find(|e| is_death(e, &victim)).map(after);
     round.claim_ms = events.iter().find(|e| is_claim(e, epoch)).map(after);
     if fault == FaultKind::Graceful {
-        round.stopped_in_order(&survivors, calm, start, end + AFTER_END);
+        round.measure_hand_over(&survivors, calm, start, end + AFTER_END);
     }
     Ok(round)
 }
@@ -440,7 +442,7 @@ async fn warm_up(load: &Load, survivors: &[usize]) -> Result<()> {
 /// Ends the fault. Returns the time at which the victim exited or the fault ended.
 async fn recover(
     cluster: &mut Cluster,
-    beside: &mut Beside,
+    services: &mut Services,
     fault: FaultKind,
     victim: usize,
     start: Instant,
@@ -459,7 +461,7 @@ async fn recover(
         FaultKind::Stop | FaultKind::Cut => {
             tokio::time::sleep((start + SILENCE).saturating_duration_since(Instant::now())).await;
             match fault {
-                FaultKind::Cut => beside.network()?.heal()?,
+                FaultKind::Cut => services.network()?.heal()?,
                 _ => cluster.fault(victim, Fault::Continue)?,
             }
             Ok(Instant::now())

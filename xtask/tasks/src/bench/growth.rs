@@ -4,7 +4,7 @@
 use super::failover::gap_after_kill;
 use super::list::{add_history, pages, quick_job};
 use super::machine::Machine;
-use super::shared::{Beside, Ground, StoreKind, name};
+use super::shared::{Placement, Services, StoreKind, name};
 use super::stats::{Times, rounded};
 use super::{built_servers, keep_logs, report, stop_cluster};
 use crate::say::{self, Step};
@@ -86,7 +86,7 @@ enum Axis {
 struct Site<'a> {
     options: &'a Options,
     cluster: Cluster,
-    beside: Beside,
+    beside: Services,
     contexts: u32,
     failovers: u64,
 }
@@ -144,14 +144,14 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
 impl<'a> Site<'a> {
     /// Three servers and one context, which has run more than a page of jobs.
     async fn start(options: &'a Options) -> Result<Self> {
-        let ground = Ground::Loopback(options.store);
+        let placement = Placement::Loopback(options.store);
         let mut servers = built_servers(&options.common, SERVERS)?;
         servers.extra.push_str(options.driver_access.settings());
         let drivers = match options.driver_access {
             DriverAccess::Direct => options.contexts * FACTOR,
             DriverAccess::Servers => 0,
         };
-        let (cluster, beside) = ground.start_for(servers, drivers).await?;
+        let (cluster, beside) = placement.start_for(servers, drivers).await?;
         let api = cluster.api(0);
         api.upload_executable("quick", quick_job()?).await?;
         api.create_process_context(&context(0)).await?;

@@ -2,7 +2,7 @@
 //! a server.
 
 use super::machine::Machine;
-use super::shared::{Ground, StoreKind, name};
+use super::shared::{Placement, StoreKind, name};
 use super::stats::{Times, rounded};
 use super::{report, start_cluster_on, stop_cluster};
 use crate::say;
@@ -56,8 +56,8 @@ pub(crate) struct Options {
 /// The server does not come up, its store cannot be filled, or a page is not what it should be.
 pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let common = &options.common;
-    let ground = Ground::Loopback(options.store);
-    let (mut cluster, beside) = start_cluster_on(ground, common, 1).await?;
+    let placement = Placement::Loopback(options.store);
+    let (mut cluster, services) = start_cluster_on(placement, common, 1).await?;
     let api = cluster.api(0);
     api.upload_executable("quick", quick_job()?).await?;
     api.create_process_context("past").await?;
@@ -106,7 +106,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     result.extend(values.map(|(name, value)| (name.to_owned(), value)));
     machine.after(common, &mut result);
     stop_cluster(cluster).await?;
-    drop(beside);
+    drop(services);
     report(common, result);
     Ok(Verdict::Good)
 }

@@ -2,7 +2,6 @@
 
 pub(crate) mod all;
 pub(crate) mod application;
-mod asker;
 pub(crate) mod bare;
 pub(crate) mod connect;
 mod disk;
@@ -11,6 +10,7 @@ pub(crate) mod flap;
 pub(crate) mod follow;
 pub(crate) mod growth;
 pub(crate) mod idle;
+mod light_client;
 pub(crate) mod list;
 mod machine;
 pub(crate) mod overload;
@@ -34,7 +34,7 @@ use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::program::{Profile, build_doyen, target};
 use serde_json::{Map, Value};
 pub(crate) use shared::name;
-use shared::{Beside, Ground, StoreKind};
+use shared::{Placement, Services, StoreKind};
 
 /// What holds for every bench. Each has its own method and fields in its `--help`.
 pub(crate) const HELP: &str = "\
@@ -51,18 +51,18 @@ repeats the options, and has:
 
 /// Builds the program and starts `servers` servers with the embedded store.
 async fn start_cluster(common: &BenchCommon, servers: usize) -> Result<Cluster> {
-    let ground = Ground::Loopback(StoreKind::Embedded);
-    let (cluster, _) = start_cluster_on(ground, common, servers).await?;
+    let placement = Placement::Loopback(StoreKind::Embedded);
+    let (cluster, _) = start_cluster_on(placement, common, servers).await?;
     Ok(cluster)
 }
 
 /// The same with another placement. The services stop when they are dropped.
 async fn start_cluster_on(
-    ground: Ground,
+    placement: Placement,
     common: &BenchCommon,
     servers: usize,
-) -> Result<(Cluster, Beside)> {
-    ground.start(built_servers(common, servers)?).await
+) -> Result<(Cluster, Services)> {
+    placement.start(built_servers(common, servers)?).await
 }
 
 /// Builds the program, and returns the options for this many servers of it.

@@ -1,10 +1,10 @@
 //! `bench rest`: how many requests one server answers, from 16 connections.
 
-use super::asker::{Asked, Post};
+use super::light_client::{Measurements, Post};
 use super::machine::Machine;
 use super::report;
-use super::secure::Secure;
-use super::shared::{Ground, StoreKind, name};
+use super::secure::ClientSecurity;
+use super::shared::{Placement, StoreKind, name};
 use super::stats::rounded;
 use crate::say::{self, Step};
 use crate::{BenchCommon, Verdict};
@@ -78,7 +78,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let plain = measure(&options, &wrk, servers.clone(), None).await?;
     add_rates(&mut result, "", &plain);
     if options.secure {
-        let secure = Arc::new(Secure::turn_on(&mut servers)?);
+        let secure = Arc::new(ClientSecurity::turn_on(&mut servers)?);
         let rates = measure(&options, &wrk, servers, Some(&secure)).await?;
         add_rates(&mut result, "secure_", &rates);
         for ((what, plain), secure) in KINDS.iter().zip(&plain).zip(&rates) {
@@ -96,9 +96,9 @@ async fn measure(
     options: &Options,
     wrk: &debian::Tool,
     servers: Servers,
-    secure: Option<&Arc<Secure>>,
+    secure: Option<&Arc<ClientSecurity>>,
 ) -> Result<[Rate; 3]> {
-    let (cluster, beside) = Ground::Loopback(options.store).start(servers).await?;
+    let (cluster, services) = Placement::Loopback(options.store).start(servers).await?;
     let api = cluster.api(0);
     for (job, file) in [("quick", "quick_job"), ("long", "long_job")] {
         let program = std::fs::read(root().join("demo/jobs").join(file))?;
@@ -114,13 +114,13 @@ async fn measure(
     .await?;
     let span = Duration::from_secs(options.seconds);
     let submits = say::step("submits into a queue", submits(&cluster, secure, span)).await?;
-    let lives = say::step("whole jobs", lives(&cluster, secure, span)).await?;
+    let whole_jobs = say::step("whole jobs", whole_jobs(&cluster, secure, span)).await?;
     for context in ["read", "free"] {
         api.delete_context(context).await?.expect(&[200, 202])?;
     }
     super::stop_cluster(cluster).await?;
-    drop(beside);
-    Ok([reads, submits, lives])
+    drop(services);
+    Ok([reads, submits, whole_jobs])
 }
 
 fn add_rates(result: &mut Map<String, Value>, prefix: &str, rates: &[Rate; 3]) {
@@ -135,10 +135,10 @@ fn add_rates(result: &mut Map<String, Value>, prefix: &str, rates: &[Rate; 3]) {
 }
 
 impl Rate {
-    fn of(asked: &Asked) -> Self {
+    fn of(measurements: &Measurements) -> Self {
         Self {
-            per_second: asked.per_second(),
-            p99_ms: asked.times.json(99),
+            per_second: measurements.per_second(),
+            p99_ms: measurements.times.json(99),
         }
     }
 }
@@ -147,7 +147,7 @@ impl Rate {
 async fn reads(
     wrk: &debian::Tool,
     url: &str,
-    secure: Option<&Arc<Secure>>,
+    secure: Option<&Arc<ClientSecurity>>,
     seconds: u64,
 ) -> Result<Rate> {
     let mut command = tokio::process::Command::from(wrk.command());
@@ -156,22 +156,22 @@ async fn reads(
         command.args(["-H", &format!("Authorization: {}", secure.authorization)]);
     }
     command.args(["-d", &format!("{seconds}s"), url]);
-    let said = command.output().await?;
-    let said = String::from_utf8_lossy(&said.stdout).into_owned();
+    let printed = command.output().await?;
+    let printed = String::from_utf8_lossy(&printed.stdout).into_owned();
     let after = |label: &str| {
-        let (_, rest) = said.split_once(label)?;
+        let (_, rest) = printed.split_once(label)?;
         rest.split_whitespace().next()
     };
     if let Some(bad) = after("Non-2xx or 3xx responses:") {
         bail!("{bad} reads were not answered with 200");
     }
-    if let Some((_, errors)) = said.split_once("Socket errors:") {
+    if let Some((_, errors)) = printed.split_once("Socket errors:") {
         let errors = errors.lines().next().unwrap_or_default().trim();
         bail!("reads were not answered: {errors}");
     }
     let rate = after("Requests/sec:").and_then(|rate| rate.parse().ok());
     Ok(Rate {
-        per_second: rate.with_context(|| format!("wrk said: {said}"))?,
+        per_second: rate.with_context(|| format!("wrk said: {printed}"))?,
         p99_ms: after("99%").and_then(in_millis).map(rounded).into(),
     })
 }
@@ -190,8 +190,12 @@ fn in_millis(text: &str) -> Option<f64> {
 
 /// Fills queues of contexts whose slots are taken, one after the other. The first one warms up the
 /// store: ZooKeeper compiles what it does often.
-async fn submits(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration) -> Result<Rate> {
-    let mut all = Asked::default();
+async fn submits(
+    cluster: &Cluster,
+    secure: Option<&Arc<ClientSecurity>>,
+    span: Duration,
+) -> Result<Rate> {
+    let mut all = Measurements::default();
     for round in 0.. {
         let context = format!("full-{round}");
         let api = cluster.api(0);
@@ -214,10 +218,10 @@ async fn submits(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration
             expects: (202, "jobId"),
         };
         let each = (QUEUED - QUEUE_BEGINS) / CONNECTIONS;
-        let asked = submit.ask(CONNECTIONS, move |done| done < each).await?;
+        let measurements = submit.ask(CONNECTIONS, move |done| done < each).await?;
         api.delete_context(&context).await?.expect(&[200, 202])?;
         if round > 0 {
-            all.add(asked);
+            all.add(measurements);
         }
         if all.took >= span {
             break;
@@ -238,7 +242,11 @@ async fn fill_slots(api: &Api, context: &str) -> Result<String> {
 }
 
 /// Measures empty jobs from the request to the result, on all slots.
-async fn lives(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration) -> Result<Rate> {
+async fn whole_jobs(
+    cluster: &Cluster,
+    secure: Option<&Arc<ClientSecurity>>,
+    span: Duration,
+) -> Result<Rate> {
     let query = [
         ("cp", "quick"),
         ("mainClass", "quick"),
@@ -253,8 +261,8 @@ async fn lives(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration) 
         expects: (200, "{\"ok\": true}"),
     };
     let end = Instant::now() + span;
-    let asked = run.ask(SLOTS, move |_| Instant::now() < end).await?;
-    Ok(Rate::of(&asked))
+    let measurements = run.ask(SLOTS, move |_| Instant::now() < end).await?;
+    Ok(Rate::of(&measurements))
 }
 
 #[cfg(test)]

@@ -15,14 +15,14 @@ use tempfile::TempDir;
 
 /// What clients need to call such a server.
 #[derive(Debug)]
-pub(super) struct Secure {
+pub(super) struct ClientSecurity {
     /// The value of the `Authorization` header.
     pub(super) authorization: String,
     tls: Arc<ClientConfig>,
     _folder: TempDir,
 }
 
-impl Secure {
+impl ClientSecurity {
     pub(super) fn turn_on(servers: &mut Options) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let tokens = folder.path().join("tokens");

@@ -34,7 +34,7 @@ pub(crate) fn name(choice: &impl ValueEnum) -> String {
 
 /// Where servers run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ground {
+pub(super) enum Placement {
     /// All on loopback, with this store.
     Loopback(StoreKind),
     /// Each on its own host, and ZooKeeper on a separate one.
@@ -43,12 +43,12 @@ pub(super) enum Ground {
 
 /// The services that the servers need. They stop when this is dropped.
 #[derive(Debug, Default)]
-pub(super) struct Beside {
+pub(super) struct Services {
     _store: Option<Box<dyn Any + Send>>,
     network: Option<Network>,
 }
 
-impl Beside {
+impl Services {
     /// The network between the servers' hosts.
     ///
     /// # Errors
@@ -59,12 +59,12 @@ impl Beside {
     }
 }
 
-impl Ground {
+impl Placement {
     /// Starts the services, and then the servers.
     ///
     /// # Errors
     /// Something does not come up.
-    pub(super) async fn start(self, options: Options) -> Result<(Cluster, Beside)> {
+    pub(super) async fn start(self, options: Options) -> Result<(Cluster, Services)> {
         self.start_for(options, 0).await
     }
 
@@ -73,18 +73,18 @@ impl Ground {
         self,
         mut options: Options,
         drivers: u32,
-    ) -> Result<(Cluster, Beside)> {
+    ) -> Result<(Cluster, Services)> {
         let title = format!("start {} servers", options.servers);
         let mut store: Option<Box<dyn Any + Send>> = None;
         match self {
             Self::Hosts => {
                 let site = Site::start(options, ZOOKEEPERS, false);
                 let site = say::step(format!("{title} on hosts of their own"), site).await?;
-                let beside = Beside {
+                let services = Services {
                     _store: Some(Box::new(site.zookeeper)),
                     network: Some(site.network),
                 };
-                return Ok((site.cluster, beside));
+                return Ok((site.cluster, services));
             }
             Self::Loopback(StoreKind::Zookeeper) => {
                 let servers = if options.servers == 1 { 1 } else { ZOOKEEPERS };
@@ -112,10 +112,10 @@ impl Ground {
             Self::Loopback(StoreKind::Embedded) => {}
         }
         let cluster = say::step(title, Cluster::start(options)).await?;
-        let beside = Beside {
+        let services = Services {
             _store: store,
             network: None,
         };
-        Ok((cluster, beside))
+        Ok((cluster, services))
     }
 }

@@ -324,10 +324,10 @@ pub(super) async fn bare_line(python: &Path, script: &str) -> Result<f64> {
         .spawn()?;
     let output = process.stdout.take();
     let output = output.context("Python has no output")?;
-    let said = BufReader::new(output).lines().next_line().await?;
+    let printed = BufReader::new(output).lines().next_line().await?;
     let took = in_ms(begun);
     process.wait().await?;
-    match said {
+    match printed {
         Some(_) => Ok(took),
         None => bail!("Spark did not start by itself"),
     }

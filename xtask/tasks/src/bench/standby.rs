@@ -1,6 +1,6 @@
 //! `bench standby`: jobs a second on PostgreSQL, with a synchronous standby nearby and at a distance.
 
-use super::asker::{Asked, Post};
+use super::light_client::{Measurements, Post};
 use super::list::quick_job;
 use super::machine::Machine;
 use super::shared::name;
@@ -78,8 +78,8 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
 
     let machine = Machine::before();
     run_jobs(&cluster, &contexts, WARM_UP).await?;
-    let mut near = Asked::default();
-    let mut far = Asked::default();
+    let mut near = Measurements::default();
+    let mut far = Measurements::default();
     for _ in 0..ROUNDS {
         for (total, millis) in [(&mut near, 0), (&mut far, options.round_trip_ms)] {
             replication.set(Duration::from_millis(millis));
@@ -118,7 +118,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
 }
 
 /// Each client runs empty jobs one after another, each until its result.
-async fn run_jobs(cluster: &Cluster, contexts: &[String], span: Duration) -> Result<Asked> {
+async fn run_jobs(cluster: &Cluster, contexts: &[String], span: Duration) -> Result<Measurements> {
     let began = Instant::now();
     let clients = (0..CLIENTS).map(|client| {
         let query = [
@@ -140,9 +140,9 @@ async fn run_jobs(cluster: &Cluster, contexts: &[String], span: Duration) -> Res
         job.ask(1, move |_| began.elapsed() < span)
     });
     let clients = try_join_all(clients).await;
-    let mut all = Asked {
+    let mut all = Measurements {
         took: began.elapsed(),
-        ..Asked::default()
+        ..Measurements::default()
     };
     for client in clients.inspect_err(|_| keep_logs(cluster, "standby"))? {
         all.times.append(client.times);

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 /// The context that takes the jobs.
 const CONTEXT: &str = "steady";
 /// A gateway holds a request for at most 30 s.
-const AWAY_MAX: Duration = Duration::from_secs(45);
+const OUTAGE_MAX: Duration = Duration::from_secs(45);
 /// An acknowledged quick job that is not over after this is lost.
 const JOB_WITHIN: Duration = Duration::from_secs(60);
 
@@ -54,7 +54,7 @@ enum FaultKind {
 
 #[derive(Default)]
 struct Totals {
-    away: Times,
+    outage: Times,
     calls: usize,
     failed: usize,
     lost: usize,
@@ -72,17 +72,17 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let mut totals = Totals::default();
     let step = Step::begin(format!("{} rounds", options.rounds));
     for number in 0..options.rounds {
-        let (away_ms, samples) = round(&cluster, options.fault, number).await?;
+        let (outage_ms, samples) = round(&cluster, options.fault, number).await?;
         let summary = sum_up(&samples);
         for failure in &summary.failures {
             say::note(format!("failed request: {failure}"));
         }
-        totals.away.add(away_ms);
+        totals.outage.add(outage_ms);
         totals.calls += summary.calls;
         totals.failed += summary.failed;
         totals.lost += lost_jobs(&cluster, &samples).await;
         step.progress(&format!(
-            "{} of {}: {away_ms:.0} ms",
+            "{} of {}: {outage_ms:.0} ms",
             number + 1,
             options.rounds
         ));
@@ -100,8 +100,8 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let values: [(&str, Value); 7] = [
         ("fault", fault.into()),
         ("rounds", options.rounds.into()),
-        ("away_p50_ms", totals.away.json(50)),
-        ("away_max_ms", totals.away.json(100)),
+        ("away_p50_ms", totals.outage.json(50)),
+        ("away_max_ms", totals.outage.json(100)),
         ("calls", totals.calls.into()),
         ("failed_calls", totals.failed.into()),
         ("lost", totals.lost.into()),
@@ -165,17 +165,17 @@ async fn round(cluster: &Cluster, fault: FaultKind, number: u64) -> Result<(f64,
             Fault::Stop
         },
     )?;
-    let away = wait::until("a deciding call is answered", AWAY_MAX, async || {
+    let outage = wait::until("a deciding call is answered", OUTAGE_MAX, async || {
         gap_ms(&load.samples(), &servers, start).ok_or_else(|| "none yet".to_owned())
     })
     .await
     .map_err(|e| anyhow!("{e:#}\n{}", cluster.logs(30)))?;
-    wait::until("another store runs, and one only", AWAY_MAX, async || {
+    wait::until("another store runs, and one only", OUTAGE_MAX, async || {
         ensure!(store_pid(cluster)? != old, "{old} is still there");
         Ok(())
     })
     .await?;
-    Ok((away, load.finish().await))
+    Ok((outage, load.finish().await))
 }
 
 /// How many acknowledged jobs are missing or never end.

@@ -22,12 +22,12 @@ pub(super) fn check(
         }
     }
     let passed = output.status.success() && result["history"] == "pass";
-    let said = String::from_utf8_lossy(&output.stderr);
+    let printed = String::from_utf8_lossy(&output.stderr);
     (!passed).then(|| {
         format!(
             "doyen-sim history ended with {}: {}",
             output.status,
-            said.trim_end()
+            printed.trim_end()
         )
     })
 }

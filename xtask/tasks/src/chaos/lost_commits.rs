@@ -74,8 +74,8 @@ pub(super) async fn run(options: &Options, program: &Path) -> Result<Verdict> {
 }
 
 impl Run {
-    fn below(&mut self, bound: usize) -> usize {
-        usize::try_from(self.random.next() % bound as u64).unwrap_or(0)
+    fn below(&mut self, limit: usize) -> usize {
+        usize::try_from(self.random.next() % limit as u64).unwrap_or(0)
     }
 
     async fn until(&mut self, limit: Duration) -> Result<()> {

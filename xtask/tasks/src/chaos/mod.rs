@@ -5,7 +5,7 @@ mod history;
 mod lost_commits;
 mod plan;
 mod report;
-mod scene;
+mod testbed;
 
 use crate::say::{self, Step};
 use crate::{BenchCommon, DriverAccess, Verdict, bench};
@@ -17,10 +17,10 @@ use doyen_tests::program::{build_doyen, target};
 use doyen_tests::site::{InfrastructureFault, Past, Store};
 use floods::Floods;
 use plan::{Mode, Plan, Turn, ZOOKEEPERS};
-use scene::Scene;
 use serde_json::{Map, Value};
 use std::fs;
 use std::time::{Duration, Instant};
+use testbed::Testbed;
 
 const METHOD: &str = "History:
   A client submits jobs and reads each accepted one at the end. During the faults another reads
@@ -161,16 +161,16 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     }
     let simulator = build_package("doyen-sim")?;
     step.done("");
-    let mut scene = Scene::start(&program, options.mode(), options.driver_access).await?;
+    let mut testbed = Testbed::start(&program, options.mode(), options.driver_access).await?;
     let start = Instant::now();
     let step = Step::begin(format!("{} minutes of faults", options.minutes));
     let mut past = Vec::new();
     let mut floods = Floods::default();
-    let stuck = inject(&options, &mut scene, &mut floods, &mut past)
+    let stuck = inject(&options, &mut testbed, &mut floods, &mut past)
         .await
         .err();
-    let restarts = scene.restarts();
-    let (site, mut account, history) = scene.finish().await?;
+    let restarts = testbed.restarts();
+    let (site, mut account, history) = testbed.finish().await?;
     let of_floods = floods.settle(&mut account);
     step.done(format!("{} faults", past.len()));
     let mut wrong = site.double_holders()?;
@@ -210,7 +210,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
 /// Faults and floods, until the time is over or the site does not come back.
 async fn inject(
     options: &Options,
-    scene: &mut Scene,
+    testbed: &mut Testbed,
     floods: &mut Floods,
     past: &mut Vec<Past>,
 ) -> Result<()> {
@@ -229,10 +229,10 @@ async fn inject(
             break;
         }
         if options.flood_rate > 0 && Floods::is_due(faults) {
-            let flood = scene.flood(floods, options.flood_rate).await;
+            let flood = testbed.flood(floods, options.flood_rate).await;
             note(flood.context("after a flood")?);
         }
-        let fault = scene.suffer(turn).await;
+        let fault = testbed.inject(turn).await;
         note(fault.with_context(|| format!("after {}", turn.fault))?);
     }
     Ok(())

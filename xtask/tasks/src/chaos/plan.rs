@@ -68,12 +68,12 @@ impl Plan {
     }
 
     /// A number below `limit`. The bias of the remainder does not matter here.
-    fn below(&mut self, bound: u64) -> u64 {
-        self.random.next() % bound
+    fn below(&mut self, limit: u64) -> u64 {
+        self.random.next() % limit
     }
 
-    fn index(&mut self, bound: usize) -> usize {
-        let drawn = self.below(u64::try_from(bound).unwrap_or(u64::MAX));
+    fn index(&mut self, limit: usize) -> usize {
+        let drawn = self.below(u64::try_from(limit).unwrap_or(u64::MAX));
         usize::try_from(drawn).unwrap_or(0)
     }
 

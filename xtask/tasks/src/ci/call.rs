@@ -81,12 +81,12 @@ impl Call {
     ///
     /// # Errors
     /// The program cannot be run, or fails.
-    pub(super) fn run_idle(&self, said: &Path) -> Result<()> {
+    pub(super) fn run_idle(&self, log: &Path) -> Result<()> {
         let mut command = Command::new(IDLE[0]);
         command.args(&IDLE[1..]).arg(&self.program);
-        let said = File::create(said)?;
-        command.stdin(Stdio::null()).stdout(said.try_clone()?);
-        self.end(command.args(&self.arguments).stderr(said))
+        let log = File::create(log)?;
+        command.stdin(Stdio::null()).stdout(log.try_clone()?);
+        self.end(command.args(&self.arguments).stderr(log))
     }
 
     /// Runs it, and returns its standard output.
@@ -143,10 +143,10 @@ mod tests {
     #[test]
     fn what_an_idle_call_says_lies_in_its_file() {
         let folder = tempfile::tempdir().unwrap();
-        let said = folder.path().join("said");
+        let log = folder.path().join("log");
         let call = Call::new(Path::new("sh"), "-c pwd");
-        call.run_idle(&said).unwrap();
-        let said = std::fs::read_to_string(said).unwrap();
-        assert_eq!(said.trim(), program::root().display().to_string());
+        call.run_idle(&log).unwrap();
+        let output = std::fs::read_to_string(log).unwrap();
+        assert_eq!(output.trim(), program::root().display().to_string());
     }
 }

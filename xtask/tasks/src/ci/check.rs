@@ -2,7 +2,7 @@
 //! server but Spark.
 
 use super::catalog::Test;
-use super::needs::{Provided, Scope};
+use super::needs::{Prerequisites, Scope};
 use super::runner::{Lints, Runner};
 use super::{Steps, Tools, simulations, summarised};
 use crate::{Verdict, say};
@@ -66,8 +66,8 @@ fn run_tests(steps: &mut Steps, runner: &Runner, scope: Scope) -> Result<()> {
     if let Some(module) = MODULES.into_iter().find(|module| !has_tests(module)) {
         bail!("no test is named {module}…");
     }
-    let provided = steps.step("prerequisites", || Provided::for_tests(ours, scope))?;
-    let tests = runner.select(includes, "waiting", &provided, steps)?;
+    let prerequisites = steps.step("prerequisites", || Prerequisites::for_tests(ours, scope))?;
+    let tests = runner.select(includes, "waiting", &prerequisites, steps)?;
     let tests = tests.context("no test is selected")?;
     steps.require_prerequisites_if_asked()?;
     steps.step("tests", || tests.run())

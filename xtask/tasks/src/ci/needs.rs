@@ -27,7 +27,7 @@ pub(super) struct Scope {
 
 /// What the machine offers to tests.
 #[derive(Debug, Default)]
-pub(super) struct Provided {
+pub(super) struct Prerequisites {
     pub(super) scope: Scope,
     /// Variables that name what was installed.
     pub(super) environment: Vec<(&'static str, PathBuf)>,
@@ -35,7 +35,7 @@ pub(super) struct Provided {
     pub(super) missing: BTreeMap<Need, String>,
 }
 
-impl Provided {
+impl Prerequisites {
     /// Fetches or builds what these tests need, unless they are outside the scope.
     ///
     /// # Errors
@@ -44,17 +44,17 @@ impl Provided {
         tests: impl IntoIterator<Item = &'a Test>,
         scope: Scope,
     ) -> Result<Self> {
-        let mut provided = Self {
+        let mut prerequisites = Self {
             scope,
             ..Self::default()
         };
         let tests = tests.into_iter();
-        let wanted = tests.filter(|test| provided.reason_to_skip(test).is_none());
+        let wanted = tests.filter(|test| prerequisites.reason_to_skip(test).is_none());
         let needs: BTreeSet<Need> = wanted.flat_map(|test| &test.needs).copied().collect();
         for need in needs {
-            provided.provide(need)?;
+            prerequisites.provide(need)?;
         }
-        Ok(provided)
+        Ok(prerequisites)
     }
 
     /// Why the runner skips this test, if it does.
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn a_test_is_left_out_only_for_its_own_needs() {
         let reason = |needs: &[Need], full, without_spark| {
-            let provided = Provided {
+            let prerequisites = Prerequisites {
                 scope: Scope {
                     full,
                     without_spark,
@@ -184,7 +184,7 @@ mod tests {
                 needs: needs.to_vec(),
                 ..Test::default()
             };
-            provided.reason_to_skip(&test).unwrap_or_default()
+            prerequisites.reason_to_skip(&test).unwrap_or_default()
         };
         assert_eq!(reason(&[Need::Java], false, true), "");
         assert_eq!(reason(&[Need::Heavy, Need::Spark4], true, false), "");

@@ -2,7 +2,7 @@
 
 use super::call::{Call, cargo};
 use super::catalog::Test;
-use super::needs::{Provided, Scope, install_packages};
+use super::needs::{Prerequisites, Scope, install_packages};
 use super::runner::{Lints, Runner};
 use super::{Steps, Tools, fuzz, guest, simulations, tables};
 use crate::sim::Flavour;
@@ -240,8 +240,9 @@ impl Part {
             ours().next().is_some(),
             "no test belongs to the part {self}"
         );
-        let provided = steps.step("prerequisites", || Provided::for_tests(ours(), scope))?;
-        let tests = runner.select(is_ours, "waiting", &provided, steps)?;
+        let prerequisites =
+            steps.step("prerequisites", || Prerequisites::for_tests(ours(), scope))?;
+        let tests = runner.select(is_ours, "waiting", &prerequisites, steps)?;
         let through_servers = (self == Self::DriverAccess).then_some((DRIVER_ACCESS, "servers"));
         let tests = tests.map(|tests| tests.envs(through_servers));
         tests.map_or(Ok(()), |tests| steps.step("tests", || tests.run()))

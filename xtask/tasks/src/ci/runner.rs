@@ -3,7 +3,7 @@
 use super::Steps;
 use super::call::Call;
 use super::catalog::{self, Test};
-use super::needs::Provided;
+use super::needs::Prerequisites;
 use anyhow::{Result, bail};
 use doyen_tests::program;
 use std::collections::BTreeMap;
@@ -72,12 +72,12 @@ impl Runner {
         &self,
         wanted: impl Fn(&Test) -> bool,
         profile: &str,
-        provided: &Provided,
+        prerequisites: &Prerequisites,
         steps: &mut Steps,
     ) -> Result<Option<Call>> {
         let mut selected = Vec::new();
         for test in self.tests.iter().filter(|test| wanted(test)) {
-            match provided.reason_to_skip(test) {
+            match prerequisites.reason_to_skip(test) {
                 Some(reason) => steps.skip(reason, test.is_ignored),
                 None => selected.push(test),
             }
@@ -100,7 +100,7 @@ impl Runner {
             bail!("the filters match {listed} tests, which are not the {selected} selected ones");
         }
         steps.selected += selected.len();
-        let mut call = filtered("run").envs(provided.environment.clone());
+        let mut call = filtered("run").envs(prerequisites.environment.clone());
         if profile == "waiting" {
             call = with_threads(call, 2)?;
         }

@@ -49,7 +49,7 @@ pub(crate) enum Flavour {
 impl Flavour {
     /// The flavour that these arguments of `doyen-sim` need.
     fn of(arguments: &[String]) -> Self {
-        let has = |flag: &str| arguments.iter().any(|one| one == flag);
+        let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
         let flag = value_of("--backend", arguments).or_else(|| value_of("--engine", arguments));
         let backend = flag
             .map(ToOwned::to_owned)
@@ -127,7 +127,7 @@ fn compile(
 /// The value of a flag: `--engine madsim` or `--engine=madsim`.
 fn value_of<'a>(flag: &str, arguments: &'a [String]) -> Option<&'a str> {
     let mut flags = arguments.iter().enumerate();
-    flags.find_map(|(index, one)| match one.strip_prefix(flag)? {
+    flags.find_map(|(index, argument)| match argument.strip_prefix(flag)? {
         "" => arguments.get(index + 1).map(String::as_str),
         rest => rest.strip_prefix('='),
     })

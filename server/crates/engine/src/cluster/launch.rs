@@ -6,7 +6,7 @@ use super::jar_dir::SharedJars;
 use super::launcher::ClusterMode;
 use super::package::{Content, LaunchSecret, PROGRAMS, Package, SECRET, checksums};
 use super::reach::Needs;
-use super::staging::{Offer, Staged, Staging, program_checksums};
+use super::staging::{Offer, StagedLaunch, Staging, program_checksums};
 use crate::environment::{ATTEMPT, mark};
 use crate::held;
 use crate::kerberos::Impersonators;
@@ -58,7 +58,7 @@ pub(super) struct Launch {
 }
 
 /// What all submissions of a launch have in common.
-struct Prepared {
+struct PreparedLaunch {
     cluster: ClusterId,
     spark: Installation,
     part: JvmPart,
@@ -73,7 +73,7 @@ struct Prepared {
 /// Carries out the requests of a prepared launch.
 struct Submitter<'a> {
     launch: &'a Launch,
-    prepared: Prepared,
+    prepared: PreparedLaunch,
     staging: &'a Staging,
     cluster: Arc<Cluster>,
     /// With this context's own settings.
@@ -204,7 +204,7 @@ impl Launch {
         let split = self.split(&id, &target).await;
         let programs = program_checksums(setup.own.programs_dir.clone()).await;
         let is_standalone = target.master.starts_with("spark://");
-        let prepared = Prepared {
+        let prepared = PreparedLaunch {
             cluster: id,
             spark,
             part,
@@ -281,7 +281,11 @@ impl Launch {
     }
 
     /// Each submission has a driver incarnation of its own, so at most one takes the context (E2).
-    fn offer(&self, staging: &Staging, prepared: &Prepared) -> io::Result<(Offer, Submission)> {
+    fn offer(
+        &self,
+        staging: &Staging,
+        prepared: &PreparedLaunch,
+    ) -> io::Result<(Offer, Submission)> {
         let driver = Incarnation(getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?);
         let tag = Tag::new(&prepared.cluster, &self.context, self.intent, driver);
         let part = &prepared.part;
@@ -297,7 +301,7 @@ impl Launch {
         files.extend(pyspark);
         files.insert(HOST_JAR.to_owned(), prepared.part.jar.clone());
         let secret = LaunchSecret::draw()?;
-        let staged = Staged {
+        let staged = StagedLaunch {
             token: secret.token(),
             files,
             package: Some(secret.seal(&package)?),
@@ -327,7 +331,7 @@ impl Launch {
         Ok((offer, submission))
     }
 
-    fn package(&self, prepared: &Prepared, driver: Incarnation) -> io::Result<Package> {
+    fn package(&self, prepared: &PreparedLaunch, driver: Incarnation) -> io::Result<Package> {
         let setup = &self.mode.setup;
         let access = setup.driver_access();
         let mut config =

@@ -289,7 +289,7 @@ impl ClusterMode {
         let mut check = DeathCheck::new(driver, kills);
         let mut how = None;
         if let Some(application) = run_task(&mut check, &self.setup.metadata, perform).await {
-            let told = tokio::time::timeout(
+            let reported = tokio::time::timeout(
                 DIAGNOSTICS_TIMEOUT,
                 cluster.manager.diagnostics(&application),
             )
@@ -297,7 +297,7 @@ impl ClusterMode {
             how = Some(format!(
                 "{}: {}",
                 application.id,
-                told.unwrap_or(application.detail)
+                reported.unwrap_or(application.detail)
             ));
         }
         held(&self.checks).remove(&(driver, kills));

@@ -50,11 +50,11 @@ pub(super) struct Staging {
 
 struct Shared {
     programs_dir: Option<PathBuf>,
-    launches: Mutex<BTreeMap<Tag, Staged>>,
+    launches: Mutex<BTreeMap<Tag, StagedLaunch>>,
 }
 
 /// The files that are served for one launch.
-pub(super) struct Staged {
+pub(super) struct StagedLaunch {
     pub(super) token: String,
     /// By name, with [`HOST_JAR`].
     pub(super) files: BTreeMap<String, PathBuf>,
@@ -109,7 +109,7 @@ impl Staging {
         Ok(Self { address, shared })
     }
 
-    pub(super) fn offer(&self, tag: Tag, staged: Staged) -> Offer {
+    pub(super) fn offer(&self, tag: Tag, staged: StagedLaunch) -> Offer {
         held(&self.shared.launches).insert(tag, staged);
         Offer {
             url: format!("http://{}/{tag}", self.address),
@@ -169,7 +169,7 @@ impl Drop for Offer {
     }
 }
 
-impl Staged {
+impl StagedLaunch {
     fn admits(&self, headers: &HeaderMap) -> bool {
         let shown = headers
             .get(header::AUTHORIZATION)
@@ -273,7 +273,7 @@ mod tests {
     #[tokio::test]
     async fn a_package_is_served_once_to_its_worker_while_it_is_offered() {
         let staging = Staging::open("127.0.0.1", 0, None).await.unwrap();
-        let staged = Staged {
+        let staged = StagedLaunch {
             token: "right".into(),
             files: BTreeMap::new(),
             package: Some(vec![1]),

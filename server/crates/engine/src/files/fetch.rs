@@ -229,24 +229,24 @@ mod tests {
     const LOST: &str = "11111111111111111111111111111111";
 
     /// Fails twice in different ways, then returns its object. It never returns [`LOST`].
-    struct Shaky {
+    struct FlakyStore {
         gets: AtomicUsize,
         reach: Reach,
     }
 
     #[async_trait]
-    impl BinaryDao for Shaky {
+    impl BinaryDao for FlakyStore {
         async fn put(&self, _: &str, _: Content) -> Result<u64, BinaryError> {
             Ok(0)
         }
 
         async fn get(&self, name: &str) -> Result<Content, BinaryError> {
-            let away = |kind| BinaryError::Backend(io::Error::new(kind, "away"));
-            let broken = Err(away(io::ErrorKind::ConnectionAborted));
+            let unavailable = |kind| BinaryError::Backend(io::Error::new(kind, "no route"));
+            let broken = Err(unavailable(io::ErrorKind::ConnectionAborted));
             let pieces = match (name, self.gets.fetch_add(1, Ordering::SeqCst)) {
-                (DENIED, _) => return Err(away(io::ErrorKind::PermissionDenied)),
-                (LOST, _) => return Err(away(io::ErrorKind::ConnectionAborted)),
-                (_, 0) => return Err(away(io::ErrorKind::ConnectionRefused)),
+                (DENIED, _) => return Err(unavailable(io::ErrorKind::PermissionDenied)),
+                (LOST, _) => return Err(unavailable(io::ErrorKind::ConnectionAborted)),
+                (_, 0) => return Err(unavailable(io::ErrorKind::ConnectionRefused)),
                 (_, 1) => vec![Ok(Bytes::from_static(b"ha")), broken],
                 _ => vec![Ok(Bytes::from_static(b"whole"))],
             };
@@ -273,7 +273,7 @@ mod tests {
         let gets = AtomicUsize::new(0);
         let downloader = Downloader::new(None, HdfsOptions::new(""));
         Fetcher::new(
-            Arc::new(Shaky { gets, reach }),
+            Arc::new(FlakyStore { gets, reach }),
             cache,
             temporary,
             downloader,
@@ -296,13 +296,16 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let begun = Instant::now();
         let lost = fetcher(&folder, Reach::Reached).object(LOST).await;
-        assert!(lost.unwrap_err().to_string().contains("away"));
+        assert!(lost.unwrap_err().to_string().contains("no route"));
         assert!((LOST_AFTER..2 * LOST_AFTER).contains(&begun.elapsed()));
 
         let folder = tempfile::tempdir().unwrap();
-        let fetcher = fetcher(&folder, Reach::Lost("it is away".to_owned()));
+        let fetcher = fetcher(&folder, Reach::Lost("it is unavailable".to_owned()));
         let waits = tokio::time::timeout(100 * LOST_AFTER, fetcher.object(LOST));
-        assert!(waits.await.is_err(), "it waits for a store that is away");
+        assert!(
+            waits.await.is_err(),
+            "it waits for a store that is unavailable"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -318,7 +321,7 @@ mod tests {
         assert!(matches!(denied, NotFetched::Refused(_)), "{denied:?}");
         let lost = fetcher.fetch(&entry(LOST)).await.unwrap_err();
         assert!(
-            matches!(&lost, NotFetched::Failed(error) if error.message.contains("away")),
+            matches!(&lost, NotFetched::Failed(error) if error.message.contains("no route")),
             "{lost:?}"
         );
     }

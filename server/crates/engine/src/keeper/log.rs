@@ -36,12 +36,12 @@ pub(crate) struct BoundedLog {
     written: u64,
     /// Bytes that were dropped since the last successful write.
     lost: usize,
-    bounds: Bounds,
+    limits: Limits,
     last: VecDeque<u8>,
 }
 
 #[derive(Clone, Copy)]
-struct Bounds {
+struct Limits {
     head: u64,
     tail: u64,
 }
@@ -59,16 +59,16 @@ impl BoundedLog {
     /// # Errors
     /// The file for the head cannot be created.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
-        Self::bounded(
+        Self::with_limits(
             path,
-            Bounds {
+            Limits {
                 head: HEAD_BYTES,
                 tail: TAIL_FILE_BYTES,
             },
         )
     }
 
-    fn bounded(path: &Path, bounds: Bounds) -> io::Result<Self> {
+    fn with_limits(path: &Path, limits: Limits) -> io::Result<Self> {
         for part in [Part::TailA, Part::TailB] {
             let _ = std::fs::remove_file(path_of(path, part));
         }
@@ -82,7 +82,7 @@ impl BoundedLog {
             start: 0,
             written: 0,
             lost: 0,
-            bounds,
+            limits,
             last: VecDeque::with_capacity(LAST_BYTES),
         })
     }
@@ -115,11 +115,11 @@ impl BoundedLog {
     fn append(&mut self, bytes: &[u8]) -> usize {
         let mut rest = bytes;
         while !rest.is_empty() {
-            let bound = match self.part {
-                Part::Head => self.bounds.head,
-                Part::TailA | Part::TailB => self.bounds.tail,
+            let limit = match self.part {
+                Part::Head => self.limits.head,
+                Part::TailA | Part::TailB => self.limits.tail,
             };
-            let room = usize::try_from(bound.saturating_sub(self.written)).unwrap_or(usize::MAX);
+            let room = usize::try_from(limit.saturating_sub(self.written)).unwrap_or(usize::MAX);
             if room == 0 {
                 self.next_part();
                 continue;
@@ -161,7 +161,7 @@ impl BoundedLog {
             let _ = write!(
                 self.head,
                 "\n[doyen: more than {} bytes; the middle is dropped, the end is in {} and {}]\n",
-                self.bounds.head,
+                self.limits.head,
                 path_of(&self.path, Part::TailA).display(),
                 path_of(&self.path, Part::TailB).display(),
             );
@@ -281,11 +281,11 @@ mod tests {
     fn head_and_end_are_kept_and_the_disk_is_not_filled() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("job.log");
-        let bounds = Bounds {
+        let limits = Limits {
             head: 100,
             tail: 50,
         };
-        let mut log = BoundedLog::bounded(&path, bounds).unwrap();
+        let mut log = BoundedLog::with_limits(&path, limits).unwrap();
         for line in 0..1000 {
             log.write(format!("line {line}\n").as_bytes());
         }

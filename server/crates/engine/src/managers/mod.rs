@@ -7,7 +7,7 @@ pub(super) mod spark_submit;
 mod standalone;
 mod yarn;
 
-use crate::target::{OwnSettings, Purpose, TargetPolicy, Unchecked};
+use crate::target::{OwnSettings, Purpose, TargetPolicy, UncheckedSettings};
 use anyhow::anyhow;
 use doyen_config::features::locks::spark::MASTER;
 use manager::{Manager, Target};
@@ -30,7 +30,7 @@ pub async fn list_once(
 ) -> anyhow::Result<()> {
     let environment = [("HADOOP_CONF_DIR".into(), hadoop_conf.display().to_string())];
     properties.insert(MASTER.to_owned(), master.to_owned());
-    let asked = Unchecked {
+    let asked = UncheckedSettings {
         properties,
         site: BTreeMap::new(),
         default_master: "",

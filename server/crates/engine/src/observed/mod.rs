@@ -73,7 +73,7 @@ struct Shared {
     has_spark: OnceLock<bool>,
     /// Until the engine starts: only the driver that owns the context writes its log.
     context_output: Mutex<Option<ContextOutput>>,
-    context_log: Mutex<Option<Shipping>>,
+    context_log: Mutex<Option<ShippingTask>>,
     /// The channel for each job's reports, until its last one has been passed on.
     jobs: watch::Sender<BTreeMap<JobId, Reports>>,
     /// Applications, until a kill or the engine's end makes their report urgent.
@@ -85,7 +85,7 @@ struct Shared {
 }
 
 /// A task that ships a log, or the summaries.
-struct Shipping {
+struct ShippingTask {
     over: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
@@ -162,13 +162,13 @@ impl Shared {
         });
     }
 
-    fn ship_summaries(self: &Arc<Self>) -> Shipping {
+    fn ship_summaries(self: &Arc<Self>) -> ShippingTask {
         let this = Arc::clone(self);
         let (over, is_over) = oneshot::channel();
         let task = tokio::spawn(async move {
             summaries::ship(this.launcher.view(), &this.publication, &this.pace, is_over).await;
         });
-        Shipping { over, task }
+        ShippingTask { over, task }
     }
 
     fn observe_engine(self: &Arc<Self>, record: &ContextRecord, reports: Reports) -> Reports {
@@ -260,7 +260,7 @@ impl Shared {
     }
 
     /// Returns true when the log is stored, or false when the report of the job's end can wait no longer.
-    async fn hold_for_log(&self, job: &JobId, log: Option<Shipping>) -> bool {
+    async fn hold_for_log(&self, job: &JobId, log: Option<ShippingTask>) -> bool {
         let mut unhurried = self.unhurried.subscribe();
         let waited = async {
             sleep(HOLD_MAX).await;
@@ -276,7 +276,12 @@ impl Shared {
         is_stored
     }
 
-    fn ship(&self, owner: &str, source: impl Source, pace: Option<Arc<Pace>>) -> Option<Shipping> {
+    fn ship(
+        &self,
+        owner: &str,
+        source: impl Source,
+        pace: Option<Arc<Pace>>,
+    ) -> Option<ShippingTask> {
         let ship = |writer, over| shipper::ship(writer, source, pace, over);
         (self.publication.log_bytes_max > 0).then(|| self.spawn_shipper(owner, ship))
     }
@@ -285,7 +290,7 @@ impl Shared {
         &self,
         owner: &str,
         ship: impl FnOnce(LogWriter, oneshot::Receiver<()>) -> F,
-    ) -> Shipping {
+    ) -> ShippingTask {
         let Publication {
             stores,
             attempt,
@@ -300,13 +305,13 @@ impl Shared {
             shipping.await;
             drop(running);
         });
-        Shipping { over, task }
+        ShippingTask { over, task }
     }
 }
 
 /// The task goes on if this is cancelled.
-async fn close(log: Option<Shipping>) {
-    if let Some(Shipping { over, task }) = log {
+async fn close(log: Option<ShippingTask>) {
+    if let Some(ShippingTask { over, task }) = log {
         drop(over);
         let _ = task.await;
     }

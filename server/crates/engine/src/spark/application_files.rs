@@ -51,7 +51,7 @@ pub(super) async fn copy(
 /// The URIs of an application in a context of its own. Stored files are in the working folder under
 /// their own names, as they did beside the user's `spark-submit`, until this is dropped.
 #[derive(Default, Serialize)]
-pub(super) struct Located {
+pub(super) struct ApplicationFiles {
     pub(super) file: String,
     pub(super) jars: Vec<String>,
     pub(super) py_files: Vec<String>,
@@ -61,7 +61,7 @@ pub(super) struct Located {
     links: Vec<PathBuf>,
 }
 
-impl Located {
+impl ApplicationFiles {
     pub(super) async fn of(
         base: &EngineBase,
         job: &JobRecord,
@@ -126,7 +126,7 @@ impl Located {
     }
 }
 
-impl Drop for Located {
+impl Drop for ApplicationFiles {
     fn drop(&mut self) {
         for link in &self.links {
             let _ = std::fs::remove_file(link);

@@ -11,7 +11,7 @@ use std::path::Path;
 
 /// A value that was set explicitly.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Explicit {
+pub(super) struct ExplicitValue {
     pub(super) value: String,
     /// The setting as it was written.
     spelling: String,
@@ -20,7 +20,7 @@ pub(super) struct Explicit {
 /// Spark's own files rank between the two maps.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SparkConf {
-    pub(super) explicit: BTreeMap<String, Explicit>,
+    pub(super) explicit: BTreeMap<String, ExplicitValue>,
     pub(super) defaults: BTreeMap<String, String>,
     /// Settings that have no effect.
     pub(super) warnings: Vec<String>,
@@ -39,7 +39,7 @@ impl SparkConf {
                     conf.defaults.insert(key, value);
                 }
                 Some(SparkKey { key, rank }) => {
-                    found.push((rank, key, Explicit { value, spelling }));
+                    found.push((rank, key, ExplicitValue { value, spelling }));
                 }
                 None if spelling.starts_with("launcher.") || spelling.starts_with("spark.") => {
                     let warning =
@@ -62,7 +62,7 @@ impl SparkConf {
             conf.set_if_missing("spark.master", master);
         }
         let master = conf.get("spark.master").unwrap_or_default().to_owned();
-        for (key, Explicit { value, .. }) in &conf.explicit {
+        for (key, ExplicitValue { value, .. }) in &conf.explicit {
             let exposed = exposure(key, value).or_else(|| variable_exposure(key, value, &master));
             conf.warnings.extend(exposed);
         }
@@ -135,7 +135,7 @@ impl SparkConf {
     pub(super) fn set_if_missing(&mut self, key: &str, value: &str) {
         self.explicit
             .entry(key.to_owned())
-            .or_insert_with(|| Explicit {
+            .or_insert_with(|| ExplicitValue {
                 value: value.to_owned(),
                 spelling: key.to_owned(),
             });

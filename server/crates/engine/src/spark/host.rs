@@ -45,7 +45,7 @@ pub(super) struct Host {
     /// Limited by the number of running jobs, each of which has few commands. `Drop` cannot wait
     /// for a slot.
     commands: mpsc::UnboundedSender<String>,
-    waiting: Arc<Mutex<Option<Waiting>>>,
+    waiting: Arc<Mutex<Option<Waiters>>>,
     ended: watch::Receiver<Option<JobError>>,
 }
 
@@ -139,7 +139,7 @@ enum HostEvent {
 
 /// The requests that wait for the host. It is dropped when the host ends, which wakes them all.
 #[derive(Default)]
-struct Waiting {
+struct Waiters {
     jobs: BTreeMap<JobId, mpsc::Sender<JobEvent>>,
     opened: BTreeMap<u64, oneshot::Sender<Gateway>>,
     cancelled: Vec<(JobId, oneshot::Sender<bool>)>,
@@ -225,7 +225,7 @@ impl Host {
             Some(HostEvent::Ended { error }) => return Err(error),
             _ => return Err(ended_early(exit_of(&mut jvm).await)),
         };
-        let waiting = Arc::new(Mutex::new(Some(Waiting::default())));
+        let waiting = Arc::new(Mutex::new(Some(Waiters::default())));
         let (report_end, ended) = watch::channel(None);
         let follower = Follower {
             waiting: Arc::clone(&waiting),
@@ -316,7 +316,7 @@ impl Host {
         let _ = self.commands.send(line(command));
     }
 
-    fn ask(&self, command: &Command<'_>, wait: impl FnOnce(&mut Waiting)) {
+    fn ask(&self, command: &Command<'_>, wait: impl FnOnce(&mut Waiters)) {
         let line = line(command);
         if let Some(waiting) = held(&self.waiting).as_mut() {
             wait(waiting);
@@ -327,7 +327,7 @@ impl Host {
 
 /// Passes the host's events to those who wait for them.
 struct Follower {
-    waiting: Arc<Mutex<Option<Waiting>>>,
+    waiting: Arc<Mutex<Option<Waiters>>>,
     log: PathBuf,
     view: Arc<SparkView>,
 }

@@ -55,7 +55,7 @@ use doyen_core::records::job_kind::JobKind;
 use doyen_core::records::orphans::settings_object;
 use doyen_stores::logs::status::Inspection;
 use host::{Host, Ready, Rendezvous};
-use placed::Placed;
+use placed::PlacedJvm;
 use python::{Python, PythonJobs};
 use serde_json::{Value, json};
 use statement::Sessions;
@@ -117,7 +117,7 @@ impl SparkEngine {
     pub(super) async fn start(base: &EngineBase) -> Result<Self, JobError> {
         let mut python = Python::of(base).map_err(failed)?;
         let settings = &base.settings;
-        let placed = Placed::of_this_driver().map_err(failed)?;
+        let placed = PlacedJvm::of_this_driver().map_err(failed)?;
         let (spark, part) = match &placed {
             Some(placed) => placed.installed(),
             None => installed(base, &python).await?,
@@ -362,7 +362,7 @@ async fn installed(
 
 async fn connect(
     submission: &Submission<'_>,
-    placed: Option<&Placed>,
+    placed: Option<&PlacedJvm>,
 ) -> Result<(Host, Ready), JobError> {
     let base = submission.base;
     let mut start = submission.start_message().await?;

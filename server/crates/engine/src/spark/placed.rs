@@ -12,14 +12,14 @@ use super::submit::{DEFAULT_MASTER, JAVA_OPTIONS, engine_child};
 use crate::base::EngineBase;
 use crate::keeper::protocol::ChildSpec;
 use crate::request_settings::RequestSettings;
-use crate::target::{OwnSettings, Purpose, Target, Unchecked};
+use crate::target::{OwnSettings, Purpose, Target, UncheckedSettings};
 use anyhow::Context;
 use doyen_core::records::job::JobError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// The variable that names a driver's [`Placed`] file.
+/// The variable that names a driver's [`PlacedJvm`] file.
 pub(crate) const PLACED: &str = "DOYEN_PLACED";
 const DRIVER_OPTIONS: &str = "spark.driver.extraJavaOptions";
 
@@ -27,7 +27,7 @@ type Properties = BTreeMap<String, String>;
 
 /// What a sidecar passes to its driver about the JVM beside it. No `Debug`: it holds secrets.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Placed {
+pub(crate) struct PlacedJvm {
     /// The sidecar's socket.
     pub(crate) socket: PathBuf,
     /// Has PySpark below `python`.
@@ -47,7 +47,7 @@ pub(crate) struct Placed {
     pub(crate) warnings: Vec<String>,
 }
 
-impl Placed {
+impl PlacedJvm {
     /// `None` in client mode.
     pub(super) fn of_this_driver() -> anyhow::Result<Option<Self>> {
         let Some(file) = std::env::var_os(PLACED) else {
@@ -122,7 +122,7 @@ pub(crate) fn target(
     own: OwnSettings<'_>,
     purpose: Purpose,
 ) -> anyhow::Result<Target> {
-    let asked = Unchecked {
+    let asked = UncheckedSettings {
         properties: properties(settings, master, spark, own.environment)?,
         site: SiteDefaults::read(&spark.home, own.environment)?.properties,
         default_master: DEFAULT_MASTER,
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_variable_of_the_launchs_secret_does_not_reach_the_jvm_as_a_setting() {
-        let placed = Placed {
+        let placed = PlacedJvm {
             socket: PathBuf::new(),
             spark_home: PathBuf::new(),
             spark_version: String::new(),

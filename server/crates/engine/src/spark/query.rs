@@ -235,7 +235,7 @@ impl<'a> Run<'a> {
             bytes: bytes.into(),
             entry,
             is_last: written.is_last,
-            warnings: warnings.map(|text| bounded(text)).collect(),
+            warnings: warnings.map(|text| truncated(text)).collect(),
         })
     }
 
@@ -272,7 +272,7 @@ impl<'a> Run<'a> {
     }
 }
 
-fn bounded(warning: &str) -> String {
+fn truncated(warning: &str) -> String {
     match json!(warning).to_string().len() <= WARNING_BYTES_MAX {
         true => warning.to_owned(),
         false => cut(warning, WARNING_CHARS_MAX),

@@ -53,7 +53,7 @@ pub(crate) enum Purpose {
 }
 
 /// The settings that Spark would use for a context, before they are checked.
-pub(crate) struct Unchecked {
+pub(crate) struct UncheckedSettings {
     /// The context's over `site`.
     pub(crate) properties: Properties,
     /// `spark-defaults.conf`.
@@ -75,7 +75,7 @@ impl Target {
     /// # Errors
     /// The settings name a master or a login that this process must not use for a user.
     pub(crate) fn checked(
-        asked: Unchecked,
+        asked: UncheckedSettings,
         own: OwnSettings<'_>,
         purpose: Purpose,
     ) -> anyhow::Result<Self> {

@@ -7,7 +7,7 @@ use clap::{CommandFactory, Parser};
 use serde_json::json;
 use std::collections::BTreeSet;
 
-const LEFT_OUT: [(&str, &str); 3] = [
+const OMITTED: [(&str, &str); 3] = [
     ("all", "it runs the others"),
     ("flap", "a count of rare events needs ten minutes"),
     ("scale", "it has no peer, and counts all loopback traffic"),
@@ -74,7 +74,7 @@ fn every_benchmark_is_listed_or_left_out_with_a_reason() {
     let command = Arguments::command();
     let all = command.find_subcommand("bench").unwrap().get_subcommands();
     let mut all: BTreeSet<_> = all.map(clap::Command::get_name).collect();
-    for (name, _reason) in LEFT_OUT {
+    for (name, _reason) in OMITTED {
         assert!(all.remove(name), "{name}");
     }
     assert_eq!(all, CASES.iter().map(subcommand).collect());

@@ -8,7 +8,7 @@
 //! The case that found a mutant in the last run goes first, so a first run takes much longer than
 //! later ones. The part `mutants` of `ci --full` runs this.
 
-use super::harmless::{self, Harmless, key};
+use super::harmless::{self, HarmlessList, key};
 use super::mutation::Mutation;
 use super::schedules::{self, Schedules};
 use super::select;
@@ -147,7 +147,7 @@ pub(super) async fn run(options: &super::Options, jobs: NonZeroUsize) -> Result<
     } = options.cluster;
     let list = program::root().join(harmless::FILE);
     let list = fs::read_to_string(&list).with_context(|| list.display().to_string())?;
-    let harmless = Harmless::parse(&list)?;
+    let harmless = HarmlessList::parse(&list)?;
     let workspace = Workspace::read()?;
     let history = History::read(workspace.target.join("kills.json"));
     // All are compiled whatever is selected, so that the build is reused.

@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const FILE: &str = "core/tests/harmless-mutants.toml";
 
 /// Reasons by file and [`Mutation::name`].
-pub(super) struct Harmless(BTreeMap<String, BTreeMap<String, String>>);
+pub(super) struct HarmlessList(BTreeMap<String, BTreeMap<String, String>>);
 
-impl Harmless {
+impl HarmlessList {
     pub(super) fn parse(text: &str) -> Result<Self> {
         let reasons = toml::from_str(text).context(FILE)?;
         Ok(Self(reasons))
@@ -60,7 +60,7 @@ mod tests {
         let all = Survey::of("a.rs", r#"fn f() { g(); g(); h("\n"); }"#)
             .unwrap()
             .mutations;
-        let harmless = Harmless::parse(&format!("{LIST}{}", template(&all[2]))).unwrap();
+        let harmless = HarmlessList::parse(&format!("{LIST}{}", template(&all[2]))).unwrap();
         let reasons: Vec<_> = all.iter().map(|it| harmless.reason(it)).collect();
         assert_eq!(reasons, [None, Some("It is idempotent."), None]);
         let gone = "a.rs: f: deleted `gone();`";

@@ -7,7 +7,7 @@
 //! do.
 
 use super::mutation::Mutation;
-use super::search::{self, Fate, Run};
+use super::search::{self, Outcome, Run};
 use super::workspace::{Program, Workspace};
 use super::{Options, select};
 use crate::{Verdict, say};
@@ -25,16 +25,16 @@ struct Mutant<'a> {
     #[serde(flatten)]
     mutation: &'a Mutation,
     #[serde(flatten)]
-    fate: Fate,
+    outcome: Outcome,
 }
 
 impl fmt::Display for Mutant<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: ", self.mutation)?;
-        match &self.fate {
-            Fate::Found { seed, by, .. } => write!(f, "found by {by} at seed {seed}"),
-            Fate::Survived { reached: 0, .. } => write!(f, "survived, never reached"),
-            Fate::Survived { reached, changed } => {
+        match &self.outcome {
+            Outcome::Found { seed, by, .. } => write!(f, "found by {by} at seed {seed}"),
+            Outcome::Survived { reached: 0, .. } => write!(f, "survived, never reached"),
+            Outcome::Survived { reached, changed } => {
                 write!(
                     f,
                     "survived, reached in {reached} seeds, changed {changed} traces"
@@ -67,8 +67,8 @@ pub(super) async fn run(options: &Options, jobs: NonZeroUsize) -> Result<Verdict
     }
 
     let searches = stream::iter(sample.iter().enumerate()).map(|(number, mutation)| async move {
-        let fate = search::search(simulator, number, baseline).await;
-        fate.map(|fate| Mutant { mutation, fate })
+        let outcome = search::search(simulator, number, baseline).await;
+        outcome.map(|outcome| Mutant { mutation, outcome })
     });
     let mut searches = searches.buffer_unordered(jobs.get());
     let mut mutants = Vec::new();
@@ -80,7 +80,7 @@ pub(super) async fn run(options: &Options, jobs: NonZeroUsize) -> Result<Verdict
     mutants.sort_by_cached_key(|it| (it.mutation.file.clone(), it.mutation.line, it.to_string()));
     let (finds, survivors): (Vec<_>, Vec<_>) = mutants
         .iter()
-        .partition(|it| matches!(it.fate, Fate::Found { .. }));
+        .partition(|it| matches!(it.outcome, Outcome::Found { .. }));
     for survivor in &survivors {
         say::line(survivor.to_string());
     }
@@ -109,7 +109,7 @@ pub(super) async fn run(options: &Options, jobs: NonZeroUsize) -> Result<Verdict
 fn by_finder(finds: &[&Mutant<'_>]) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for mutant in finds {
-        if let Fate::Found { by, .. } = &mutant.fate {
+        if let Outcome::Found { by, .. } = &mutant.outcome {
             *counts.entry(by).or_default() += 1;
         }
     }

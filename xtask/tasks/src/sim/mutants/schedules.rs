@@ -63,8 +63,8 @@ impl Schedules {
                 ..Run::default()
             });
         } else if !output.status.success() {
-            let said = String::from_utf8_lossy(&output.stderr);
-            bail!("the simulator failed, {}: {said}", output.status);
+            let printed = String::from_utf8_lossy(&output.stderr);
+            bail!("the simulator failed, {}: {printed}", output.status);
         }
         Ok(runs)
     }

@@ -26,7 +26,7 @@ pub(super) struct Run {
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
-pub(super) enum Fate {
+pub(super) enum Outcome {
     /// The first seed that failed, and how.
     Found {
         seed: u64,
@@ -59,16 +59,16 @@ pub(super) async fn run(
             ..Run::default()
         }),
         _ => {
-            let said = String::from_utf8_lossy(&output.stderr);
+            let printed = String::from_utf8_lossy(&output.stderr);
             let status = output.status;
-            bail!("the simulator failed, {status}: {said}");
+            bail!("the simulator failed, {status}: {printed}");
         }
     }
     Ok(runs)
 }
 
 /// Repeats, with the mutant, those runs of the baseline that passed and that it can change.
-pub(super) async fn search(simulator: &Path, mutant: usize, baseline: &[Run]) -> Result<Fate> {
+pub(super) async fn search(simulator: &Path, mutant: usize, baseline: &[Run]) -> Result<Outcome> {
     let passed = baseline.iter().filter(|run| run.failure.is_none());
     let reached: Vec<_> = passed.filter(|run| run.reached.contains(&mutant)).collect();
     let mut changed = 0;
@@ -77,7 +77,7 @@ pub(super) async fn search(simulator: &Path, mutant: usize, baseline: &[Run]) ->
         let runs = run(simulator, Some(mutant), &seeds).await?;
         for (run, original) in runs.into_iter().zip(batch) {
             if let Some(by) = run.failure {
-                return Ok(Fate::Found {
+                return Ok(Outcome::Found {
                     seed: run.seed,
                     by,
                     message: run.message,
@@ -86,7 +86,7 @@ pub(super) async fn search(simulator: &Path, mutant: usize, baseline: &[Run]) ->
             changed += usize::from(run.trace != original.trace);
         }
     }
-    Ok(Fate::Survived {
+    Ok(Outcome::Survived {
         reached: reached.len(),
         changed,
     })
@@ -119,12 +119,12 @@ done
         let simulator = child::script(folder.path(), SIMULATOR);
         let baseline = run(&simulator, None, &[0, 1, 2, 3]).await.unwrap();
         let fate = |mutant| search(&simulator, mutant, &baseline);
-        let found = |by: &str, message: Option<&str>| Fate::Found {
+        let found = |by: &str, message: Option<&str>| Outcome::Found {
             seed: 2,
             by: by.to_owned(),
             message: message.map(str::to_owned),
         };
-        let survived = |reached, changed| Fate::Survived { reached, changed };
+        let survived = |reached, changed| Outcome::Survived { reached, changed };
         assert_eq!(
             fate(0).await.unwrap(),
             found("no_lost_job", Some("j1 is gone"))

@@ -5,7 +5,7 @@ use crate::cluster::package::{Checksums, LaunchSecret, Package, sha256_of, write
 use crate::cluster::staging::{FAILURE, PACKAGE};
 use crate::launcher::DriverCommand;
 use crate::paths::{DriverFolder, make_private, plain_name, tail_of};
-use crate::spark::placed::{PLACED, Placed};
+use crate::spark::placed::{PLACED, PlacedJvm};
 use crate::{environment, variables};
 use doyen_stores::binaries::s3;
 use doyen_support::errors::named;
@@ -31,7 +31,7 @@ pub(super) struct Server {
 }
 
 /// A driver's files on the worker, which are removed when this is dropped.
-pub(super) struct Installed {
+pub(super) struct DriverFiles {
     /// Where the stand-in connects.
     pub(super) listener: UnixListener,
     log: PathBuf,
@@ -94,13 +94,13 @@ impl Server {
     }
 }
 
-impl Installed {
+impl DriverFiles {
     pub(super) fn last_output(&self) -> String {
         tail_of(&self.log, LAST_OUTPUT_BYTES)
     }
 }
 
-pub(super) async fn start(server: &Server, args: &SidecarArgs) -> io::Result<(Installed, Child)> {
+pub(super) async fn start(server: &Server, args: &SidecarArgs) -> io::Result<(DriverFiles, Child)> {
     let package: Package = server.secret.open(server.fetch(PACKAGE).await?)?;
     let checked = package.needs.check_here();
     checked.map_err(|error| io::Error::other(format!("{error:#}")))?;
@@ -132,7 +132,7 @@ pub(super) async fn start(server: &Server, args: &SidecarArgs) -> io::Result<(In
             home
         }
     };
-    let placed = Placed {
+    let placed = PlacedJvm {
         socket,
         spark_home,
         spark_version: args.spark_version.clone(),
@@ -148,7 +148,7 @@ pub(super) async fn start(server: &Server, args: &SidecarArgs) -> io::Result<(In
     let placed_file = root.path().join("placed.json");
     write_private(&placed_file, &serde_json::to_vec(&placed)?)?;
     let (driver, log) = spawn(&package, root.path(), &placed_file)?;
-    let installed = Installed {
+    let installed = DriverFiles {
         listener,
         log,
         mark: environment::mark(&package.context, package.driver),

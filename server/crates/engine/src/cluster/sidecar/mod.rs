@@ -14,7 +14,7 @@ use super::package::{LaunchSecret, SECRET};
 use crate::attempt::kill_marked;
 use crate::environment::{CHILD, PLACED_APPLICATION};
 use crate::process_table;
-use install::{Installed, Server};
+use install::{DriverFiles, Server};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{PidfdFlags, Signal, getppid, pidfd_open, pidfd_send_signal};
@@ -146,7 +146,7 @@ fn kill_application(mark: &str) {
 }
 
 /// Sends the driver's address to the JVM, then copies the JVM's output to the stand-in.
-async fn relay(installed: &Installed, was_attached: &mut bool) -> io::Result<End> {
+async fn relay(installed: &DriverFiles, was_attached: &mut bool) -> io::Result<End> {
     let (read, mut write) = installed.listener.accept().await?.0.into_split();
     let mut read = BufReader::new(read);
     let mut address = String::new();

@@ -108,7 +108,12 @@ impl Standalone {
         let request = self.client.get(format!("{ui}/json/"));
         let detail = match ask::<WorkerOverview>(request.timeout(WORKER_ANSWERS_WITHIN)).await {
             Ok(found) if found.id != *id => format!("{ui} is not the web UI of {id}"),
-            Ok(found) if found.executors.iter().any(|one| one.appid == app.id) => {
+            Ok(found)
+                if found
+                    .executors
+                    .iter()
+                    .any(|executor| executor.appid == app.id) =>
+            {
                 format!("an executor has not exited on {id}")
             }
             Ok(_) => return (ExecutorState::Gone, String::new()),
@@ -145,7 +150,7 @@ fn workers_in<'a>(page: &'a str, known: &[Worker]) -> BTreeSet<&'a str> {
     let links = page.split("</a>");
     let texts = links.filter_map(|link| Some(link.rsplit_once('>')?.1.trim()));
     texts
-        .filter(|text| text.starts_with("worker-") || known.iter().any(|one| one.id == *text))
+        .filter(|text| text.starts_with("worker-") || known.iter().any(|worker| worker.id == *text))
         .collect()
 }
 

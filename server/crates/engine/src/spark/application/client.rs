@@ -69,12 +69,12 @@ enum Jvm {
 }
 
 /// A JVM whose application gets the keeper's warnings, however it ends.
-struct Submitted<'a> {
+struct SubmittedJvm<'a> {
     handle: ChildHandle,
     files: &'a JobFiles,
 }
 
-impl JobProcess for Submitted<'_> {
+impl JobProcess for SubmittedJvm<'_> {
     async fn next(&mut self) -> Option<ChildEvent> {
         let mut event = self.handle.next().await;
         if let (Some(ChildEvent::Exited(exit)), Some(capture)) = (&mut event, &self.files.capture) {
@@ -204,7 +204,7 @@ impl Submitter {
                 Err(error) => return JobEnd::io("the application cannot be prepared", &error),
             };
             let mut child = JobChild {
-                handle: Submitted { handle, files },
+                handle: SubmittedJvm { handle, files },
                 control: JobControl {
                     grace: control.grace.map(|grace| grace + SPARK_STOPS_WITHIN),
                     ..control.clone()

@@ -4,7 +4,7 @@ use crate::application::{SparkApplication, Spec};
 use crate::base::EngineBase;
 use crate::job::{JobControl, JobEnd, JobFiles, unless_over};
 use crate::paths::tail_of;
-use crate::spark::application_files::{Located, spec_of};
+use crate::spark::application_files::{ApplicationFiles, spec_of};
 use crate::spark::conf::SparkConf;
 use crate::spark::installation::Installation;
 use crate::spark::python::Python;
@@ -36,7 +36,7 @@ pub(in crate::spark) struct OwnContext {
 /// An application whose files have been fetched.
 pub(super) struct Launch<'a> {
     pub(super) spec: &'a Spec,
-    pub(super) located: &'a Located,
+    pub(super) located: &'a ApplicationFiles,
     /// Where `doyen.host.SparkWatch` writes a [`Report`], and with the ending `.status` a [`Status`].
     pub(super) report: &'a Path,
 }
@@ -90,7 +90,7 @@ impl OwnContext {
         let status = report.with_extension("spark.status");
         let prepared = unless_over(control, async {
             let spec = spec_of(files)?;
-            let located = Located::of(base, job, &spec).await?;
+            let located = ApplicationFiles::of(base, job, &spec).await?;
             for file in [&report, &status] {
                 let made = std::fs::write(file, "").and_then(|()| share(file, Access::Use));
                 made.map_err(|error| JobEnd::io("the job cannot be prepared", &error))?;

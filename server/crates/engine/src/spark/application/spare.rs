@@ -43,7 +43,7 @@ pub(crate) struct ApplicationSpare {
     /// For the settings of the pool.
     template: Submitter,
     /// [`Self::keep_warm`] holds the lock until the hand-out.
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<WaitingJvm>,
     /// The base with the owner's record and settings.
     owner: watch::Sender<Option<Arc<EngineBase>>>,
     /// For the settings of the owner.
@@ -51,7 +51,7 @@ pub(crate) struct ApplicationSpare {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct WaitingJvm {
     jvm: Option<WarmJvm>,
     /// Reads the JVM's output into the engine's log, and into `output`.
     pipes: Option<Capture>,
@@ -63,7 +63,7 @@ impl ApplicationSpare {
     pub(crate) async fn start(base: &EngineBase) -> Result<Self, JobError> {
         await_head_starts(base).await;
         let template = Submitter::start(base).await?;
-        let mut waiting = Waiting::default();
+        let mut waiting = WaitingJvm::default();
         waiting.warm_up(base, &template).await?;
         Ok(Self {
             template,
@@ -131,7 +131,7 @@ impl ApplicationSpare {
     }
 }
 
-impl Waiting {
+impl WaitingJvm {
     /// If this is cancelled, `jvm` has the process that it has started.
     async fn warm_up(&mut self, base: &EngineBase, template: &Submitter) -> Result<(), JobError> {
         let io_error = |error| failed(format!("the warm JVM cannot be prepared: {error}"));

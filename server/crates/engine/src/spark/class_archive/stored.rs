@@ -101,8 +101,8 @@ impl Origin {
             .map(|file| self.java_home.join(file));
         let mut hash = Sha256::new_with_prefix(env!("CARGO_PKG_VERSION"));
         for file in java.into_iter().chain(BTreeSet::from_iter(self.jars())) {
-            let stamp = fs::metadata(&file).map(|found| (found.len(), found.mtime()));
-            hash.update(format!("{file:?} {:?}\n", stamp.ok()));
+            let size_and_time = fs::metadata(&file).map(|found| (found.len(), found.mtime()));
+            hash.update(format!("{file:?} {:?}\n", size_and_time.ok()));
         }
         let digest = hex(&hash.finalize()[..8]);
         format!("{PREFIX}{}-{digest}", self.spark_version)
@@ -336,8 +336,8 @@ pub(super) mod tests {
         let mut manifest = Manifest::read(&site.make()).unwrap();
         manifest.class_path.jars = format!("first:{}/jars/*", site.spark.home.display());
         manifest.listed.reverse();
-        let [one, other] = [0, 1].map(|index| manifest.listed[index].display());
-        let expected = format!("first:{one}:{other}");
+        let [first, second] = [0, 1].map(|index| manifest.listed[index].display());
+        let expected = format!("first:{first}:{second}");
         let here = manifest.class_path_here().unwrap();
         assert_eq!((here.jars, here.is_sparks_own), (expected, false));
     }

@@ -4,7 +4,7 @@
 //! secrets.
 
 use super::adjustments::Adjustment;
-use super::application_files::Located;
+use super::application_files::ApplicationFiles;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobRecord;
 use doyen_jobs::statement::Kind;
@@ -148,7 +148,7 @@ pub(super) struct SharedTask {
 pub(super) struct PlacedTask<'a> {
     pub(super) job: &'a JobId,
     #[serde(flatten)]
-    pub(super) located: &'a Located,
+    pub(super) located: &'a ApplicationFiles,
     pub(super) class: Option<&'a str>,
     pub(super) args: &'a [String],
     pub(super) env: &'a Properties,

@@ -164,7 +164,7 @@ fn an_application_in_a_shared_context() {
 fn an_application_in_a_placed_jvm() {
     let task = PlacedTask {
         job: &JobId::new("j"),
-        located: &Located::default(),
+        located: &ApplicationFiles::default(),
         class: Some("a.B"),
         args: &[],
         env: &Properties::new(),

@@ -37,15 +37,15 @@ pub(super) struct ForkServer {
 }
 
 /// A process that the fork server has made. It leads a process group of its own.
-pub(super) struct Forked {
+pub(super) struct ForkedProcess {
     pub(super) pid: i32,
     /// Closed without a value if the fork server dies, which kills the process.
-    pub(super) exit: oneshot::Receiver<Ended>,
+    pub(super) exit: oneshot::Receiver<ProcessEnd>,
 }
 
 /// The end of a forked process, and of all that it has started.
 #[derive(Default, PartialEq)]
-pub(super) struct Ended {
+pub(super) struct ProcessEnd {
     pub(super) exit: Exit,
     pub(super) warning: Option<String>,
 }
@@ -53,7 +53,7 @@ pub(super) struct Ended {
 struct Request {
     process: u64,
     line: String,
-    answer: oneshot::Sender<anyhow::Result<Forked>>,
+    answer: oneshot::Sender<anyhow::Result<ForkedProcess>>,
 }
 
 #[derive(Deserialize)]
@@ -163,7 +163,7 @@ impl ForkServer {
         !self.requests.is_closed()
     }
 
-    pub(super) async fn fork(&self, fork: &Fork<'_>) -> anyhow::Result<Forked> {
+    pub(super) async fn fork(&self, fork: &Fork<'_>) -> anyhow::Result<ForkedProcess> {
         let (answer, answered) = oneshot::channel();
         let request = Request {
             process: fork.process,
@@ -179,7 +179,7 @@ impl ForkServer {
 /// One request at a time: the keeper drops input that a child does not read.
 async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>) {
     let mut asked: Option<Request> = None;
-    let mut exits: BTreeMap<u64, (i32, oneshot::Sender<Ended>)> = BTreeMap::new();
+    let mut exits: BTreeMap<u64, (i32, oneshot::Sender<ProcessEnd>)> = BTreeMap::new();
     loop {
         let line = tokio::select! {
             biased;
@@ -197,7 +197,7 @@ async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>) {
             (Ok(Event::Forked { pid }), Some(request)) => {
                 let (report, exit) = oneshot::channel();
                 exits.insert(request.process, (pid, report));
-                let _ = request.answer.send(Ok(Forked { pid, exit }));
+                let _ = request.answer.send(Ok(ForkedProcess { pid, exit }));
             }
             (Ok(Event::NotForked { message }), Some(request)) => {
                 let _ = request.answer.send(Err(anyhow!(message)));
@@ -220,7 +220,7 @@ async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>) {
                     let background = keeper.background(pid, super::process::mark(process));
                     tokio::spawn(async move {
                         let warning = keeper.end_background(background).await;
-                        let _ = report.send(Ended { exit, warning });
+                        let _ = report.send(ProcessEnd { exit, warning });
                     });
                 }
             }

@@ -1,6 +1,6 @@
 //! The process of one Python job. It is not the keeper's own child, so its pipes are named ones.
 
-use super::fork_server::{Ended, ForkServer, Forked, Launch};
+use super::fork_server::{ForkServer, ForkedProcess, Launch, ProcessEnd};
 use crate::environment::CHILD;
 use crate::job::{JobFiles, JobProcess};
 use crate::keeper::left_files::LeftFiles;
@@ -31,7 +31,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A process that attaches to the JVM and then waits for its job. Dropping it kills it.
 pub(super) struct PythonProcess {
-    forked: Forked,
+    forked: ForkedProcess,
     work: PathBuf,
     /// From the start of its job on.
     files: Option<LeftFiles>,
@@ -47,7 +47,7 @@ enum State {
         _events: KeepReading,
     },
     /// Its last events are passed on before its exit is.
-    Exited(Ended),
+    Exited(ProcessEnd),
     Gone,
 }
 

@@ -3,7 +3,7 @@
 
 use super::flaw::{Flaw, refusal};
 use super::provider;
-use super::reload::Reloading;
+use super::reload::Reloader;
 use super::source::{Identity, Trust};
 use async_trait::async_trait;
 use doyen_runtime::transport::{Encryption, Stream};
@@ -35,7 +35,7 @@ struct Acceptors {
 }
 
 struct ClusterTls {
-    sides: Reloading<Sides>,
+    sides: Reloader<Sides>,
     is_required: bool,
 }
 
@@ -44,7 +44,7 @@ impl ClusterTlsSettings {
         let mut files: Vec<_> = self.identity.iter().flat_map(Identity::files).collect();
         files.push(self.trust.file().to_owned());
         let settings = self.clone();
-        let sides = Reloading::new(files, move || settings.sides())?;
+        let sides = Reloader::new(files, move || settings.sides())?;
         Ok(Arc::new(ClusterTls {
             sides,
             is_required: self.is_required,

@@ -1,19 +1,19 @@
 //! When the certificates of a port expire.
 
-use super::reload::Reloading;
+use super::reload::Reloader;
 use super::source::{Identity, Trust};
 use crate::exit::Failure;
 use rustls::pki_types::CertificateDer;
 use time::OffsetDateTime;
 
 /// Follows the files as the port does, so a half-finished renewal does not hide the old date.
-pub struct Expiry(Reloading<Option<OffsetDateTime>>);
+pub struct Expiry(Reloader<Option<OffsetDateTime>>);
 
 impl Expiry {
     pub fn open(identity: Identity, trust: Option<Trust>) -> Result<Self, Failure> {
         let mut files = identity.files();
         files.extend(trust.iter().map(|trust| trust.file().to_owned()));
-        let dates = Reloading::new(files, move || {
+        let dates = Reloader::new(files, move || {
             let chain = identity.certified_key()?.cert;
             let authorities = trust.as_ref().map(Trust::certificates).transpose()?;
             // A bundle keeps an old authority beside its successor.

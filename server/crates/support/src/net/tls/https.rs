@@ -1,7 +1,7 @@
 //! TLS 1.2 and 1.3 on the HTTP port and the Spark Connect port.
 
 use super::provider;
-use super::reload::Reloading;
+use super::reload::Reloader;
 use super::source::{Identity, Trust};
 use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
@@ -29,7 +29,7 @@ pub struct ClientCertificate {
 
 /// Accepts TLS connections.
 #[derive(Clone)]
-pub struct Https(Arc<Reloading<ServerConfig>>);
+pub struct Https(Arc<Reloader<ServerConfig>>);
 
 impl Https {
     pub fn open(settings: &HttpsSettings) -> anyhow::Result<Self> {
@@ -41,7 +41,7 @@ impl Https {
         let mut files = settings.identity.files();
         files.extend(settings.clients.iter().map(|trust| trust.file().to_owned()));
         let settings = settings.clone();
-        Reloading::new(files, move || config(&settings, protocol))
+        Reloader::new(files, move || config(&settings, protocol))
             .map(|config| Self(Arc::new(config)))
     }
 

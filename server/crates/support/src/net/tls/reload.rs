@@ -12,7 +12,7 @@ type Load<T> = Box<dyn Fn() -> anyhow::Result<T> + Send + Sync>;
 /// Inode, length and time of the last change of each file.
 type Fingerprint = Vec<Option<(u64, u64, i64, i64)>>;
 
-pub(super) struct Reloading<T> {
+pub(super) struct Reloader<T> {
     files: Vec<PathBuf>,
     load: Load<T>,
     state: Mutex<State<T>>,
@@ -27,7 +27,7 @@ struct State<T> {
     checked: Instant,
 }
 
-impl<T> Reloading<T> {
+impl<T> Reloader<T> {
     pub(super) fn new(
         files: Vec<PathBuf>,
         load: impl Fn() -> anyhow::Result<T> + Send + Sync + 'static,

@@ -38,7 +38,7 @@ const RESTART_POLICY: &str = "spark.context-settings.doyen.restart.max-restarts 
 const SHORT_LEASE: &str = "spark.context-settings.doyen.restart.lease = 20s\n";
 
 /// The fields are dropped in this order.
-pub(super) struct Scene {
+pub(super) struct Testbed {
     orders: Orders,
     auditor: Auditor,
     stream: Option<Stream>,
@@ -52,7 +52,7 @@ pub(super) struct Scene {
     site: Site,
 }
 
-impl Scene {
+impl Testbed {
     pub(super) async fn start(program: &Path, mode: Mode, access: DriverAccess) -> Result<Self> {
         let mut options = Options::new(program, SERVERS);
         SETTINGS.clone_into(&mut options.extra);
@@ -116,7 +116,7 @@ impl Scene {
 
     /// Injects one fault. Waits until the servers are back, the stream goes on, and the turn's
     /// quiet time is over.
-    pub(super) async fn suffer(&mut self, turn: Turn) -> Result<Past> {
+    pub(super) async fn inject(&mut self, turn: Turn) -> Result<Past> {
         let restarts = self.restarts();
         let mut past = self.site.suffer(turn.fault, turn.lasts).await?;
         if turn.fault == Fault::KillAll {

@@ -11,17 +11,17 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 /// Calls that run one after another, at idle priority.
-pub(super) struct Beside(JoinHandle<Vec<Made>>);
+pub(super) struct Background(JoinHandle<Vec<CallResult>>);
 
 /// The result of a call.
-struct Made {
+struct CallResult {
     name: String,
     took: Duration,
     outcome: Result<()>,
-    said: PathBuf,
+    log: PathBuf,
 }
 
-impl Beside {
+impl Background {
     /// Starts the calls. Each has a name for its step.
     ///
     /// # Errors
@@ -29,14 +29,14 @@ impl Beside {
     pub(super) fn begin(calls: Vec<(String, Call)>) -> Result<Self> {
         let logs = calls.iter().map(|(name, _)| log_file(name));
         let logs = logs.collect::<Result<Vec<_>>>()?;
-        let calls = calls.into_iter().zip(logs).map(|((name, call), said)| {
+        let calls = calls.into_iter().zip(logs).map(|((name, call), log)| {
             let start = Instant::now();
-            let outcome = call.run_idle(&said);
-            Made {
+            let outcome = call.run_idle(&log);
+            CallResult {
                 name,
                 took: start.elapsed(),
                 outcome,
-                said,
+                log,
             }
         });
         Ok(Self(thread::spawn(|| calls.collect())))
@@ -47,11 +47,14 @@ impl Beside {
     /// # Errors
     /// The first call that failed.
     pub(super) fn end(self, steps: &mut Steps) -> Result<()> {
-        let made = self.0.join().map_err(|_| anyhow!("a call panicked"))?;
-        for one in made {
-            let said = fs::read_to_string(&one.said)?;
-            say::note(format!("\n== {} (beside others)\n{said}", one.name));
-            steps.over(&one.name, one.took, one.outcome)?;
+        let results = self.0.join().map_err(|_| anyhow!("a call panicked"))?;
+        for result in results {
+            let output = fs::read_to_string(&result.log)?;
+            say::note(format!(
+                "\n== {} (in the background)\n{output}",
+                result.name
+            ));
+            steps.over(&result.name, result.took, result.outcome)?;
         }
         Ok(())
     }
@@ -67,8 +70,8 @@ mod tests {
         let call = |program: &str| Call::new(Path::new(program), "x");
         let calls = ["true", "false", "true"].map(|name| (format!("test: a/{name}"), call(name)));
         let mut steps = Steps::default();
-        let beside = Beside::begin(calls.to_vec()).unwrap();
-        let error = beside.end(&mut steps).unwrap_err().to_string();
+        let background = Background::begin(calls.to_vec()).unwrap();
+        let error = background.end(&mut steps).unwrap_err().to_string();
         assert!(error.contains("`test: a/false`"), "{error}");
         assert_eq!(steps.done.len(), 2);
     }

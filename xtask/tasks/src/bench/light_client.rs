@@ -1,7 +1,7 @@
 //! A client that adds little load to the measured machine: it serialises one request once, and
 //! repeats it on its own connection.
 
-use super::secure::Secure;
+use super::secure::ClientSecurity;
 use super::stats::Times;
 use anyhow::{Context, Result, bail};
 use doyen_tests::load::millis;
@@ -22,7 +22,7 @@ pub(super) struct Post {
     /// The server.
     pub(super) to: SocketAddr,
     /// The token and the TLS settings, if the server needs them.
-    pub(super) secure: Option<Arc<Secure>>,
+    pub(super) secure: Option<Arc<ClientSecurity>>,
     /// Its path and query.
     pub(super) path: String,
     /// The expected status and text of the response.
@@ -31,14 +31,14 @@ pub(super) struct Post {
 
 /// The measurements of all clients.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Asked {
+pub(super) struct Measurements {
     /// The latency of each response.
     pub(super) times: Times,
     /// The duration of the whole run.
     pub(super) took: Duration,
 }
 
-impl Asked {
+impl Measurements {
     /// Adds the measurements of another run.
     pub(super) fn add(&mut self, other: Self) {
         self.took += other.took;
@@ -60,7 +60,7 @@ impl Post {
         self,
         clients: usize,
         goes_on: impl Fn(usize) -> bool + Clone + Send + 'static,
-    ) -> Result<Asked> {
+    ) -> Result<Measurements> {
         let post = Arc::new(self);
         let start = Instant::now();
         let mut asking = JoinSet::new();
@@ -69,13 +69,13 @@ impl Post {
             let goes_on = goes_on.clone();
             asking.spawn_blocking(move || post.ask_alone(goes_on));
         }
-        let mut asked = Asked::default();
+        let mut measurements = Measurements::default();
         while let Some(times) = asking.join_next().await {
             let times = times?;
-            times?.into_iter().for_each(|ms| asked.times.add(ms));
+            times?.into_iter().for_each(|ms| measurements.times.add(ms));
         }
-        asked.took = start.elapsed();
-        Ok(asked)
+        measurements.took = start.elapsed();
+        Ok(measurements)
     }
 
     fn ask_alone(&self, goes_on: impl Fn(usize) -> bool) -> Result<Vec<f64>> {
