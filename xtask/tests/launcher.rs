@@ -1,5 +1,5 @@
 //! What `cargo xtask` says before it compiles. Every task builds this file, so it uses no other crate.
-#![allow(clippy::unwrap_used, reason = "a test tells what broke by panicking")]
+#![allow(clippy::unwrap_used, reason = "a test reports a failure by panicking")]
 
 use std::fs;
 use std::path::Path;

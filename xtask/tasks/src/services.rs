@@ -122,7 +122,7 @@ async fn is_up(name: &str, folder: &Path) -> Result<bool> {
         let dead = dead.join(", ");
         let remedy =
             format!("`cargo xtask services down {name}` stops the others and removes their data");
-        bail!("{name} is up but for {dead}: {remedy}");
+        bail!("{name} is up except for {dead}: {remedy}");
     }
     Ok(dead.is_empty() && !kept.is_empty())
 }
@@ -300,7 +300,7 @@ mod tests {
         fs::create_dir(&folder).unwrap();
         let text = serde_json::to_string(&[kept]).unwrap();
         fs::write(folder.join("running.json"), text).unwrap();
-        assert!(is_up("one that lives", &folder).await.unwrap());
+        assert!(is_up("a live one", &folder).await.unwrap());
         assert!(folder.exists());
         drop(listener);
         assert!(!is_up("one that is dead", &folder).await.unwrap());

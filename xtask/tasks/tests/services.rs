@@ -1,5 +1,5 @@
 //! `cargo xtask services`: up once, still up at the second call, gone after `down`.
-#![allow(clippy::unwrap_used, reason = "a test tells what broke by panicking")]
+#![allow(clippy::unwrap_used, reason = "a test reports a failure by panicking")]
 
 use doyen_tests::procfs::is_alive;
 use doyen_tests::program::target;

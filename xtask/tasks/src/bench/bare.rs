@@ -68,7 +68,7 @@ fn start_holder() -> Result<(Child, u16)> {
         Err(_) => {
             let _ = holder.kill();
             let _ = holder.wait();
-            bail!("the bare holder did not say where it listens")
+            bail!("the bare holder did not print its port")
         }
     }
 }
@@ -106,7 +106,7 @@ fn measure(holder: &mut Child, port: u16, folder: &Path, phase: Duration) -> Res
     drop(client);
     let ended = [claimant.join(), answering.join()];
     for outcome in ended {
-        outcome.map_err(|_| anyhow!("a thread of the bare round ended badly"))??;
+        outcome.map_err(|_| anyhow!("a thread of the bare round panicked"))??;
     }
     Ok(took)
 }
@@ -133,7 +133,7 @@ fn answer(mut gateway: TcpStream, take_over: &TakeOver) -> Result<()> {
             let waited = changed.wait_timeout(is_claimed, ROUND_MAX);
             let (guard, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
             is_claimed = guard;
-            ensure!(!timeout.timed_out(), "the bare claim was never made");
+            ensure!(!timeout.timed_out(), "the bare take-over never happened");
         }
         drop(is_claimed);
         gateway.write_all(b"!")?;

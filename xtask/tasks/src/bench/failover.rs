@@ -182,7 +182,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let placement = match (options.fault, options.store) {
         (FaultKind::Cut, StoreKind::Zookeeper) => Placement::Hosts,
         (FaultKind::Cut, _) => {
-            let why = "`--fault cut` cuts a host off, and hosts share no embedded store";
+            let why = "`--fault cut` partitions the hosts, and hosts share no embedded store";
             bail!("{why}: add `--store zookeeper`");
         }
         (_, store) => Placement::Loopback(store),
@@ -190,7 +190,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let disk = longest_sync_ms(std::env::temp_dir());
     let disk_ms = match options.skip_disk {
         true => None,
-        false => Some(say::step("what the disk alone takes", disk).await?),
+        false => Some(say::step("measure the disk alone", disk).await?),
     };
     let (mut cluster, mut services) = start_cluster_on(placement, &options.common, servers).await?;
     if options.store == StoreKind::Zookeeper {
@@ -225,7 +225,10 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
             round.gap_ms
         ));
     }
-    step.done(format!("{} calls, {} failed", totals.calls, totals.failed));
+    step.done(format!(
+        "{} requests, {} failed",
+        totals.calls, totals.failed
+    ));
     drop(spinners);
     let mut result = lines(&options, &mut totals);
     result.insert("disk_max_ms".to_owned(), disk_ms.map(rounded).into());
@@ -345,7 +348,7 @@ async fn round(
     tokio::time::sleep(Duration::from_micros(number * 3_700 % 10_000)).await;
 
     let since_ms = now_ms();
-    let start = begin(cluster, services, fault, victim)?;
+    let start = begin(cluster, beside, fault, victim)?;
     let gap = wait::until(
         "a request that needs the singleton is answered",
         GAP_MAX,
@@ -361,7 +364,7 @@ async fn round(
     let end = recover(cluster, services, fault, victim, start).await?;
     let ended = cluster.come_back().await?;
     for (index, code) in &ended {
-        say::note(format!("server {index} ended by itself with {code:?}"));
+        say::note(format!("server {index} exited unexpectedly with {code:?}"));
     }
     round.downed = ended.len();
     if fault == FaultKind::Stop {
@@ -415,7 +418,7 @@ fn is_claim(event: &Event, epoch: u64) -> bool {
 /// deleted.
 async fn warm_up(load: &Load, survivors: &[usize]) -> Result<()> {
     wait::until(
-        "calls succeed before the fault",
+        "requests succeed before the fault",
         Duration::from_secs(20),
         async || {
             let samples = load.samples();
@@ -453,7 +456,7 @@ async fn recover(
             let end = Instant::now();
             if fault == FaultKind::Graceful && status.code() != Some(0) {
                 let logs = cluster.logs(20);
-                bail!("asked to stop, the holder ended with {status}\n{logs}");
+                bail!("after SIGTERM, the holder ended with {status}\n{logs}");
             }
             cluster.start_server(victim)?;
             Ok(end)

@@ -81,13 +81,13 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let busy = MachineTicks::now().percent_since(ticks, |t| t.busy);
     drop(spinners);
     step.done(format!(
-        "{calls} calls, {failed} failed, {} moves",
+        "{calls} requests, {failed} failed, {} moves",
         last - first
     ));
     let all: Vec<usize> = (0..cluster.len()).collect();
     let ended = cluster.ended(&all);
     for (index, code) in &ended {
-        say::note(format!("server {index} ended by itself with {code:?}"));
+        say::note(format!("server {index} exited unexpectedly with {code:?}"));
     }
     let mut result = Map::new();
     let values: [(&str, Value); 3] = [

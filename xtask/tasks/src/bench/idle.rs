@@ -116,7 +116,7 @@ impl Subject {
     }
 
     fn row(&self, seconds: f64) -> Result<Value> {
-        let ended = || format!("{} {} ended at rest", self.what, self.pid);
+        let ended = || format!("{} {} ended while idle", self.what, self.pid);
         let used = processor_time(self.pid)
             .with_context(ended)?
             .saturating_sub(self.before);

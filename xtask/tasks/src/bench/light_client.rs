@@ -122,7 +122,7 @@ fn answer(from: &mut impl BufRead) -> Result<(u16, String)> {
     let mut line = String::new();
     from.read_line(&mut line)?;
     let status = line.split(' ').nth(1).and_then(|code| code.parse().ok());
-    let status = status.with_context(|| format!("`{line}` begins no answer"))?;
+    let status = status.with_context(|| format!("`{line}` is not a status line"))?;
     let mut length = None;
     while !line.trim_end().is_empty() {
         line.clear();
@@ -134,7 +134,7 @@ fn answer(from: &mut impl BufRead) -> Result<(u16, String)> {
         }
     }
     let length = length.filter(|length| *length <= BODY_MAX);
-    let length = length.context("an answer does not say its length")?;
+    let length = length.context("a response has no Content-Length")?;
     let mut body = vec![0; length];
     from.read_exact(&mut body)?;
     Ok((status, String::from_utf8_lossy(&body).into_owned()))

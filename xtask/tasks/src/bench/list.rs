@@ -132,7 +132,7 @@ pub(super) async fn add_history(cluster: &Cluster, jobs: u32, hours: u32) -> Res
         let good = ended.success().then_some(());
         good.with_context(|| format!("the store is not filled: {ended}"))
     };
-    say::step(format!("make {jobs} final jobs"), fill).await
+    say::step(format!("make {jobs} ended jobs"), fill).await
 }
 
 /// A filtered page in the middle of the history, and how many jobs are on it and behind it.

@@ -171,7 +171,7 @@ async fn reads(
     }
     let rate = after("Requests/sec:").and_then(|rate| rate.parse().ok());
     Ok(Rate {
-        per_second: rate.with_context(|| format!("wrk said: {printed}"))?,
+        per_second: rate.with_context(|| format!("wrk printed: {printed}"))?,
         p99_ms: after("99%").and_then(in_millis).map(rounded).into(),
     })
 }

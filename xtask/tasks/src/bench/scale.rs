@@ -62,7 +62,10 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let mut leave = Duration::ZERO;
     let mut crash = Duration::ZERO;
     let mut join = Duration::ZERO;
-    let step = Step::begin(format!("{} rounds of coming and going", options.rounds));
+    let step = Step::begin(format!(
+        "{} rounds of joins, leaves and crashes",
+        options.rounds
+    ));
     for round in 0..options.rounds {
         // Any server but the oldest: `bench failover` measures how the singleton moves.
         let victim = cluster.others(cluster.holder().await?)
@@ -105,7 +108,7 @@ async fn gone(cluster: &mut Cluster, victim: usize, fault: Fault) -> Result<Dura
         for index in cluster.others(victim) {
             let state = cluster.state(index).await?;
             if state.members.iter().any(is_it) {
-                bail!("server {index} takes it for reachable");
+                bail!("server {index} sees it as reachable");
             }
         }
         Ok(())

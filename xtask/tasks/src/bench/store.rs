@@ -88,7 +88,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
         ));
     }
     step.done(format!(
-        "{} calls, {} failed, {} lost",
+        "{} requests, {} failed, {} lost",
         totals.calls, totals.failed, totals.lost
     ));
     let mut result = Map::new();
@@ -138,7 +138,7 @@ async fn round(cluster: &Cluster, fault: FaultKind, number: u64) -> Result<(f64,
     };
     let load = Load::start(&targets, &plan, &format!("s{number}"));
     wait::until(
-        "calls succeed before the fault",
+        "requests succeed before the fault",
         Duration::from_secs(20),
         async || {
             let good = load
@@ -165,12 +165,14 @@ async fn round(cluster: &Cluster, fault: FaultKind, number: u64) -> Result<(f64,
             Fault::Stop
         },
     )?;
-    let outage = wait::until("a deciding call is answered", OUTAGE_MAX, async || {
-        gap_ms(&load.samples(), &servers, start).ok_or_else(|| "none yet".to_owned())
-    })
+    let outage = wait::until(
+        "a request that needs the singleton is answered",
+        OUTAGE_MAX,
+        async || gap_ms(&load.samples(), &servers, start).ok_or_else(|| "none yet".to_owned()),
+    )
     .await
     .map_err(|e| anyhow!("{e:#}\n{}", cluster.logs(30)))?;
-    wait::until("another store runs, and one only", OUTAGE_MAX, async || {
+    wait::until("exactly one new store runs", OUTAGE_MAX, async || {
         ensure!(store_pid(cluster)? != old, "{old} is still there");
         Ok(())
     })

@@ -66,7 +66,7 @@ Fields of --json:
   floods               they are counted in `faults`
   flood_answers        like `answers` of `bench overload`
   overloaded_calls     other requests that were refused in a flood; they are not in `calls`
-  history              pass, violation or error: the check of what the clients were told. Also
+  history              pass, violation or error: the check of what the clients observed. Also
                        history_requests, history_unknown, history_jobs, history_runs
   With --lost-commits: promotions, restores, jobs, batches, doubled, longest_gap_ms";
 

@@ -140,7 +140,7 @@ impl Testbed {
             self.restarts.push(past.from..past.up);
             ensure!(
                 !matches!(turn.fault, Fault::Infrastructure(fault) if !fault.may_restart()),
-                "the context restarted, although its host was well"
+                "the context restarted, although its host was healthy"
             );
         }
         tokio::time::sleep(turn.rest).await;

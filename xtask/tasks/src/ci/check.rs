@@ -82,9 +82,9 @@ fn left_to_ci(tests: &[Test]) -> String {
         .iter()
         .filter(|test| test.needs.contains(&Need::Spark));
     format!(
-        "It leaves to `cargo xtask ci`: lints, docs, madsim and {} more tests, {} of them on Spark, \
+        "`cargo xtask ci` also runs lints, docs, madsim and {} more tests, {} of them on Spark, \
          others with ZooKeeper, HDFS, PostgreSQL, a browser or named schedules.\n\
-         It leaves to `cargo xtask ci --full`: fuzzing, long simulations and {} heavy tests.",
+         `cargo xtask ci --full` adds fuzzing, long simulations and {} heavy tests.",
         quick.len(),
         on_spark.count(),
         heavy.len()

@@ -9,7 +9,7 @@ use std::path::Path;
 const FONT: &str = "sans-serif";
 const COLUMNS: usize = 4;
 const TITLE: &str =
-    "By minute. Red: growing. Orange: rising to a known bound. Grey: warm-up and faults.";
+    "By minute. Red: growing. Orange: rising to a known limit. Grey: warm-up and faults.";
 
 pub(super) fn draw(file: &Path, samples: &Samples) -> Result<()> {
     let mut all: Vec<_> = samples.trends().collect();

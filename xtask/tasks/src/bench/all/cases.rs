@@ -138,7 +138,7 @@ pub(super) const CASES: &[Case] = &[
         command: "idle --seconds 15",
         failures: None,
         rows: &[Row {
-            measurement: "the most that an idle server, driver or store uses",
+            measurement: "max use of an idle server, driver or store",
             result: "{rss_mib} MiB, {cpu_percent} % of a core",
             limit: "spark-jobserver, not in this run: 250 MB",
         }],

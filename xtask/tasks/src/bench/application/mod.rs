@@ -128,7 +128,7 @@ impl Site<'_> {
             .find(|line| line.starts_with("doyen: ") && line.contains("warm"));
         ensure!(
             note.is_some_and(|note| note.contains("started in a warm JVM")) == (way == Way::Warm),
-            "{way:?}: the run went another way: {note:?}"
+            "{way:?}: the run did not start in this way: {note:?}"
         );
         std::fs::remove_dir_all(&self.table)?;
         Ok(took)

@@ -107,7 +107,7 @@ impl Run<'_> {
         let title = format!("run {} cases without a mutant", cases.len());
         let stage = &say::step(title, Stage::new(runner, cases, self.jobs)).await?;
         for case in &stage.failing {
-            say::note(format!("{case} fails without a mutant, and is left out"));
+            say::note(format!("{case} fails without a mutant, and is skipped"));
             self.failing.push(case.clone());
         }
         let alive: Vec<_> = self

@@ -90,7 +90,7 @@ Fields of --json:
 
 const EXIT_CODES: &str = "Exit codes:
   0  the sample was measured, however many survived; with --cluster, each survivor is explained
-  1  a run fails without any mutant, and was left out; with --cluster also: a survivor is not
+  1  a run fails without any mutant, and was skipped; with --cluster also: a survivor is not
      explained, or an explanation is stale
   3  an error in the command or the build";
 

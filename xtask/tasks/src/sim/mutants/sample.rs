@@ -62,7 +62,7 @@ pub(super) async fn run(options: &Options, jobs: NonZeroUsize) -> Result<Verdict
     let failing_seeds: Vec<_> = failed.map(|run| run.seed).collect();
     for seed in &failing_seeds {
         say::note(format!(
-            "seed {seed} fails without a mutant, and is left out: cargo xtask sim replay {seed}"
+            "seed {seed} fails without a mutant, and is skipped: cargo xtask sim replay {seed}"
         ));
     }
 
