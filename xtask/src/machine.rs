@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn java_versions_are_read_old_and_new() {
+    fn old_and_new_java_versions() {
         for (text, version) in [
             (
                 "openjdk version \"17.0.15\" 2025-04-15\nOpenJDK Runtime",

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failing_command_tells_its_last_words_and_the_remedy() {
+    fn failure_has_output_and_remedy() {
         let mut command = Command::new("sh");
         command.args(["-c", "echo one; echo two >&2; exit 4"]);
         let error = follow(command, &|_| (), "do this").unwrap_err().to_string();

@@ -40,7 +40,7 @@ fn xtask(case: &str, line: &str, changes: &[(&str, &str)]) -> (i32, String) {
 }
 
 #[test]
-fn a_missing_prerequisite_is_named_before_the_build() {
+fn missing_prerequisite_stops_before_build() {
     let java = "openjdk-17|JAVA_HOME|demo --engine process|ci --without-spark";
     for (program, script, problem, remedy) in [
         ("cc", "", "cannot run cc", "build-essential"),
@@ -68,7 +68,7 @@ fn a_missing_prerequisite_is_named_before_the_build() {
 }
 
 #[test]
-fn a_machine_with_what_the_task_needs_reaches_the_build() {
+fn sufficient_machine_reaches_build() {
     let older_beside = [("python3", "echo 14"), ("python3.12", "echo 12")];
     for (line, changes) in [
         ("demo", &[][..]),

@@ -98,7 +98,7 @@ mod tests {
 
     #[doyen_tests::needs(BookTools)]
     #[test]
-    fn a_dead_link_or_anchor_in_the_built_book_fails_the_check() {
+    fn dead_link_or_anchor_fails() {
         let tools = Tools::find().unwrap().unwrap();
         let folder = tempfile::tempdir().unwrap();
         let source = folder.path().join("docs");

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tests_are_found_with_their_modules_and_needs() {
+    fn finds_modules_and_needs() {
         let text = "fn helper() {\n}\n#[needs(Heavy, Spark)]\n\
             #[tokio::test(flavor = \"x\")]\nasync fn long()\n{\n}\n\
             mod tests {\n    #[test]\n    #[ignore = \"needs Root\"]\n    fn inner() {}\n}\n\
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_in_a_macro_is_found_and_one_in_a_string_is_not() {
+    fn searches_macros_but_not_strings() {
         let text = "const SAMPLE: &str = \"\n#[test]\nfn quoted() {\n}\n\";\n\
             proptest! {\n#![proptest_config(few())]\n#[test]\nfn law(x in 0..9) {\nholds(x);\n}\n}\n";
         let found = test_functions(text);

@@ -286,8 +286,9 @@ mod tests {
     use super::*;
     use std::net::TcpListener;
 
+    /// A service that listens is up. The remains of a dead one are removed.
     #[tokio::test]
-    async fn what_listens_is_up_and_what_is_left_of_a_dead_one_is_removed() {
+    async fn live_and_dead_services() {
         let parent = tempfile::tempdir().unwrap();
         let folder = parent.path().join("zookeeper");
         assert!(!is_up("none", &folder).await.unwrap());

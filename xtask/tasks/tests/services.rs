@@ -9,7 +9,7 @@ use std::process::Command;
 
 #[doyen_tests::needs(Java)]
 #[test]
-fn a_service_is_started_once_and_stopped_by_its_own_pid() {
+fn starts_once_and_stops_by_pid() {
     // A folder of its own, so that a developer's services go on; what was fetched is shared.
     let own = tempfile::tempdir().unwrap();
     let jars = target().join("services/jars");

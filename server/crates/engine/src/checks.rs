@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_check_is_repeated_only_after_its_report() {
+    async fn repeats_only_after_report() {
         let checks = Checks::new();
         let context = ContextId::new("etl");
         for _ in 0..2 {

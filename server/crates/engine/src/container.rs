@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_ids_from_a_container_name_a_namespace() {
+    fn only_container_ids_name_namespaces() {
         assert_eq!(INITIAL.qualify("b".into()), "b");
         for namespace in [INITIAL, PidNamespace(4_026_532_345)] {
             let qualified = namespace.qualify("machine/name".into());
@@ -104,8 +104,9 @@ mod tests {
         }
     }
 
+    /// A server under a service manager or a script is not the main process.
     #[test]
-    fn a_server_under_a_service_manager_or_a_script_is_not_the_main_process() {
+    fn main_process_detection() {
         for (first, expected) in [
             ("doyen\0server\0", true),
             ("tini\0--\0doyen\0server\0", true),

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn binaries_without_a_hash_are_named_by_their_content() {
+    fn unhashed_binary_named_by_content() {
         let trial = Trial::new();
         let first = trial.copy("file:/a.whl", "one", None, "1");
         let again = trial.copy("file:/a.whl", "one", None, "2");
@@ -275,8 +275,9 @@ mod tests {
         assert_eq!(uploaded.path(), trial.folder.path().join("hash.zip"));
     }
 
+    /// Their names are not reused.
     #[test]
-    fn old_versions_go_once_no_job_uses_them_and_their_names_do_not_come_back() {
+    fn unused_old_versions_are_removed() {
         let trial = Trial::new();
         let long = trial.copy("jobs", "one", Some("1"), "long");
         for version in ["2", "3", "4"] {
@@ -298,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_engine_keeps_stays() {
+    fn kept_copy_is_not_removed() {
         let trial = Trial::new();
         let jar = trial.copy("jar", "one", Some("1"), "context").keep();
         drop(trial.copy("jar", "two", Some("2"), "job"));

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_of_the_server_do_not_reach_its_children() {
+    fn children_get_no_secrets() {
         let variables = [
             ("PATH", "/bin"),
             ("LC_ALL", "C"),

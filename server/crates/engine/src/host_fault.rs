@@ -215,7 +215,7 @@ mod tests {
     use doyen_runtime::store::BinaryError;
 
     #[test]
-    fn an_error_is_classified_by_its_number_through_every_wrapper() {
+    fn errno_is_found_through_wrappers() {
         for (errno, expected) in [
             (Errno::NOSPC, Some(HostFault::DiskFull)),
             (Errno::DQUOT, Some(HostFault::DiskFull)),
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exception_cannot_pose_as_a_fault_of_the_host() {
+    fn exception_cannot_pose_as_fault() {
         let error = JobError::new(HostFault::DiskFull.tag("Mine"), "raised");
         let read = childs_error(serde_json::json!(error)).unwrap();
         assert_eq!(tag_of(&read), None);
@@ -249,8 +249,9 @@ mod tests {
         assert_eq!(refusal.unwrap(), JobRefusal::LoadingFailed { error: read });
     }
 
+    /// A report has the plain class and no fault from users' output.
     #[test]
-    fn a_report_has_the_plain_class_and_no_fault_from_users_output() {
+    fn report_ignores_faults_in_output() {
         for (fault, stack) in [
             (None, "out"),
             (Some(HostFault::NoMemory), "out\nhost fault: no-memory"),
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spark_that_the_user_chose_is_not_the_hosts() {
+    fn users_spark_is_no_host_fault() {
         let server = RequestSettings::of_operator(r#"{"spark":{"home":"/opt/spark"}}"#).unwrap();
         for (context, is_hosts) in [
             (r#"{"spark.home":"/opt/spark","num-cpu-cores":2}"#, true),

@@ -486,7 +486,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_newest_logs_are_kept() {
+    fn keeps_only_newest_logs() {
         let folder = tempfile::tempdir().unwrap();
         for job in 100..140 {
             fs::write(folder.path().join(format!("{job}.log")), "").unwrap();
@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_of_a_job_that_runs_is_kept_however_many_came_after_it() {
+    fn keeps_log_of_running_job() {
         let folder = tempfile::tempdir().unwrap();
         for name in ["100.config", "100.log", "101.log"] {
             fs::write(folder.path().join(name), "").unwrap();

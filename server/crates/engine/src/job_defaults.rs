@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn posted_values_win_and_objects_are_merged() {
+    fn posted_values_win_objects_merge() {
         let defaults = r#"{"a":{"list":[1],"n":1.10,"x":1},"b":{"y":2},"c":3}"#;
         let posted = r#"{"a":{"list":[2],"x":123456789012345678901},"b":null,"c":{"z":4}}"#;
         let merged =

@@ -292,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_driver_is_told_everything_by_its_command_line() {
+    fn driver_command_line() {
         let command = DriverCommand {
             config: Some("/etc/doyen.conf".into()),
             overrides: vec!["spark.master=local[1]".into()],

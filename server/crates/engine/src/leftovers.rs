@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_folders_that_nobody_uses_or_used_lately_are_removed() {
+    fn removes_only_old_unused_folders() {
         let data = tempfile::tempdir().unwrap();
         let week = Duration::from_secs(7 * 86_400);
         let made = |name: &str, age: Duration| {

@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_lives_as_long_as_its_last_handle() {
+    fn held_until_last_handle_closes() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("lock");
         assert_eq!(probe(&path), LockState::Missing);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_file_keeps_the_latest_signatures() {
+    fn keeps_latest_signatures() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("lock");
         std::fs::write(&path, [0; 5000]).unwrap();

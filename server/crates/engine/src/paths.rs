@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_that_leaves_the_folder_is_refused() {
+    fn escaping_id_is_refused() {
         for id in ["", "..", "a/b", ".hidden", "a\0b", "a b"] {
             let refused = DriverFolder::new(Path::new("/d"), &ContextId::new(id));
             assert!(refused.is_err(), "{id:?} was taken");
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tail_is_the_end_of_the_file() {
+    fn tail_of_a_file() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("log");
         fs::write(&path, "0123456789").unwrap();

@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_name_with_brackets_does_not_shift_the_fields() {
+    fn program_name_with_brackets() {
         let stat = "42 (a) b (c) S 7 42 42 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 98765 11 12";
         let entry = Entry {
             parent: 7,
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_finds_a_process_that_is_adopted_meanwhile() {
+    fn adoption_during_a_walk() {
         // 2 exits just before its list is read, and its child 3 passes to 1.
         let mut has_exited = false;
         let children_of = |parent| {
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn own_children_are_found_until_they_are_reaped() {
+    fn children_are_listed_until_reaped() {
         let mut child = std::process::Command::new("true").spawn().unwrap();
         let known = |pid| own_children().is_none_or(|children| children.contains(&pid));
         assert!(known(child.id()));
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_becomes_another_program_keeps_its_mark() {
+    fn mark_survives_exec() {
         let again = "exec sh -c \"$0\" \"$0\"";
         let mark = format!("becomes-another-{}", std::process::id());
         let mut command = std::process::Command::new("sh");

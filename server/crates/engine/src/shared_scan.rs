@@ -27,7 +27,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_scan_serves_only_those_who_asked_before_it_began() {
+    fn serves_only_earlier_requests() {
         let shared = SharedScan::new();
         let before = Instant::now();
         std::thread::sleep(Duration::from_millis(20));

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_signal_and_its_code_name_the_cause() {
+    fn signal_and_code_name_cause() {
         let killed = format!("signal 9 (SIGKILL); {MEMORY}");
         for (code, signal, expected) in [
             (None, Some(9), format!("was ended by {killed}")),

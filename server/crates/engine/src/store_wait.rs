@@ -98,7 +98,7 @@ mod tests {
     use io::ErrorKind::{ConnectionRefused, QuotaExceeded};
 
     #[tokio::test(start_paused = true)]
-    async fn an_outage_is_waited_for_and_a_lasting_error_only_for_a_while() {
+    async fn only_outages_have_no_timeout() {
         let folder = tempfile::tempdir().unwrap();
         let [config, result, log] =
             ["config", "result", "log"].map(|name| folder.path().join(name));

@@ -69,8 +69,9 @@ mod tests {
     #[error("request failed")]
     struct Outer(#[source] io::Error);
 
+    /// It is found, and shown once.
     #[test]
-    fn a_cause_inside_io_errors_is_found_and_shown_once() {
+    fn cause_inside_io_errors() {
         let inner = rustls::Error::DecryptError;
         let error = Outer(io::Error::other(io::Error::other(inner.clone())));
         assert!(has_cause(&error, |cause: &rustls::Error| *cause == inner));

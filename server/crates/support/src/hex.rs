@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_byte_has_two_digits_and_secrets_differ() {
+    fn digits_and_random_secrets() {
         assert_eq!(hex(&[0, 0x0a, 0xff]), "000aff");
         let secret = random_secret().unwrap();
         assert_eq!(secret.len(), 64);

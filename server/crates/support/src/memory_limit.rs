@@ -41,8 +41,9 @@ fn of_cgroups(groups: &str, mount: &Path) -> Option<u64> {
 mod tests {
     use super::*;
 
+    /// In both versions of cgroups, including the limits of parents.
     #[test]
-    fn the_lowest_limit_above_a_group_counts_in_both_versions() {
+    fn lowest_cgroup_limit_counts() {
         let mount = tempfile::tempdir().unwrap();
         for (file, limit) in [
             ("pod/memory.max", "500\n"),

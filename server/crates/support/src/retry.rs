@@ -90,7 +90,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[tokio::test(start_paused = true)]
-    async fn pauses_double_up_to_the_max_and_end_after_the_timeout() {
+    async fn backoff_with_max_and_timeout() {
         let mut retry = RetryPolicy::backoff(SECOND, 3 * SECOND)
             .within(7 * SECOND)
             .start();
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blocking_run_ends_with_a_success_or_the_last_error() {
+    fn blocking_run_returns_last_result() {
         let run = |policy: RetryPolicy| {
             let mut outcomes = [Err(1), Err(2), Ok(3)].into_iter();
             policy.run_blocking(|| outcomes.next().unwrap())

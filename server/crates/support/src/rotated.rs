@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_lines_are_kept_whole_and_the_disk_is_not_filled() {
+    fn keeps_only_newest_whole_lines() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("driver.log");
         // Driver and keeper.
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_was_moved_or_removed_is_made_anew() {
+    fn recreates_moved_or_removed_log() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("driver.log");
         let mut log = RotatedLog::open(path.clone());

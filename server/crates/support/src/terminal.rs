@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn escape_sequences_vanish_and_a_rewritten_line_keeps_its_last_state() {
+    fn escape_sequences_and_rewritten_lines() {
         for (written, seen) in [
             ("\x1b[1;31mrød\x1b[0m\x1b(B.", "rød."),
             ("10%\r100%\r\nnext\n", "100%\nnext\n"),

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_printed_as_spark_jobserver_prints_them() {
+    fn formats_match_spark_jobserver() {
         assert_eq!(
             instant(Stamp(1_709_629_811_120)),
             "2024-03-05T09:10:11.120Z"

@@ -93,7 +93,7 @@ mod tests {
     use crate::time::instant;
 
     #[test]
-    fn dates_times_and_ages_name_a_moment() {
+    fn dates_times_and_ages() {
         let now = Duration::from_secs(1_798_296_869);
         for (text, expected) in [
             ("2026-12-26", "2026-12-26T00:00:00.000Z"),

@@ -40,7 +40,7 @@ fn report(source: &str) -> String {
 }
 
 #[test]
-fn a_change_that_breaks_a_program_is_reported() {
+fn breaking_change_is_reported() {
     for (old, new, reported) in [
         ("pub fn start", "fn start", "start fn(&small::jobs::Job)"),
         ("count: usize", "count: u32", "take fn(&mut self, u32)"),
@@ -61,7 +61,7 @@ fn a_change_that_breaks_a_program_is_reported() {
 }
 
 #[test]
-fn additions_and_moves_that_keep_the_old_paths_are_accepted() {
+fn compatible_changes_are_accepted() {
     let moved = RELEASED.replace("mod jobs", "mod work");
     let renamed = RELEASED.replace("Job", "Task");
     for source in [

@@ -348,7 +348,7 @@ async fn round(
     tokio::time::sleep(Duration::from_micros(number * 3_700 % 10_000)).await;
 
     let since_ms = now_ms();
-    let start = begin(cluster, beside, fault, victim)?;
+    let start = begin(cluster, services, fault, victim)?;
     let gap = wait::until(
         "a request that needs the singleton is answered",
         GAP_MAX,
@@ -502,7 +502,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deaths_and_claims_are_told_from_other_events() {
+    fn recognises_deaths_and_take_overs() {
         let event = |line: &str| Event::parse(line).unwrap();
         let victim = "127.0.0.1:7";
         let death = r#"{"timestamp":"1970-01-01T00:00:01Z","event":"proof-of-death","member":"127.0.0.1:7#00aa"}"#;
@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn a_context_counts_when_it_was_created_and_deleted_after_the_fault() {
+    fn only_contexts_after_fault_count() {
         let base = Instant::now();
         let at = |ms| base + Duration::from_millis(ms);
         let sample = |kind, sent, done, failure: Option<&str>| Sample {

@@ -164,7 +164,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn a_seed_gives_its_plan_and_every_kind_of_fault_comes() {
+    fn deterministic_with_every_fault_kind() {
         let plan = |seed| Plan::new(seed, Mode::Hosts).take(200).collect::<Vec<_>>();
         assert_eq!(plan(7), plan(7));
         assert_ne!(plan(7), plan(8));
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_round_has_each_infrastructure_fault_of_its_store() {
+    fn first_round_has_all_infrastructure_faults() {
         for store in [Store::Postgres, Store::ZooKeeper(ZOOKEEPERS)] {
             let plan = Plan::new(7, Mode::Infrastructure(store));
             let faults: Vec<_> = plan.take(200).map(|turn| turn.fault).collect();
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn drivers_are_hit_only_where_their_context_restarts() {
+    fn driver_faults_need_restart_policy() {
         for (fault, only) in [
             (Fault::PowerOffWorker, Mode::Cluster),
             (Fault::KillAll, Mode::Cluster),

@@ -124,7 +124,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_page_shows_each_second_and_each_fault() {
+    fn shows_seconds_and_faults() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let sample = |sent, done, failure: Option<&str>| Sample {

@@ -66,7 +66,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn all_are_made_and_told_of_and_the_first_failure_is_named() {
+    fn names_first_failure() {
         let call = |program: &str| Call::new(Path::new(program), "x");
         let calls = ["true", "false", "true"].map(|name| (format!("test: a/{name}"), call(name)));
         let mut steps = Steps::default();

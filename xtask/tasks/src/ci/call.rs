@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_that_fails_names_itself() {
+    fn failure_names_the_call() {
         let failure = |program: &str| {
             let outcome = Call::new(Path::new(program), "x").run();
             outcome.unwrap_err().to_string()
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_idle_call_says_lies_in_its_file() {
+    fn idle_call_writes_its_log() {
         let folder = tempfile::tempdir().unwrap();
         let log = folder.path().join("log");
         let call = Call::new(Path::new("sh"), "-c pwd");

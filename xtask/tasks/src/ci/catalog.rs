@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_declaration_reaches_its_test_or_is_reported() {
+    fn declarations_are_assigned_or_reported() {
         let declared = [
             (source_path("tests/tests/jvm/mod.rs", "a"), vec![Need::Jdk]),
             (source_path("tests/tests/moved.rs", "b"), vec![Need::Root]),

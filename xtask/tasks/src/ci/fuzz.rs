@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_of_a_target_is_run_and_has_seeds() {
+    fn every_target_runs_with_seeds() {
         let folder = program::root().join("fuzz");
         let targets = targets().unwrap();
         let files = fs::read_dir(folder.join("fuzz_targets")).unwrap();

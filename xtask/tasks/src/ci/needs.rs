@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_test_is_left_out_only_for_its_own_needs() {
+    fn skips_only_for_own_needs() {
         let reason = |needs: &[Need], full, without_spark| {
             let prerequisites = Prerequisites {
                 scope: Scope {

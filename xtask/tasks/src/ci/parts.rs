@@ -306,7 +306,7 @@ mod tests {
     use Need::{Heavy, Java, Release0_2_0, Spark, Spark4};
 
     #[test]
-    fn a_test_belongs_to_the_part_that_its_needs_and_module_select() {
+    fn needs_and_module_select_part() {
         for (name, needs, part) in [
             ("a", &[Java][..], "programs"),
             ("cluster_mode::a", &[Spark], "spark"),

@@ -159,9 +159,10 @@ mod tests {
     use super::*;
     use anyhow::anyhow;
 
+    /// It counts only for the commit that it ran on.
     #[doyen_tests::needs(Git)]
     #[test]
-    fn a_part_has_passed_only_if_all_of_it_ran_on_this_commit() {
+    fn pass_needs_complete_run() {
         let [repository, store] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let git = |line: &str| git(repository.path(), line).unwrap();
         let commit = "-c user.name=a -c user.email=a@b -c commit.gpgsign=false \

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn filters_name_the_shorter_list_of_each_program() {
+    fn filters_use_shorter_list() {
         let all = ["a1", "b1", "b2", "b3", "c1", "c2", "d1"].map(|name| Test {
             binary: name[..1].to_owned(),
             name: name.to_owned(),

@@ -106,7 +106,7 @@ mod tests {
     use anyhow::anyhow;
 
     #[test]
-    fn only_a_missing_prerequisite_fails_a_run_that_requires_all() {
+    fn only_missing_prerequisite_fails() {
         let mut steps = Steps::default();
         steps.skip("--without-spark".to_owned(), false);
         assert!(steps.require_prerequisites().is_ok());
@@ -135,7 +135,7 @@ seconds  step
     }
 
     #[test]
-    fn later_steps_run_and_the_first_failure_is_named() {
+    fn continues_and_names_first_failure() {
         let mut steps = Steps::default();
         let fail = |name| steps.step(name, || Err(anyhow!("broken")));
         let error = first_failure(["one", "two"].into_iter().map(fail)).unwrap_err();

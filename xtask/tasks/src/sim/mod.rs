@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suite_chooses_the_flavour_unless_the_command_does() {
+    fn command_overrides_suites_flavour() {
         suite_chooses("engine = \"madsim\"\n[profile]\n");
         suite_chooses("\u{feff}backend = \"madsim\"\r\n");
     }

@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_later_attempt_of_the_same_job_may_repeat_an_order() {
+    fn only_later_attempt_may_repeat() {
         assert!(doubled("1\n2 a 1\n3\n2 a 2\n").is_empty());
         for ledger in ["1\n2\n1\n", "1 a 1\n1 a 1\n", "1 a 1\n1 b 2\n"] {
             assert_eq!(doubled(ledger).len(), 1, "{ledger}");
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn each_outcome_is_reported_under_its_kind() {
+    fn outcomes_are_reported_by_kind() {
         let folder = tempfile::tempdir().unwrap();
         let mut result = Map::new();
         let account = Account::create(folder.path()).unwrap();

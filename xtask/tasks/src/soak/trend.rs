@@ -65,15 +65,17 @@ mod tests {
         matches!(trend(100, value), Trend::Growing(_))
     }
 
+    /// Also in steps, and under a larger sawtooth.
     #[test]
-    fn a_leak_grows_also_in_steps_and_under_a_larger_sawtooth() {
+    fn leaks_are_growing() {
         assert_eq!(trend(100, |at| at), Trend::Growing([46.0, 66.0, 86.0]));
         assert!(grows(|at| 50.0 + (at / 15.0).floor() * 3.0));
         assert!(grows(|at| at / 2.0 + (at % 5.0) * 100.0));
     }
 
+    /// A warm-up, a sawtooth, one step, and peaks.
     #[test]
-    fn a_warm_up_a_sawtooth_one_step_and_peaks_level_off() {
+    fn harmless_shapes_level_off() {
         assert!(!grows(|at| at.min(60.0)));
         assert!(!grows(|at| 100.0 - 100.0 * (-at / 15.0).exp()));
         assert!(!grows(|at| at % 13.0));
@@ -82,13 +84,13 @@ mod tests {
     }
 
     #[test]
-    fn a_rise_must_exceed_both_kinds_of_noise() {
+    fn rise_must_exceed_both_noises() {
         assert!(!grows(|at| at * 0.09) && grows(|at| at * 0.11));
         assert!(!grows(|at| 1_000.0 + at) && grows(|at| 1_000.0 + at * 2.0));
     }
 
     #[test]
-    fn a_series_that_breaks_off_is_not_level() {
+    fn incomplete_series_is_not_level() {
         assert_eq!(trend(82, |_| 1.0), Trend::TooFewSamples);
         assert_eq!(trend(83, |_| 1.0), Trend::Level);
     }

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_raw_or_unlisted_connection_and_a_missing_row_are_found() {
+    fn each_violation_is_found() {
         let listed = "server/src/admin/doctor/a.rs";
         for (path, text, count) in [
             (listed, "dial::connect(a)", 0),

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn arrows_against_the_design_are_told() {
+    fn wrong_arrows_are_reported() {
         for (package, dependency, part) in [
             ("doyen-core", "doyen-runtime", "must not depend on"),
             ("doyen-core", "tokio", "core uses only"),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_server_may_use_its_inner_crates() {
+    fn only_server_uses_inner_crates() {
         let inner = json!([{"name": "doyen-auth", "path": "/r/server/crates/auth"}]);
         for (name, folder, count) in [
             ("doyen", "server", 0),
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dependency_without_a_purpose_is_reported() {
+    fn unexplained_dependency_is_reported() {
         let found = explained(
             "[workspace]\nresolver = 3\n[workspace.dependencies]\ndoyen-core = 1\n\n\
              # Why.\nabove = 1\nbeside = 1 # why\nnew = 1\n\n[profile.dev]\ndebug = 1\n",
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn this_workspace_is_as_the_design_has_it() {
+    fn this_workspace_passes() {
         let metadata = metadata(&doyen_tests::program::root()).unwrap();
         assert_eq!(check(&metadata), Vec::new());
     }

@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn imports_are_read_plain_grouped_nested_relative_and_in_code() {
+    fn reads_every_form_of_import() {
         let text = "use crate::time::Time;\nuse crate::{input::Input, wire::{Beat, Message}};\n\
                     // crate::process\nfn f() { crate::gossip::merge(); }\n\
                     use super::super::state::State;\n#[cfg(test)]\nmod tests {\nuse crate::process::P;\n";
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_through_a_folder_is_reported() {
+    fn circle_through_folder_is_reported() {
         let mut files = [
             ("core/src/a/mod.rs", ""),
             ("core/src/a/b/mod.rs", "use super::Parent;"),
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_beside_its_folder_is_reported() {
+    fn root_beside_folder_is_reported() {
         for root in ["runtime/src/a", "server/crates/api/src/a"] {
             let found = folders(&[(&format!("{root}.rs"), ""), (&format!("{root}/b.rs"), "")]);
             let remedy = format!("{root}/mod.rs");

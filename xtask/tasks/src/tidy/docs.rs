@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_that_do_not_exist_are_told() {
+    fn unknown_command_is_reported() {
         for (line, part) in [
             ("cargo xtask dance", "dance"),
             ("cargo xtask demo --colour", "--colour"),
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_that_does_not_exist_is_reported() {
+    fn missing_path_is_reported() {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(root.path().join("core/src")).unwrap();
         let page = "`core/src`, `core/src/{a,b}`, `store/lock`, core/none\n`core/src/gone.rs`\n";

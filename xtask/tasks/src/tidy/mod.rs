@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn sources_are_found_below_folders_and_build_output_is_not() {
+    fn finds_sources_without_build_output() {
         let root = tempfile::tempdir().unwrap();
         for path in ["core/src", "core/target"] {
             fs::create_dir_all(root.path().join(path)).unwrap();

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_path_is_refused_with_its_replacement() {
+    fn old_path_names_its_replacement() {
         for (path, text, expected) in [
             (
                 "server/src/a.rs",
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn current_paths_and_the_files_about_old_ones_are_accepted() {
+    fn current_paths_and_exempt_files_pass() {
         for (path, text) in [
             ("server/examples/a.rs", "use doyen::store::EmbeddedStore;"),
             (

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn each_way_to_skip_is_found_and_a_declaration_is_accepted() {
+    fn finds_skips_accepts_declarations() {
         for (body, part) in [
             ("let Some(a) = b() else { @ };", "a.rs:3: a test returns"),
             ("if a {\n        @;\n    }", "a.rs:4: a test returns"),

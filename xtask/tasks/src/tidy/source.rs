@@ -120,8 +120,9 @@ mod tests {
         }
     }
 
+    /// They are the workspace's settings, plus the bans.
     #[test]
-    fn clippy_has_the_workspaces_settings_and_its_bans_in_core_and_sim() {
+    fn clippy_settings_of_core_and_sim() {
         let settings = |folder: &str| -> toml::Table {
             let file = doyen_tests::program::root()
                 .join(folder)

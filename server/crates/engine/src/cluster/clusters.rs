@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_contexts_with_one_login_share_a_client() {
+    fn client_is_shared_per_login() {
         let clusters = Clusters::default();
         for token in ["of-ann", "of-the-site", "of-the-site"] {
             let key = "spark.kubernetes.authenticate.submission.oauthToken";

@@ -427,7 +427,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unreadable_folder_is_not_empty() {
+    fn unreadable_folder_is_not_empty() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("core-site.xml");
         assert!(files_of(&file, "xml").unwrap().is_empty());

@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_launchs_secret_opens_its_package() {
+    fn opens_only_with_its_secret() {
         let [secret, other] = [(); 2].map(|()| LaunchSecret::draw().unwrap());
         let sealed = secret.seal(&"hunter2").unwrap();
         assert!(!String::from_utf8_lossy(&sealed).contains("hunter2"));

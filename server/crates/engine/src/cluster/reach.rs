@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_embedded_store_serves_workers_on_its_own_host_only() {
+    fn embedded_store_needs_local_workers() {
         let folder = tempfile::tempdir().unwrap();
         let (settings, _) = Settings::load(None).unwrap();
         let needs = Needs::of(&settings, folder.path().to_owned(), DriverAccess::Direct);

@@ -270,8 +270,9 @@ mod tests {
     use super::*;
     use doyen_support::net::client::{self, Proxy, Trust};
 
+    /// A package is served once to its worker while it is offered.
     #[tokio::test]
-    async fn a_package_is_served_once_to_its_worker_while_it_is_offered() {
+    async fn package_is_served_once() {
         let staging = Staging::open("127.0.0.1", 0, None).await.unwrap();
         let staged = StagedLaunch {
             token: "right".into(),

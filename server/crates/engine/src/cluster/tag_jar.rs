@@ -49,7 +49,7 @@ mod tests {
     use std::io::Read;
 
     #[test]
-    fn the_jar_holds_the_class_of_its_tag() {
+    fn holds_class_of_its_tag() {
         let tag: Tag = "doyen_1_2_3_4".parse().unwrap();
         let mut jar = zip::ZipArchive::new(Cursor::new(of(tag))).unwrap();
         let mut entry = jar.by_name(&format!("{tag}.class")).unwrap();

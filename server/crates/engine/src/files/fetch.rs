@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_waits_for_a_store_that_is_away_and_not_for_one_that_refuses() {
+    async fn waits_for_outage_not_refusal() {
         let folder = tempfile::tempdir().unwrap();
         let fetcher = fetcher(&folder, Reach::Reached);
         let file = fetcher.object("config-1").await.unwrap();
@@ -291,8 +291,9 @@ mod tests {
         assert!(fetcher.object(DENIED).await.is_err());
     }
 
+    /// Only if the store is available.
     #[tokio::test(start_paused = true)]
-    async fn a_job_fails_when_a_store_that_answers_cannot_give_its_object() {
+    async fn lost_object_fails_the_job() {
         let folder = tempfile::tempdir().unwrap();
         let begun = Instant::now();
         let lost = fetcher(&folder, Reach::Reached).object(LOST).await;
@@ -309,7 +310,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_job_is_refused_at_once_and_fails_visibly_after_a_wait() {
+    async fn refusal_becomes_failure_after_wait() {
         let folder = tempfile::tempdir().unwrap();
         let fetcher = fetcher(&folder, Reach::Reached);
         let entry = |hash: &str| ClassPathEntry {

@@ -157,7 +157,7 @@ mod tests {
     use std::net::TcpListener;
 
     #[tokio::test]
-    async fn a_binary_is_fetched_whole_or_not_at_all() {
+    async fn download_is_all_or_nothing() {
         let folder = tempfile::tempdir().unwrap();
         let downloader = Downloader::new(None, HdfsOptions::new(""));
         let download = async |url: &str, folder: &Path| downloader.download(url, folder).await;

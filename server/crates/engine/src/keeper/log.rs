@@ -278,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn head_and_end_are_kept_and_the_disk_is_not_filled() {
+    fn keeps_head_and_tail_only() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("job.log");
         let limits = Limits {
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_output_never_begins_inside_a_character() {
+    fn last_output_has_whole_characters() {
         let folder = tempfile::tempdir().unwrap();
         let mut log = BoundedLog::create(&folder.path().join("l")).unwrap();
         log.write("é".repeat(LAST_BYTES).as_bytes());

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_entry_of_a_keytab_counts_unless_it_is_deleted() {
+    fn all_undeleted_keytab_entries_count() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let entries = b"\x05\x02\0\0\0\x08\0\x01\0\x01R\0\x01a\xff\xff\xff\xf8\0\x01\0\x01R\0\x01b\
                         \0\0\0\x0b\0\x02\0\x01R\0\x01c\0\x01h\0\0\0\x09\0";

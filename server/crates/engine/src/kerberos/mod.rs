@@ -105,8 +105,9 @@ mod tests {
         }
     }
 
+    /// The store's keytab is the last choice and a proxy user gets none.
     #[test]
-    fn the_stores_keytab_is_the_last_choice_and_a_proxy_user_gets_none() {
+    fn order_of_keytabs() {
         for (settings, expected) in [
             ("spark.master=yarn", &["/no/store", "doyen@R"][..]),
             ("spark.proxy.user=", &["/no/store", "doyen@R"]),
@@ -124,8 +125,9 @@ mod tests {
         }
     }
 
+    /// Jobs lose the store's login with a proxy user or if it may impersonate.
     #[test]
-    fn jobs_lose_the_stores_login_with_a_proxy_user_or_if_it_may_impersonate() {
+    fn store_login_is_withheld() {
         for (impersonator, has_proxy_user, is_kept) in [
             ("hive", false, true),
             ("hive", true, false),

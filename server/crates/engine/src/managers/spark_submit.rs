@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_clear_refusal_rules_out_an_application() {
+    fn only_clear_refusal_is_definite() {
         let fail = |wait_status, log: &str| {
             failure(&Output {
                 status: ExitStatus::from_raw(wait_status),

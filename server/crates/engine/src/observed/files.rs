@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_file_is_no_empty_log() {
+    fn unreadable_file_is_not_empty() {
         let folder = tempfile::tempdir().unwrap();
         let mut source = ChildOutput::new(folder.path().to_owned());
         assert!(source.read(false).is_empty());
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn output_is_followed_through_all_files_and_a_gap_is_named() {
+    fn follows_files_and_reports_gaps() {
         const MIB: usize = 1 << 20;
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("job.log");

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_full_queue_holds_its_writer_back_and_then_reports_what_it_drops() {
+    async fn full_queue_blocks_then_drops() {
         for (stream, loss) in [
             (Stream::Stdout, Some(Loss::StoreUnavailable)),
             (Stream::Stderr, None),

@@ -169,7 +169,7 @@ mod tests {
     use std::time::SystemTime;
 
     #[tokio::test]
-    async fn a_compiler_that_hangs_is_killed_and_leaves_only_its_log() {
+    async fn hung_compiler_is_killed() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         let environment = crate::environment::allowed();
@@ -187,8 +187,9 @@ mod tests {
         assert_eq!(fs::read(folder.join(".lock")).unwrap(), b"..");
     }
 
+    /// A running compiler keeps it until its timeout.
     #[tokio::test(start_paused = true)]
-    async fn a_paused_holder_loses_the_lock_and_a_compiler_keeps_it_for_its_time() {
+    async fn paused_holder_loses_lock() {
         const TIMEOUT: Duration = Duration::from_secs(60);
         for (marks, is_compiling) in [("", false), (".", true), ("..", false)] {
             let folder = tempfile::tempdir().unwrap();

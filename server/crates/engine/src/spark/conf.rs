@@ -174,8 +174,9 @@ mod tests {
         SparkConf::of(&RequestSettings::of_operator(settings).unwrap(), "local[4]")
     }
 
+    /// A setting without effect is reported.
     #[test]
-    fn later_spellings_win_and_what_has_no_effect_is_reported() {
+    fn later_spellings_win() {
         let conf = conf_of(
             r#"{"num-cpu-cores": 3, "spark": {"executor.memory": "1g", "jobserver": {"port": 1}},
                 "hadoop": {"fs.defaultFS": "hdfs://n"},
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn built_in_defaults_rank_below_sparks_own_files() {
+    fn sparks_files_override_defaults() {
         let conf =
             conf_of(r#"{"memory-per-node": "512m", "doyen.defaulted": ["memory-per-node"]}"#);
         assert_eq!(conf.get("spark.executor.memory"), None);
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_start_names_the_setting_as_it_was_written() {
+    fn failure_names_setting_as_written() {
         let conf = conf_of(r#"{"memory-per-node": "-1", "launcher.spark.driver.memory": "lots"}"#);
         for (message, setting) in [
             (

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jobs_do_not_see_the_notes_about_spares() {
+    fn hides_notes_about_spares() {
         let stored = json!({"a": 1, "doyen.spare-fit": "0f", "doyen.spare-miss": "none ready"});
         assert_eq!(Value::Object(visible(&stored.to_string())), json!({"a": 1}));
     }

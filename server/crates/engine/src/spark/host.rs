@@ -468,7 +468,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cause_of_a_failed_initialization_is_below_its_heading() {
+    fn cause_of_failed_initialization() {
         for (part, cause) in [
             ("VM", "Too small maximum heap"),
             ("VM", "Multiple garbage collectors selected"),
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_of_a_starting_jvm_is_named() {
+    fn crash_at_start_is_named() {
         let report = "#\n# A fatal error has been detected by the Java Runtime Environment:\n#\n\
                       #  SIGSEGV (0xb) at pc=0x7f, pid=2, tid=3\n#\n# JRE version: 17\n#\n";
         let error = ended_early(Exit {

@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_python_outside_the_range_gets_a_warning() {
+    async fn unsupported_python_gets_warning() {
         for (core, supported) in [
             ("2.12-3.5.10", 8..=11),
             ("2.13-4.1.4", 10..=14),
@@ -388,8 +388,9 @@ mod tests {
         }
     }
 
+    /// Versions outside of Spark's matrix are refused or warned of.
     #[tokio::test]
-    async fn versions_outside_of_sparks_matrix_are_refused_or_warned_of() {
+    async fn unsupported_versions() {
         let usual = find("2.12-3.5.1-amzn-0", "1.8.0_392").await.unwrap();
         assert_eq!((usual.scala.as_str(), usual.line()), ("2.12", (3, 5)));
         assert_eq!(usual.warnings(), [""; 0]);

@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variable_of_the_launchs_secret_does_not_reach_the_jvm_as_a_setting() {
+    fn secret_variable_is_no_setting() {
         let placed = PlacedJvm {
             socket: PathBuf::new(),
             spark_home: PathBuf::new(),

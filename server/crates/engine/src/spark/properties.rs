@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_escape_is_an_error_with_its_line() {
+    fn bad_escape_names_its_line() {
         for value in ["C:\\users", "\\u12", "\\u+123", "\\ud83d"] {
             assert!(matches!(parse(&format!("\ra={value}")), Err(BadEscape(2))));
         }

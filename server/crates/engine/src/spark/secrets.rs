@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_neither_submitted_in_clear_nor_dropped_in_silence() {
+    fn secret_neither_exposed_nor_silently_dropped() {
         let table = "\
             spark://m | es.nodes | h | withheld
             spark://m | spark.db.url | jdbc:pg://anna:pw@h/d | withheld
@@ -253,8 +253,9 @@ mod tests {
         }
     }
 
+    /// It stays off the command line, or causes a warning.
     #[test]
-    fn a_secret_in_a_value_stays_off_the_command_line_or_is_warned_of() {
+    fn secret_in_a_value() {
         assert!(is_late("spark.db.url", "jdbc:pg://h/d?password=pw"));
         assert!(!is_late("spark.db.url", "jdbc:pg://h/d"));
         let options = "spark.driver.extraJavaOptions";
@@ -265,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_variable_that_the_cluster_manager_shows_is_warned_of() {
+    fn exposed_variable_gets_warning() {
         for (master, key, expected) in [
             ("yarn", "spark.yarn.appMasterEnv.DB_PASSWORD", Some("logs")),
             ("yarn", "spark.executorEnv.DB_PASSWORD", Some("logs")),
@@ -285,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn client_mode_refuses_only_secrets_of_executors_pods() {
+    fn client_mode_refuses_only_pod_secrets() {
         let check = |name: &str, value, master| {
             check_in_client_mode(&format!("{EXECUTOR_VARIABLE}{name}"), value, master)
         };
@@ -298,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_withheld_without_warning_or_refusal() {
+    fn json_is_withheld_silently() {
         let json = r#"{"max_tokens": 5, "password": "x"}"#;
         assert!(is_late("spark.etl.config", json));
         assert!(!is_late("spark.etl.config", r#"{"day": 2}"#));

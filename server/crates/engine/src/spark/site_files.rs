@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sparks_defaults_are_read_as_people_save_them() {
+    fn reads_defaults_as_editors_save() {
         let text = "\u{feff}spark.a 1\r\n# spark.b 2\r\nspark.c = x \\\r\n  y\r\nother=3\r\n\
                     spark.d:spark\\://h:1\r\n";
         let found: Vec<_> = SiteDefaults::parse(text.as_bytes())
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_spark_misses_of_its_defaults_is_known() {
+    fn finds_defaults_that_spark_misses() {
         let text = "spark.a 1\r\nspark.b 2\r\n";
         let marked = format!("\u{feff}{text}");
         let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();

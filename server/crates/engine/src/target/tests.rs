@@ -65,8 +65,9 @@ fn credentials_go_only_to_named_masters() {
     }
 }
 
+/// Root gets no file and no unknown setting of a request.
 #[test]
-fn root_gets_no_file_and_no_unknown_setting_of_a_request() {
+fn root_gets_only_safe_settings() {
     let policy = policy(ACCOUNT).for_drivers().unwrap();
     assert!(!json!(policy).to_string().contains("hunter2"));
     for name in [

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_keeps_its_start_until_it_expires() {
+    fn report_keeps_start_until_expiry() {
         let mut reports = Reports(BTreeMap::new());
         let start = Instant::now();
         for (second, since) in [(0, 0), (9, 0), (18, 0), (28, 28)] {

@@ -162,7 +162,7 @@ mod tests {
     use crate::net::testing::server;
 
     #[tokio::test]
-    async fn a_redirect_is_not_followed_and_a_body_has_a_limit() {
+    async fn no_redirects_and_limited_body() {
         let client = builder(Trust::Nobody, Proxy::Never).build().unwrap();
         let answer = "HTTP/1.1 302 Found\r\nlocation: /b\r\ncontent-length: 5\r\n\r\nmoved";
         let get = async |limit| {

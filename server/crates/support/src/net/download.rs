@@ -102,7 +102,7 @@ mod tests {
     use crate::net::testing::server;
 
     #[tokio::test]
-    async fn a_redirect_is_followed_and_a_failure_is_no_content() {
+    async fn follows_redirects_and_reports_failures() {
         let fetch = async |answer: &str| get(&server(answer).parse().unwrap(), Proxy::Never).await;
         let target = server("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\njar");
         let moved =

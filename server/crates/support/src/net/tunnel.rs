@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_accepts_only_the_driver_that_it_expects() {
+    async fn server_accepts_only_expected_driver() {
         let expected = key("s", "a", 1);
         for (found, is_same) in [
             (key("s", "a", 1), true),
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_driver_does_not_take_its_own_proof_for_the_servers() {
+    async fn driver_refuses_reflected_proof() {
         let (dialled, accepted) = pair().await;
         let echo = async {
             let mut tunnel: Tunnel = Box::new(dialled);

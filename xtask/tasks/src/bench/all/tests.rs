@@ -58,7 +58,7 @@ fn subcommand(case: &Case) -> &'static str {
 }
 
 #[test]
-fn every_command_parses_and_is_listed_once() {
+fn commands_parse_and_are_unique() {
     let mut commands = BTreeSet::new();
     for case in CASES {
         if let Err(error) = Arguments::try_parse_from(["xtask"].into_iter().chain(case.arguments()))
@@ -69,8 +69,9 @@ fn every_command_parses_and_is_listed_once() {
     }
 }
 
+/// It is listed, or omitted with a reason.
 #[test]
-fn every_benchmark_is_listed_or_left_out_with_a_reason() {
+fn every_benchmark_is_accounted_for() {
     let command = Arguments::command();
     let all = command.find_subcommand("bench").unwrap().get_subcommands();
     let mut all: BTreeSet<_> = all.map(clap::Command::get_name).collect();
@@ -81,7 +82,7 @@ fn every_benchmark_is_listed_or_left_out_with_a_reason() {
 }
 
 #[test]
-fn every_field_is_documented_for_its_benchmark() {
+fn every_field_is_documented() {
     for case in CASES {
         let asked = Arguments::try_parse_from(["xtask", "bench", subcommand(case), "--help"]);
         let help = asked.err().unwrap().to_string();
@@ -99,7 +100,7 @@ fn every_field_is_documented_for_its_benchmark() {
 }
 
 #[test]
-fn every_benchmark_has_its_method_in_its_help() {
+fn every_help_has_the_method() {
     let command = Arguments::command();
     for bench in command.find_subcommand("bench").unwrap().get_subcommands() {
         let help = bench.get_after_long_help().map(ToString::to_string);
@@ -109,7 +110,7 @@ fn every_benchmark_has_its_method_in_its_help() {
 }
 
 #[test]
-fn a_success_has_its_peer_beside_it() {
+fn success_shows_its_peer() {
     let table = "`doyen 1.0` on a Xeon. The run took 3 min.\n\n\
                  | measurement | command | result | limit or peer | failures |\n\
                  | --- | --- | --- | --- | --- |\n\
@@ -118,14 +119,14 @@ fn a_success_has_its_peer_beside_it() {
 }
 
 #[test]
-fn noise_is_shown_and_does_not_fail_the_run() {
+fn noise_is_shown_but_passes() {
     let mut result = result();
     result["noisy"] = true.into();
     check(&saved(None, Some(result)), Verdict::Good, "; `noisy` |");
 }
 
 #[test]
-fn a_failure_keeps_the_figures_that_it_has() {
+fn failure_keeps_its_figures() {
     let mut result = result();
     result["failed_calls"] = 2.into();
     let row = "| 0.954 s | **failed** (why); 2 of 1,002,030 |";
@@ -135,7 +136,7 @@ fn a_failure_keeps_the_figures_that_it_has() {
 }
 
 #[test]
-fn a_null_or_missing_field_is_named_and_fails_the_run() {
+fn missing_field_fails_the_run() {
     for name in ["p50_ms", "rows", "failed_calls", "noisy"] {
         let mut result = result();
         let cell = format!("**MISSING `{name}");
@@ -148,7 +149,7 @@ fn a_null_or_missing_field_is_named_and_fails_the_run() {
 }
 
 #[test]
-fn a_run_that_differs_from_the_list_says_so() {
+fn difference_from_list_is_reported() {
     let mut run = saved(None, Some(result()));
     run.outcomes[0].command = "other".to_owned();
     check(&run, Verdict::Bad, "**MISSING a row for `other`**");
@@ -157,7 +158,7 @@ fn a_run_that_differs_from_the_list_says_so() {
 }
 
 #[tokio::test]
-async fn a_process_gives_its_status_and_its_last_line() {
+async fn status_and_last_line() {
     for (script, error, result) in [
         ("echo text; echo {}", None, Some(json!({}))),
         ("echo {}; exit 1", Some("exit status: 1"), Some(json!({}))),

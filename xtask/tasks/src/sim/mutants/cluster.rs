@@ -257,8 +257,9 @@ mod tests {
     use super::super::mutation::Survey;
     use super::*;
 
+    /// An unexplained survivor, a stale line, and a failing case.
     #[test]
-    fn an_unexplained_survivor_a_stale_line_and_a_failing_case_each_fail_the_run() {
+    fn each_problem_fails_the_run() {
         let mutation = &Survey::of("a.rs", "fn f() { g(); }").unwrap().mutations[0];
         let passes = |reason, stale: &[String], failing: &[String]| {
             let survivor = Mutant {

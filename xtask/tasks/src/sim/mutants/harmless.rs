@@ -56,7 +56,7 @@ mod tests {
     "#;
 
     #[test]
-    fn a_line_explains_one_living_mutant_or_is_stale() {
+    fn line_without_survivor_is_stale() {
         let all = Survey::of("a.rs", r#"fn f() { g(); g(); h("\n"); }"#)
             .unwrap()
             .mutations;

@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn nested_mutations_are_each_behind_their_number() {
+    fn nested_mutations_have_own_numbers() {
         let text = "/// µ\nfn f() { if let A = a && (b < c) { x = d == e; } }";
         let all = mutations(text);
         let mutated = apply(text, all.iter().enumerate().collect());
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_assertions_and_constants_are_not_mutated() {
+    fn skips_tests_assertions_and_constants() {
         let text = "mod a; #[cfg(test)] mod b; #[cfg(test)] mod c { fn f() { g(); } }\n\
                     const fn f() { g(); }\n\
                     fn f() { debug_assert!(a < b); #[cfg(debug_assertions)] self.check(); }";
@@ -307,8 +307,9 @@ mod tests {
         assert_eq!(survey.mutations.len(), 0, "{:?}", survey.mutations);
     }
 
+    /// It does depend on the seed.
     #[test]
-    fn a_rank_depends_on_the_seed_and_not_on_edits_elsewhere() {
+    fn rank_ignores_edits_elsewhere() {
         let before = mutations("fn f() { g(); g(); }");
         let after = mutations("\nfn f() { h(); g(); g(); }");
         assert_eq!(before[1].rank(1), after[2].rank(1));

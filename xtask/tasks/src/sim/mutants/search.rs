@@ -114,7 +114,7 @@ done
 "#;
 
     #[tokio::test]
-    async fn a_mutant_is_found_only_by_a_failure_that_it_causes() {
+    async fn only_new_failures_count() {
         let folder = tempfile::tempdir().unwrap();
         let simulator = child::script(folder.path(), SIMULATOR);
         let baseline = run(&simulator, None, &[0, 1, 2, 3]).await.unwrap();

@@ -153,8 +153,9 @@ mod tests {
         }
     }
 
+    /// Only the cheapest passing cases that reach a mutant can kill it.
     #[tokio::test]
-    async fn only_the_cheapest_passing_cases_that_reach_a_mutant_can_kill_it() {
+    async fn choice_of_cases() {
         let names = ["1 slow!", "1 ok!", "12", "3!", "2 broken!"].map(str::to_owned);
         let stage = Stage::new(Fake, names.into(), NonZeroUsize::MIN)
             .await

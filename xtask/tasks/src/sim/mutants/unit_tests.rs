@@ -103,8 +103,9 @@ case $3:$DOYEN_MUTANT in
 esac
 "#;
 
+    /// Any other signal is an error.
     #[tokio::test]
-    async fn a_failure_or_a_limit_kills_a_mutant_and_another_signal_is_an_error() {
+    async fn failure_or_limit_kills_mutant() {
         let folder = tempfile::tempdir().unwrap();
         let tests = UnitTests {
             program: child::script(folder.path(), TESTS),

@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_error_in_its_function_rules_a_deletion_out() {
+    fn error_excludes_only_its_function() {
         let survey = Survey::of("a.rs", "fn f() {\nlet x;\nx = a < b;\nx\n}\n").unwrap();
         let [deletion, negation] = &survey.mutations[..] else {
             panic!("{:?}", survey.mutations);

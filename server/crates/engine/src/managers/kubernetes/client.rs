@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_master_names_the_api_server() {
+    fn master_names_api_server() {
         for (master, url) in [
             ("k8s://a:6443", Some("https://a:6443")),
             ("k8s://http://a:8001/", Some("http://a:8001")),
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn the_service_accounts_token_goes_only_to_its_own_cluster() {
+    fn token_stays_in_own_cluster() {
         let account = tempfile::tempdir().unwrap();
         let properties = [(format!("{SUBMISSION}caCertFile"), "/other".to_owned())].into();
         let of =

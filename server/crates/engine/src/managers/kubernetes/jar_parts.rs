@@ -37,8 +37,9 @@ mod tests {
     use zip::CompressionMethod::Stored;
     use zip::write::SimpleFileOptions;
 
+    /// Each class is in exactly one part.
     #[test]
-    fn each_class_is_in_one_part_and_each_part_fits_into_a_secret() {
+    fn parts_fit_into_secrets() {
         let mut names: Vec<_> = (0..30).map(|n| format!("doyen/C{n}.class")).collect();
         names.push("doyen/host/Bootstrap.class".to_owned());
         let mut jar = ZipWriter::new(Cursor::new(Vec::new()));

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_kubelets_report_of_the_drivers_container_proves_an_exit() {
+    fn driver_exit_needs_kubelet_report() {
         let running = json!({"running": {}});
         let ended = |reason| json!({"terminated": {"exitCode": 137, "reason": reason}});
         for (phase, driver, expected) in [
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn an_executor_is_gone_only_on_its_kubelets_report() {
+    fn executor_exit_needs_kubelet_report() {
         let running = json!({"running": {}});
         let ended = |reason| json!({"terminated": {"reason": reason}});
         for (phase, container, grace, expected) in [
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pending_pod_says_what_it_waits_for() {
+    fn pending_pod_has_a_reason() {
         let waiting = json!({"waiting": {"reason": "ErrImagePull", "message": "not found"}});
         let detail = "the start of its container on n (ErrImagePull: not found)";
         assert_eq!(of("Pending", &waiting), (State::Waiting, detail.to_owned()));

@@ -159,8 +159,9 @@ mod tests {
     use super::*;
     use serde_json::json;
 
+    /// A worker that was lost during an application counts although no page names it.
     #[test]
-    fn a_worker_that_was_lost_during_an_application_counts_although_no_page_names_it() {
+    fn unlisted_lost_worker_counts() {
         let worker = |id, state, at| json!({"id": id, "state": state, "lastheartbeat": at});
         let workers = json!([
             worker("before", "DEAD", 99),

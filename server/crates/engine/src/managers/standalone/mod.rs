@@ -368,7 +368,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_closed_port_is_told_from_other_failures() {
+    async fn closed_port_is_recognised() {
         let client = client::builder_for_users(Trust::Nobody).build().unwrap();
         let failure = async |url: String| ask::<Value>(client.get(url)).await.unwrap_err();
         let no_json =
@@ -381,8 +381,9 @@ mod tests {
         assert!(failure(closed).await.is_refused());
     }
 
+    /// The setting wins, then the port of the URL unless that is the master's own.
     #[test]
-    fn the_rest_port_is_the_settings_else_the_urls_unless_that_is_the_masters_own() {
+    fn choice_of_rest_port() {
         for (url, setting, expected) in [
             ("spark://a:7077", None, "http://a:6066"),
             ("spark://b:1,a:6067", None, "http://a:6067"),
@@ -401,8 +402,9 @@ mod tests {
         );
     }
 
+    /// Other applications are not listed.
     #[test]
-    fn only_a_workers_report_is_proof_and_other_applications_are_not_listed() {
+    fn only_worker_report_is_proof() {
         let driver = |state: &str, class: &str| json!({"state": state, "mainclass": class});
         let tag = "doyen_1_2_3_4";
         let overview: Overview = serde_json::from_value(json!({

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reported_id_does_not_lead_to_the_application_of_another_context() {
+    fn foreign_application_id_is_ignored() {
         let earlier = Earlier::new("doyen_1_2_5_4".parse().unwrap(), None);
         let tagged = |tags: &str| serde_json::json!({"app": {"applicationTags": tags}});
         assert!(is_foreign(&tagged("doyen,doyen_1_3_1_4"), &earlier));
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn an_application_that_ended_before_the_last_attempt_causes_no_warning() {
+    fn older_application_causes_no_warning() {
         let tag = |intent: u32| format!("doyen_1_2_{intent}_4").parse().unwrap();
         let application = |intent, state| {
             Application::new(

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_list_differs_from_an_unreadable_one() {
+    fn empty_list_differs_from_unreadable() {
         assert!(list(json!({"apps": null})).unwrap().is_empty());
         assert!(list(json!({"apps": {}})).unwrap().is_empty());
         assert!(list(json!({})).is_err());

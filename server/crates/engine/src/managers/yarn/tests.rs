@@ -64,7 +64,7 @@ fn manager(address: &str) -> Yarn {
 }
 
 #[tokio::test]
-async fn only_the_node_manager_that_launched_a_container_proves_its_exit() {
+async fn only_launching_node_proves_exit() {
     for (container, node_uptime_s, expected) in [
         (None, 600, State::Exited),
         (Some("DONE"), 600, State::Exited),

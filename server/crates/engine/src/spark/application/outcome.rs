@@ -245,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_job_api_is_no_module_to_send() {
+    fn job_api_needs_no_py_files() {
         for (module, remedy) in [("sparkjobserver", "`doyen submit`"), ("lib", "--py-files")] {
             let text =
                 with_python_remedy(format!("ModuleNotFoundError: No module named '{module}'"));
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_is_the_tasks_last_line() {
+    fn cause_is_tasks_last_line() {
         let raised = "ModuleNotFoundError: No module named 'lib'";
         let expected = format!("{raised}. If it lies beside the script, send it with --py-files");
         let of_task =
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_excerpt_keeps_its_trace_and_the_last_words() {
+    fn long_excerpt_keeps_both_ends() {
         let whole = "é".repeat(2 * STACK_CHARACTERS_MAX);
         assert_eq!(both_ends(&whole), whole);
         let excerpt = both_ends(&format!("trace{whole}last words"));
@@ -288,8 +288,9 @@ mod tests {
         assert_eq!(excerpt.chars().count(), 2 * STACK_CHARACTERS_MAX + 3);
     }
 
+    /// Unless the application has chosen its exit code.
     #[test]
-    fn the_cause_is_the_last_trace_unless_the_application_chose_its_code() {
+    fn cause_is_last_trace() {
         let survived = format!("{TRACEBACK}\n  File \"a.py\"\nKeyError: 'old'\n");
         let stop = "27/01/04 06:20:28 INFO ShutdownHookManager: Shutdown hook called\n";
         let python = format!("{survived}{TRACEBACK}\n  File \"a.py\"\nValueError: new\n{stop}");

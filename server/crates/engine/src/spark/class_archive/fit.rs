@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_an_archive_could_disturb_leave_it_out() {
+    fn conflicting_settings_disable_archive() {
         let site = Site::new();
         let options = "spark.driver.extraJavaOptions";
         for (key, value, why) in [

@@ -267,8 +267,9 @@ mod tests {
     use super::super::stored::tests::Site;
     use super::*;
 
+    /// It is an error only if there is no archive.
     #[tokio::test]
-    async fn a_folder_that_cannot_be_written_matters_only_without_an_archive() {
+    async fn unwritable_folder() {
         let site = Site::new();
         site.write("file", "");
         for (second, is_found) in [("jvm", true), ("none", false)] {

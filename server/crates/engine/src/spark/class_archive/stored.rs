@@ -320,7 +320,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_change_of_spark_or_java_makes_an_archive_stale() {
+    fn stale_after_spark_or_java_change() {
         for file in ["spark/jars/a.jar", "spark/jars/b.jar", "java/lib/modules"] {
             let site = Site::new();
             assert!(site.find().is_ok());
@@ -330,7 +330,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn jars_that_are_listed_in_another_order_are_named_in_that_of_the_archive() {
+    fn reordered_jars_get_archives_order() {
         let site = Site::new();
         site.write("spark/jars/b.jar", "");
         let mut manifest = Manifest::read(&site.make()).unwrap();
@@ -343,7 +343,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_hotspot_from_java_17_on_gets_an_archive() {
+    fn needs_hotspot_17_or_later() {
         let mut site = Site::new();
         for (version, is_used) in [(None, false), (Some(11), false), (Some(17), true)] {
             site.spark.java_version = version;
@@ -354,7 +354,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn an_archive_that_was_written_to_is_not_used() {
+    fn modified_archive_is_not_used() {
         for content in ["cla", "CLASSES"] {
             let site = Site::new();
             let file = site.find().unwrap();
@@ -365,7 +365,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn an_archive_that_others_may_change_is_not_used() {
+    fn archive_writable_by_others_is_unused() {
         let site = Site::new();
         let file = site.find().unwrap();
         let above = site.root.join("jvm");
@@ -384,7 +384,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn stale_archives_are_removed_after_a_day() {
+    fn stale_archives_expire() {
         let site = Site::new();
         let jvm = site.root.join("jvm");
         let stale = site.find().unwrap();

@@ -120,7 +120,7 @@ fn a_query() {
 }
 
 #[test]
-fn an_application_in_a_shared_context() {
+fn application_in_shared_context() {
     let task = SharedTask {
         application: true,
         attempt: attempt(),

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_package_is_unpacked_once_and_whole() {
+    fn unpacked_once_and_whole() {
         let data = tempfile::tempdir().unwrap();
         let first = unpack(data.path()).unwrap();
         assert_eq!(unpack(data.path()).unwrap(), first);

@@ -98,8 +98,9 @@ pub(super) fn roots(
 mod tests {
     use super::*;
 
+    /// It needs its key.
     #[test]
-    fn an_identity_is_read_from_pasted_files_and_needs_its_key() {
+    fn identity_from_pasted_files() {
         let made = rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap();
         let folder = tempfile::tempdir().unwrap();
         let pasted = |name: &str, pem: String| {

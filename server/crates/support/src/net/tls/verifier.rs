@@ -77,8 +77,9 @@ mod tests {
     use super::*;
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 
+    /// It passes only if it is listed and has the name.
     #[test]
-    fn a_self_signed_certificate_passes_only_if_it_is_listed_and_has_the_name() {
+    fn self_signed_certificate() {
         let [listed, other] = [(); 2].map(|()| {
             let mut params = CertificateParams::new(["mirror".to_owned()]).unwrap();
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
