@@ -11,7 +11,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_is_the_published_one() {
+    fn matches_published_vectors() {
         assert_eq!(fnv("a"), 0xaf63_dc4c_8601_ec8c);
     }
 }

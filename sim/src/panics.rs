@@ -77,14 +77,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_is_told_with_its_place() {
+    fn panic_has_its_location() {
         assert_eq!(caught(|| 7), Ok(7));
         let told = caught(|| panic!("number {}", 3)).unwrap_err().to_string();
         assert!(told.starts_with("number 3 at sim/src/panics.rs:"), "{told}");
     }
 
     #[test]
-    fn so_is_one_behind_another_that_was_caught() {
+    fn second_panic_has_its_location() {
         let told = caught(|| {
             let _ = caught(|| panic!("first"));
             panic!("second")

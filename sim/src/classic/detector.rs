@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_suspected_when_phi_reaches_twelve() {
+    fn suspects_at_phi_twelve() {
         let mut detector = Detector::new(Time::ZERO, &Settings::of(&Config::new(Vec::new())));
         assert_eq!(detector.silence_ms_max(), 5_573);
         assert!((phi(5_573.0, 1_000.0, 250.0) - 12.0).abs() < 0.05);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreachable_neighbour_does_not_count_as_monitored() {
+    fn unreachable_neighbour_is_not_counted() {
         let mut gossip = Gossip::default();
         (0..8).for_each(|node| gossip.add(id(node), Role::Server));
         let before = next_in_ring(id(0), &gossip, 3);

@@ -221,8 +221,9 @@ pub(super) mod tests {
         gossip
     }
 
+    /// It does so until it or its observer is Down.
     #[test]
-    fn an_unreachable_member_blocks_convergence_until_it_or_its_observer_is_down() {
+    fn unreachable_member_blocks_convergence() {
         let mut gossip = cluster(3);
         assert!(gossip.is_converged(id(1)));
         gossip.observe(id(2), id(0), Some(Observation::Unreachable));
@@ -237,7 +238,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_merge_is_commutative_and_brings_no_removed_member_back() {
+    fn merge_commutes_and_keeps_removals() {
         let mut left = cluster(4);
         let mut right = cluster(4);
         left.remove(id(3));

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn decisions_are_those_of_the_original() {
+    fn decisions_match_spark_jobserver() {
         let alone = Some(Decision::ShutDown(StopReason::OldestAlone));
         let loses = Some(Decision::ShutDown(StopReason::WithoutOldest));
         let rows: [(&str, u16, &[u16], Option<Decision>); 11] = [
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decision_waits_for_the_last_timer() {
+    fn waits_for_last_timer() {
         let mut resolver = resolver("sss", 0);
         lose(&mut resolver, Time::ZERO, 1);
         lose(&mut resolver, Time::from_millis(5_000), 2);
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_oldest_server_downs_what_was_pending() {
+    fn next_oldest_downs_pending_members() {
         let mut resolver = resolver("ssdd", 1);
         lose(&mut resolver, Time::ZERO, 2);
         assert_eq!(resolver.handle_timeout(AFTER), None);

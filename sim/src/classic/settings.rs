@@ -104,7 +104,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn the_defaults_are_those_of_spark_jobserver() {
+    fn defaults_match_spark_jobserver() {
         let defaults = Settings {
             stable_after: Duration::from_secs(20),
             down_if_alone: true,
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_has_an_effect_exactly_if_it_is_not_reported_as_ignored() {
+    fn only_counterparts_have_an_effect() {
         let defaults = Config::new(Vec::new());
         for name in names() {
             let mut config = defaults.clone();

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arguments_are_read_or_refused_with_an_example() {
+    fn parsed_or_refused_with_example() {
         assert_eq!(parse_seeds("0..1_000").unwrap(), 0..1_000);
         assert_eq!(parse_shard("2/4").unwrap(), (2, 4));
         assert_eq!(parse_time("10m").unwrap(), Duration::from_secs(600));
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_are_disjoint_and_cover_all() {
+    fn shards_partition_the_seeds() {
         for (all, of) in [(0..10, 3), (5..7, 4), (0..u64::MAX, 7)] {
             let parts: Vec<_> = (1..=of).map(|part| shard_of(&all, (part, of))).collect();
             assert_eq!(parts[0].start, all.start);

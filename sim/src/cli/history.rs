@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_example_in_the_help_passes() {
+    fn help_example_passes() {
         let lines = FORMAT.lines().filter(|line| line.ends_with('}'));
         let text = lines.collect::<Vec<_>>().join("\n");
         let report = history::check("help", text.as_bytes()).unwrap();

@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suite_takes_the_released_keys_and_their_new_names() {
+    fn suite_keys_have_both_names() {
         for (backend, coverage) in [("engine", "sometimes"), ("backend", "coverage")] {
             let text = format!("{backend} = \"madsim\"\n{coverage} = [\"left\"]\n");
             let suite: Suite = toml::from_str(&text).unwrap();
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn released_flags_mean_the_same_as_their_new_names() {
+    fn flags_have_both_names() {
         for command in [
             "run",
             "replay 1",

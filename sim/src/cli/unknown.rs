@@ -59,7 +59,7 @@ mod tests {
     use crate::schedule::format::read;
 
     #[test]
-    fn misspelt_keys_are_named_by_their_place() {
+    fn misspelt_keys_have_paths() {
         let text = "format = 1\nrules = 1\nname = \"a\"\nseed = 1\nseeds.latencyy = 3\nstorry = \"b\"\n\
                     phases.heal = \"20s\"\nphases.end = \"60s\"\nservers = [{ name = \"s1\" }]\n\
                     faults = [{ at = \"10s\", untill = \"12s\", kind = \"crash\", target = \"s1\" }]\n";

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 #[test]
-fn words_and_sentences_are_all_different() {
+fn names_and_descriptions_are_unique() {
     let words: BTreeSet<_> = CoveragePoint::ALL.iter().map(|one| one.word()).collect();
     let sentences: BTreeSet<_> = CoveragePoint::ALL
         .iter()
@@ -74,7 +74,7 @@ fn cluster() -> (History, impl Fn(CoveragePoint) -> u64) {
 }
 
 #[test]
-fn who_leaves_in_order_is_not_split_off() {
+fn graceful_leave_is_no_split() {
     for (leaves, splits) in [(true, 0), (false, 1)] {
         let (mut history, counted) = cluster();
         if leaves {
@@ -90,7 +90,7 @@ fn who_leaves_in_order_is_not_split_off() {
 }
 
 #[test]
-fn only_a_split_is_outlived() {
+fn job_outlives_only_a_split() {
     for (leaves_out, outlived) in [(false, 0), (true, 1)] {
         let (mut history, counted) = cluster();
         history.creates_context(&server(1, 1), "a");
@@ -112,7 +112,7 @@ fn only_a_split_is_outlived() {
 }
 
 #[test]
-fn a_session_is_lost_only_once_it_was_there() {
+fn first_notification_loses_no_session() {
     let (mut history, counted) = cluster();
     let everything = Input::StoreChanged(Change::Everything);
     history.wait(50).input(1, &everything).input(2, &everything);

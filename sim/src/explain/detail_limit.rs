@@ -51,8 +51,9 @@ mod tests {
         }
     }
 
+    /// 10,000 items take less than 2 MB.
     #[test]
-    fn a_page_of_ten_thousand_items_stays_below_two_megabytes_and_keeps_what_explains() {
+    fn large_page_fits_and_keeps_causes() {
         let kinds = [ItemKind::Message, ItemKind::Accepted];
         let mut items: Vec<_> = (0..10_000)
             .map(|number| item(kinds[number % 2], number % 1_000 == 0))
@@ -73,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn details_of_a_short_run_stay_whole() {
+    fn short_run_keeps_details() {
         let mut items = vec![item(ItemKind::Message, false); 100];
         thin_out(&mut items);
         assert!(items.iter().all(|item| item.detail.len() == 1_200));

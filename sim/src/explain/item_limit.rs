@@ -172,14 +172,15 @@ mod tests {
     }
 
     #[test]
-    fn a_short_run_stays_whole() {
+    fn short_run_keeps_all_items() {
         let picture = picture(SHOWN_MAX, None);
         assert_eq!(picture.items.len(), SHOWN_MAX);
         assert_eq!(picture.left_out, LeftOut::default());
     }
 
+    /// Nothing near the run's end is dropped.
     #[test]
-    fn a_long_run_loses_gossip_before_writes_and_nothing_near_its_end() {
+    fn gossip_is_dropped_before_writes() {
         let picture = picture(90_000, None);
         assert_eq!(picture.items.len(), SHOWN_MAX);
         assert!(all_of(&picture, 85_001, 90_000));
@@ -197,14 +198,15 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_around_a_violation_in_the_middle_stays_and_so_does_what_led_to_it() {
+    fn violation_keeps_surroundings_and_causes() {
         let picture = picture(90_000, Some(30_000));
         assert!(all_of(&picture, 25_002, 35_000));
         assert!(picture.items.iter().any(|item| item.in_slice));
     }
 
+    /// The causes of the remaining items stay the same.
     #[test]
-    fn a_run_without_end_is_bounded_and_its_causes_stay_what_they_were() {
+    fn endless_run_is_limited() {
         let picture = picture(3 * KEPT_MAX, None);
         assert_eq!(picture.items.len(), SHOWN_MAX);
         let last = &picture.items[SHOWN_MAX - 1];

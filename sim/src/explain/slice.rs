@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn causes_of_what_the_violation_names_are_marked_and_nothing_else() {
+    fn marks_only_causes_of_named_items() {
         let items = vec![
             item(1, ItemKind::Call, "client asks", &[]),
             item(2, ItemKind::Message, "gossip", &[]),
@@ -197,8 +197,9 @@ mod tests {
         assert_eq!(sliced(items, "job j-17 is lost"), [0, 2]);
     }
 
+    /// Routine items are omitted too, unless they are direct causes of the last step.
     #[test]
-    fn what_is_said_of_the_office_leaves_jobs_and_routine_out_but_for_the_last_causes() {
+    fn singleton_violation_omits_jobs() {
         let items = vec![
             item(1, ItemKind::Accepted, "writes singleton (epoch 1, s1)", &[]),
             item(2, ItemKind::Accepted, "writes job 17 (RUNNING)", &[0]),
@@ -215,8 +216,9 @@ mod tests {
         assert_eq!(sliced(items, "s2 took the office from s1"), [0, 4, 5]);
     }
 
+    /// The client's own request stays, though it has no id yet.
     #[test]
-    fn what_is_said_of_a_call_leaves_other_calls_out_but_not_who_asked() {
+    fn request_violation_omits_other_requests() {
         let id = "018bcfe5-bf00-7a1c-a8b8-860278bd3540";
         let writes = format!("writes call {id}");
         let items = vec![
@@ -230,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_violation_that_names_nothing_starts_at_the_last_decisive_item() {
+    fn defaults_to_last_decisive_item() {
         let items = vec![
             item(1, ItemKind::Event, "founded", &[]),
             item(2, ItemKind::Event, "left", &[]),
@@ -240,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slice_is_bounded() {
+    fn size_is_limited() {
         let items = (0..1_000)
             .map(|id: usize| {
                 let causes: Vec<_> = id.checked_sub(1).into_iter().collect();

@@ -58,7 +58,7 @@ fn verdict(entries: &[Value]) -> String {
 }
 
 #[test]
-fn a_sound_history_passes_and_is_counted() {
+fn sound_history_passes() {
     let entries = [
         unknown(0),
         accepted(20, "a"),
@@ -77,7 +77,7 @@ fn a_sound_history_passes_and_is_counted() {
 }
 
 #[test]
-fn a_key_gives_one_job_to_one_request() {
+fn one_job_for_each_key() {
     let other_job = [accepted(0, "a"), accepted(20, "b")];
     assert_eq!(verdict(&other_job), "idempotency/other answer");
     let mut other_request = [accepted(0, "a"), accepted(20, "a")];
@@ -87,8 +87,9 @@ fn a_key_gives_one_job_to_one_request() {
     assert_eq!(verdict(&hidden), "consistent_job_status/two jobs");
 }
 
+/// It may run if another request had its key.
 #[test]
-fn a_refused_job_runs_only_if_another_request_had_its_key() {
+fn refused_job_must_not_run() {
     assert_eq!(verdict(&[refused(0)]), "pass");
     let rule = "truthful_answers/refused and run";
     assert_eq!(verdict(&[refused(0), run("a")]), rule);
@@ -99,7 +100,7 @@ fn a_refused_job_runs_only_if_another_request_had_its_key() {
 }
 
 #[test]
-fn only_a_request_sent_after_an_answer_must_agree_with_it() {
+fn only_later_requests_must_agree() {
     assert_eq!(verdict(&[accepted(0, "a"), not_found(10)]), "pass");
     let lost = [accepted(0, "a"), not_found(11)];
     assert_eq!(verdict(&lost), "consistent_job_status/not found");
@@ -137,7 +138,7 @@ fn results_and_attempts_reach_the_oracle() {
 }
 
 #[test]
-fn a_bom_crlf_and_blank_lines_keep_the_line_numbers() {
+fn layout_keeps_line_numbers() {
     let first = accepted(0, "a");
     let second = not_found(20);
     let text = format!("\u{feff}{HEADER}\r\n\r\n{first}\r\n  \n{second}");
@@ -146,7 +147,7 @@ fn a_bom_crlf_and_blank_lines_keep_the_line_numbers() {
 }
 
 #[test]
-fn a_bad_file_is_an_error_with_its_line() {
+fn errors_name_their_line() {
     let good = accepted(0, "a");
     let mut misspelt = good.clone();
     misspelt["kye"] = "k".into();

@@ -87,7 +87,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_graph_has_faults_of_its_own() {
+    fn graphs_have_distinct_faults() {
         for (servers, count) in [(2, 4), (3, 64), (4, 4096)] {
             let faults = |graph: Graph| format!("{:?}", graph.schedule(At(1)).faults);
             let distinct: BTreeSet<_> = Graph::all(servers).into_iter().map(faults).collect();

@@ -167,7 +167,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn scenarios_are_valid_and_cover_all_sizes_and_kinds() {
+    fn cover_all_sizes_and_kinds() {
         let mut sizes = BTreeSet::new();
         let mut kinds = BTreeSet::new();
         for seed in 0..200 {

@@ -248,7 +248,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_partition_is_listed_and_every_case_is_valid_and_distinct() {
+    fn cases_are_complete_valid_and_distinct() {
         assert_eq!(
             [2, 3, 4, 5].map(|servers| partitions(servers).len()),
             [1, 4, 14, 51]

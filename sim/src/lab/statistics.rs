@@ -122,7 +122,7 @@ mod tests {
 
     /// Student's own data on sleep, for which the paired interval is 0.700 to 2.460.
     #[test]
-    fn the_interval_is_that_of_a_paired_t_test() {
+    fn interval_matches_paired_t_test() {
         let first = [0.7, -1.6, -0.2, -1.2, -0.1, 3.4, 3.7, 0.8, 0.0, 2.0];
         let second = [1.9, 0.8, 1.1, 0.1, -0.1, 4.4, 5.5, 1.6, 4.6, 3.4];
         let found = Difference::of(&second, &first);

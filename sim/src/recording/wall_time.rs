@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_utc_unless_they_say_otherwise() {
+    fn default_zone_is_utc() {
         for text in [
             "2026-03-05T02:10",
             "2026-03-05 02:10:00",

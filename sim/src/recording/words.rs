@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_has_no_placeholders_and_no_control_characters() {
+    fn no_placeholders_or_control_characters() {
         let line = readable("ü\u{1b}[2J: ******\n\n\u{1}; 2 * 3\n");
         assert_eq!(line, "ü\\u{1b}[2J: [redacted]; 2 * 3\\n");
     }

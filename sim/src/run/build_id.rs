@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn every_crate_of_the_simulator_is_listed() {
+    fn covers_every_crate() {
         let manifest: toml::Table = include_str!("../../Cargo.toml").parse().unwrap();
         let workspace: toml::Table = include_str!("../../../Cargo.toml").parse().unwrap();
         let known = &workspace["workspace"]["dependencies"];
@@ -244,7 +244,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs Git"]
-    fn only_its_own_repository_gives_a_commit() {
+    fn foreign_repository_gives_no_commit() {
         let root = archive();
         let root = root.path();
         assert_eq!(read(root).head(), None);

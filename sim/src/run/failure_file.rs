@@ -149,7 +149,7 @@ mod tests {
 
     /// Otherwise files of other versions would look edited.
     #[test]
-    fn the_digest_is_that_of_sorted_json() {
+    fn digest_of_sorted_json() {
         let json = r#"{"format":1,"rules":1,"seed":1,"servers":[{"name":"s1"}]}"#;
         assert_eq!(digest(SMALL).unwrap(), format!("{:016x}", fnv(json)));
     }

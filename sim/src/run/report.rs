@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_does_not_do_what_its_schedule_says_fails() {
+    fn unmet_happens_or_never_fails() {
         let mut schedule = generate(7, &ValidProfile::default());
         schedule.faults.clear();
         let stands = |schedule: &Schedule, engine| {
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_kept_in_a_file_that_its_line_names() {
+    fn failure_names_its_saved_file() {
         let folder = tempfile::tempdir().unwrap();
         let mut report = Report::new("direct", Some(folder.path().to_owned())).unwrap();
         for (name, file) in [("seed-7", "seed-7.toml"), ("net/one", "net-one.toml")] {
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_happened_fails_in_the_report_too() {
+    fn missing_coverage_fails_in_junit() {
         let folder = tempfile::tempdir().unwrap();
         let report = Report::new("direct", Some(folder.path().to_owned())).unwrap();
         let took = Duration::from_secs(1);

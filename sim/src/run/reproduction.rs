@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_may_move_within_its_file() {
+    fn panic_may_move_within_file() {
         let saved = origin("epoch 3 at core/a.rs:9:1");
         for (panic, outcome) in [
             ("epoch 4 at core/a.rs:12:5", Outcome::SameViolation),

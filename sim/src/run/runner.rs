@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn who_listens_can_end_it() {
+    fn listener_can_stop_the_run() {
         let mut heard = 0;
         run_all(
             0..u64::MAX,

@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn acts_are_counted_from_when_a_fault_can_name_who_does_them() {
+    fn counts_once_node_is_nameable() {
         let acts = counted();
         let [server, driver] = acts.as_slice() else {
             panic!("{acts:?}");
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_has_one_schedule_for_each_point_and_accident() {
+    fn one_schedule_per_point_and_action() {
         let base = format::read("base", BASE).unwrap();
         let all: Vec<_> = sweep(&base, &counted(), &Plan::default()).collect();
         // Three commits before the heal with 2 kills, 1 lost answer, 1 that never comes, 1 clock that leaps

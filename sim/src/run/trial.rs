@@ -170,8 +170,9 @@ mod tests {
         }
     }
 
+    /// A panic of the simulator is an error, and one of the simulated program a violation.
     #[test]
-    fn a_panic_of_the_simulator_is_a_fault_and_one_of_the_program_a_violation() {
+    fn panics_are_classified_by_location() {
         let schedule = generate(1, &ValidProfile::default());
         let fault = tried(&Broken, &schedule).unwrap_err();
         assert!(

@@ -223,7 +223,7 @@ mod tests {
     use doyen_core::store::transaction::{TransactionId, Version};
 
     #[test]
-    fn only_what_is_written_counts() {
+    fn only_written_records_count() {
         let layout = Layout::new(&ClusterId::new("1"));
         let context = ContextId::new("x");
         let job = JobId::new("y");

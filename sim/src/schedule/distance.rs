@@ -118,7 +118,7 @@ mod tests {
     use crate::schedule::format::read;
 
     #[test]
-    fn a_wrong_distance_is_named_with_its_place() {
+    fn errors_name_their_place() {
         let golden = include_str!("../../tests/golden/format-1-distance.toml");
         for (old, new, key) in [
             ("at = \"20s\"", "at = \"10s\"", "store-distance[1].at"),

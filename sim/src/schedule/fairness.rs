@@ -201,7 +201,7 @@ mod tests {
     use crate::schedule::format::read;
 
     #[test]
-    fn a_clock_jump_that_expires_records_leaves_time_for_the_first_cleanup() {
+    fn clock_jump_allows_first_cleanup() {
         let end_after = |millis: i64| {
             let text =
                 include_str!("../../../tests/corpus/found-rows-deleted-with-their-query.toml");

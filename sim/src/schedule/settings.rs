@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_can_be_set_and_changes_the_configuration() {
+    fn every_setting_changes_the_configuration() {
         for name in names() {
             let plain = Config::new(Vec::new());
             let mut config = plain.clone();
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_setting_is_named_with_what_is_expected() {
+    fn errors_name_setting_and_expectation() {
         let mut config = Config::new(Vec::new());
         for (name, setting, words) in [
             (

@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_they_are_written() {
+    fn times_round_trip() {
         for (text, micros) in [
             ("0s", 0),
             ("20s", 20_000_000),
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_are_read_as_they_are_written() {
+    fn targets_round_trip() {
         for text in ["s1", "oldest", "singleton-host", "driver-of(c-1)", "store"] {
             let target = Target::try_from(text.to_owned()).unwrap();
             assert_eq!(target.to_string(), text);

@@ -37,7 +37,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn nothing_is_kept_when_nothing_is_needed() {
+    fn nothing_needed_nothing_kept() {
         assert_eq!(fewest(&[1, 2, 3], |_| true), Vec::<i32>::new());
     }
 

@@ -20,7 +20,7 @@ fn with_crashes(count: usize) -> Schedule {
 }
 
 #[test]
-fn only_the_faults_that_matter_are_kept() {
+fn keeps_only_relevant_faults() {
     let shrunk = shrink(&with_crashes(1), 10_000, &mut |schedule| {
         crashes(schedule) > 0
     });
@@ -44,7 +44,7 @@ fn what_the_failure_needs_is_kept() {
 }
 
 #[test]
-fn who_is_only_named_beside_others_is_left_out() {
+fn drops_needless_targets() {
     let text = r#"format = 1
         rules = 1
         seed = 1
@@ -61,7 +61,7 @@ fn who_is_only_named_beside_others_is_left_out() {
 }
 
 #[test]
-fn what_a_run_must_bring_about_is_left_out() {
+fn drops_expected_coverage() {
     let mut schedule = with_crashes(1);
     schedule.happens = vec![CoveragePoint::Replaced];
     schedule.never = vec![CoveragePoint::LeftOut];
@@ -70,7 +70,7 @@ fn what_a_run_must_bring_about_is_left_out() {
 }
 
 #[test]
-fn the_bound_of_runs_is_kept() {
+fn respects_run_limit() {
     let mut runs = 0;
     let shrunk = shrink(&with_crashes(1), 7, &mut |schedule| {
         runs += 1;

@@ -31,7 +31,7 @@ fn first(watcher: &Watcher, what: &str) -> Option<u64> {
 }
 
 #[test]
-fn the_answer_to_a_launch_can_be_lost() {
+fn lost_launch_response() {
     let reported = "EffectReport(Launched";
     // Only a call of the store can be lost on its way.
     let calm = at_the_launch(Accident::Never);
@@ -42,7 +42,7 @@ fn the_answer_to_a_launch_can_be_lost() {
 }
 
 #[test]
-fn a_launch_can_come_late() {
+fn delayed_launch() {
     let late = at_the_launch(Accident::ActLate);
     let started = first(&late, "DriverStarted");
     assert!(
@@ -53,7 +53,7 @@ fn a_launch_can_come_late() {
 }
 
 #[test]
-fn a_server_waits_for_the_store_as_long_as_its_own_settings_say() {
+fn server_uses_own_store_timeout() {
     let slow = |settings: &str| {
         let text = format!(
             r#"

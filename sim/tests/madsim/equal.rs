@@ -86,7 +86,7 @@ fn work(store: &StoreModel) -> Vec<String> {
 }
 
 #[test]
-fn a_calm_day_ends_the_same_in_both_engines() {
+fn same_final_state_without_faults() {
     let text = r#"
         format = 1
         rules = 1
@@ -121,7 +121,7 @@ fn a_calm_day_ends_the_same_in_both_engines() {
 }
 
 #[test]
-fn generated_schedules_without_their_faults_end_with_the_same_members() {
+fn generated_schedules_same_members() {
     let profile = Profile::default().validate().unwrap();
     for seed in 0..8 {
         let mut schedule = generate(seed, &profile);

@@ -20,7 +20,7 @@ fn assert_whole(watcher: &Watcher, servers: usize) {
 }
 
 #[test]
-fn three_servers_form_one_cluster_with_one_holder() {
+fn three_servers_form_one_cluster() {
     let (watcher, _, conformance) = play(&schedule(3, 1, 20));
     assert_whole(&watcher, 3);
     let founding: Vec<_> = watcher.taken.iter().map(|(_, _, by)| *by).collect();
@@ -29,7 +29,7 @@ fn three_servers_form_one_cluster_with_one_holder() {
 }
 
 #[test]
-fn a_killed_holder_is_replaced_by_proof_of_its_death() {
+fn killed_holder_replaced_by_proof() {
     let fault = Fault::new(
         at(10_000),
         FaultKind::Crash {
@@ -47,7 +47,7 @@ fn a_killed_holder_is_replaced_by_proof_of_its_death() {
 }
 
 #[test]
-fn a_cut_between_two_servers_heals() {
+fn partition_of_two_heals() {
     let cut = FaultKind::Cut {
         topology: Topology::Sides(vec![vec![named("s1")], vec![named("s2")]]),
         refuses: false,
@@ -63,7 +63,7 @@ fn a_cut_between_two_servers_heals() {
 }
 
 #[test]
-fn a_flap_of_a_role_cuts_off_whoever_has_it_by_then() {
+fn flap_follows_its_role() {
     let flap = FaultKind::Flap {
         topology: Topology::Isolate(vec![Target::Oldest]),
         refuses: false,
@@ -80,7 +80,7 @@ fn a_flap_of_a_role_cuts_off_whoever_has_it_by_then() {
 }
 
 #[test]
-fn one_seed_is_one_run_and_another_seed_another_one() {
+fn seed_determines_the_run() {
     let crash = || {
         let target = Target::SingletonHost;
         Fault::new(at(8_000), FaultKind::Crash { target }).until(at(12_000))

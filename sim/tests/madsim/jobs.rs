@@ -63,7 +63,7 @@ fn an_invalid_job_is_refused() {
 }
 
 #[test]
-fn a_context_runs_jobs_of_every_server_and_its_results_are_read_at_each() {
+fn jobs_and_results_at_every_server() {
     let asks = vec![
         create(5_000, "s1"),
         submit(7_000, "s2", "one", 500),
@@ -104,7 +104,7 @@ fn a_context_runs_jobs_of_every_server_and_its_results_are_read_at_each() {
 }
 
 #[test]
-fn a_job_outlives_the_holder_that_launched_its_driver() {
+fn job_outlives_launching_holder() {
     let asks = vec![create(5_000, "s2"), submit(7_000, "s3", "long", 8_000)];
     let target = Target::SingletonHost;
     let crash = Fault::new(at(8_000), FaultKind::Crash { target }).until(at(20_000));
@@ -116,7 +116,7 @@ fn a_job_outlives_the_holder_that_launched_its_driver() {
 }
 
 #[test]
-fn a_killed_driver_ends_its_job_with_an_error_that_every_server_shows() {
+fn killed_driver_fails_its_job() {
     let asks = vec![create(5_000, "s1"), submit(7_000, "s2", "long", 20_000)];
     let target = Target::DriverOf("etl".to_owned());
     let crash = Fault::new(at(9_000), FaultKind::Crash { target });

@@ -34,7 +34,7 @@ fn seeds() -> std::ops::Range<u64> {
 }
 
 #[test]
-fn generated_schedules_violate_nothing_and_conform() {
+fn generated_schedules_pass_and_conform() {
     let profile = Profile::default().validate().unwrap();
     let mut passed = 0;
     let mut undecided = Vec::new();
@@ -56,7 +56,7 @@ fn generated_schedules_violate_nothing_and_conform() {
 
 #[test]
 #[ignore = "prints one seed: MADSIM_SEED=59"]
-fn one_seed_told() {
+fn print_one_seed() {
     let seed = std::env::var("MADSIM_SEED").unwrap().parse().unwrap();
     let profile = Profile::default().validate().unwrap();
     let schedule = generate(seed, &profile);

@@ -27,7 +27,7 @@ pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_fault_and_combination_and_topology_has_a_row_in_the_book() {
+fn every_weight_has_a_row() {
     let pages = page("schedule.md") + &page("suite.md");
     for name in swarm::names() {
         assert!(
@@ -38,7 +38,7 @@ fn every_fault_and_combination_and_topology_has_a_row_in_the_book() {
 }
 
 #[test]
-fn every_setting_and_purpose_is_on_the_page_of_the_schedule() {
+fn names_every_setting_and_purpose() {
     let page = page("schedule.md");
     let purposes = PURPOSES.iter().map(|one| one.name());
     for name in settings::names().into_iter().chain(purposes) {
@@ -50,7 +50,7 @@ fn every_setting_and_purpose_is_on_the_page_of_the_schedule() {
 }
 
 #[test]
-fn every_key_that_a_golden_file_shows_is_on_the_page_of_the_schedule() {
+fn names_every_golden_key() {
     let page = page("schedule.md");
     let file = root().join("sim/tests/golden/format-1-everything.toml");
     let all: toml::Table = fs::read_to_string(file).unwrap().parse().unwrap();
@@ -78,7 +78,7 @@ fn enum_words(table: &toml::Table) -> impl Iterator<Item = &String> {
 }
 
 #[test]
-fn every_schedule_that_the_book_shows_can_be_read() {
+fn shown_schedules_are_valid() {
     let mut seen = 0;
     for entry in fs::read_dir(root().join("docs/src/simulation")).unwrap() {
         let path = entry.unwrap().path();
@@ -94,7 +94,7 @@ fn every_schedule_that_the_book_shows_can_be_read() {
 }
 
 #[test]
-fn every_suite_that_ships_can_be_run_and_the_book_shows_the_example_as_it_is() {
+fn suites_are_valid_and_example_matches() {
     let folder = root().join("sim/suites");
     let mut seen = 0;
     for entry in fs::read_dir(&folder).unwrap() {

@@ -28,7 +28,7 @@ fn folder_of(files: &[(&str, &str)]) -> tempfile::TempDir {
 }
 
 #[test]
-fn every_verb_tells_of_other_rules_and_of_keys_that_do_nothing() {
+fn warns_of_rules_and_unknown_keys() {
     let folder = folder_of(&[
         ("old.toml", &format!("{SMALL}storry = \"\"\n")),
         ("suite.toml", "corpus = [\"old.toml\"]\nseeds = \"0..1\"\n"),
@@ -49,7 +49,7 @@ fn every_verb_tells_of_other_rules_and_of_keys_that_do_nothing() {
 }
 
 #[test]
-fn a_suite_may_come_through_a_pipe() {
+fn suite_from_a_pipe() {
     let folder = folder_of(&[]);
     for verb in ["replay", "shrink", "explain"] {
         let piped = r#"echo 'engine = "steam"' | "$0" "$1" 1 --suite /dev/stdin"#;
@@ -62,7 +62,7 @@ fn a_suite_may_come_through_a_pipe() {
 }
 
 #[test]
-fn what_waits_is_counted_by_a_suite_and_named_by_a_replay() {
+fn waiting_schedules_are_reported() {
     let waits = format!("{SMALL}expect.waiting = \"for leases\"\n");
     let suite = "corpus = [\"waits.toml\"]\nseeds = \"0..2\"\n";
     let folder = folder_of(&[("waits.toml", &waits), ("suite.toml", suite)]);
@@ -74,7 +74,7 @@ fn what_waits_is_counted_by_a_suite_and_named_by_a_replay() {
 }
 
 #[test]
-fn a_schedule_that_does_not_do_what_it_says_is_told_of() {
+fn unmet_happens_is_reported() {
     let folder = folder_of(&[("a.toml", &format!("{SMALL}happens = [\"left-out\"]\n"))]);
     let (code, line, _) = call(folder.path(), "replay a.toml --json");
     let line: Value = serde_json::from_str(&line).unwrap();
@@ -96,7 +96,7 @@ faults = [
 "#;
 
 #[test]
-fn a_failed_expectation_is_shrunk_and_explained() {
+fn failed_expectation_is_shrunk_and_explained() {
     for (expectation, fingerprint, faults, seconds) in [
         ("measures.downed = 0", "measures/downed too high", 1, 40..50),
         ("measures.downed = 2", "measures/downed too low", 2, 60..601),
@@ -127,7 +127,7 @@ fn a_failed_expectation_is_shrunk_and_explained() {
 }
 
 #[test]
-fn a_seed_of_a_suite_is_replayed_by_the_engine_of_that_suite() {
+fn replay_uses_backend_of_suite() {
     let folder = folder_of(&[("suite.toml", "engine = \"steam\"\n")]);
     let (code, _, said) = call(folder.path(), "replay 1 --suite suite.toml");
     assert!(code == 3 && said.contains("\"steam\" is none"), "{said}");
@@ -136,7 +136,7 @@ fn a_seed_of_a_suite_is_replayed_by_the_engine_of_that_suite() {
 }
 
 #[test]
-fn runs_that_are_not_decided_are_told_and_kept_within_the_bounds_of_failures() {
+fn undecided_runs_share_failure_limits() {
     let short = format!("{SMALL}phases = {{ heal = \"1ms\", end = \"2ms\" }}\n");
     let suite = format!("corpus = [{}]\n", ["\"short.toml\""; 300].join(", "));
     let folder = folder_of(&[("short.toml", &short), ("suite.toml", &suite)]);
@@ -148,7 +148,7 @@ fn runs_that_are_not_decided_are_told_and_kept_within_the_bounds_of_failures() {
 }
 
 #[test]
-fn a_run_that_is_stopped_tells_what_came_of_it() {
+fn interrupted_run_still_reports() {
     let folder = tempfile::tempdir().unwrap();
     let report = folder.path().join("out");
     let run = Command::new(env!("CARGO_BIN_EXE_doyen-sim"))

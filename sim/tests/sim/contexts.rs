@@ -22,7 +22,7 @@ fn created(world: &mut World, at: &doyen_core::identity::Address, name: &str) {
 }
 
 #[test]
-fn a_context_is_created_used_and_deleted_through_any_server() {
+fn lifecycle_through_any_server() {
     let (mut world, all) = cluster(3, 1);
     for (n, at) in all.iter().enumerate() {
         let name = format!("etl-{n}");
@@ -55,7 +55,7 @@ fn a_context_is_created_used_and_deleted_through_any_server() {
 }
 
 #[test]
-fn a_creation_survives_the_death_of_its_holder_at_any_moment() {
+fn creation_survives_holder_death() {
     for step in 0..80 {
         let (mut world, all) = cluster(3, 2);
         world.run_for(secs(3));
@@ -84,7 +84,7 @@ fn a_creation_survives_the_death_of_its_holder_at_any_moment() {
 }
 
 #[test]
-fn a_deletion_survives_the_death_of_its_holder_at_any_moment() {
+fn deletion_survives_holder_death() {
     for step in 0..30 {
         let (mut world, all) = cluster(2, 5);
         world.run_for(secs(3));
@@ -106,7 +106,7 @@ fn a_deletion_survives_the_death_of_its_holder_at_any_moment() {
 }
 
 #[test]
-fn a_driver_outlives_all_servers_and_its_result_is_read_later() {
+fn driver_outlives_all_servers() {
     let (mut world, all) = cluster(2, 3);
     created(&mut world, &all[0], "etl");
     let job = submit(&mut world, &all[0], "etl", "sleep-30000ms", false);
@@ -135,7 +135,7 @@ fn a_driver_outlives_all_servers_and_its_result_is_read_later() {
 }
 
 #[test]
-fn a_killed_driver_ends_its_context_and_its_jobs() {
+fn killed_driver_ends_context_and_jobs() {
     let (mut world, all) = cluster(3, 4);
     created(&mut world, &all[1], "etl");
     let job = submit(&mut world, &all[2], "etl", "sleep-600000ms", true);
@@ -170,7 +170,7 @@ fn the_ninth_job_finds_no_slot() {
 
 /// Rule J2: also who does not wait for the result is told.
 #[test]
-fn an_invalid_job_is_refused_and_gives_its_slot_back() {
+fn invalid_job_frees_its_slot() {
     let (mut world, all) = cluster(1, 9);
     created(&mut world, &all[0], "etl");
     for _ in 0..10 {
@@ -184,7 +184,7 @@ fn an_invalid_job_is_refused_and_gives_its_slot_back() {
 
 /// What is final goes after `dao-cleanup-after`, and nothing else.
 #[test]
-fn what_is_past_is_deleted_and_what_is_not_stays() {
+fn cleanup_deletes_only_expired_records() {
     let (mut world, all) = common::cluster_with(1, 8, |config| {
         config.times.cleanup_after = secs(600);
     });
@@ -218,7 +218,7 @@ fn what_is_past_is_deleted_and_what_is_not_stays() {
 
 /// E8: the holder counts from the last beat that any server reports.
 #[test]
-fn a_driver_that_only_another_server_hears_is_not_lost() {
+fn indirectly_reachable_driver_is_not_lost() {
     let (mut world, all) = cluster(3, 9);
     created(&mut world, &all[0], "etl");
     let driver = world.drivers()[0].clone();
@@ -259,7 +259,7 @@ fn contexts_made(world: &World) -> usize {
 
 /// C5, J1: at the same time, while the context starts, while the job runs, when all is over.
 #[test]
-fn a_keyed_job_without_a_context_is_one_job_in_one_context_wherever_it_is_repeated() {
+fn repeated_adhoc_job_runs_once() {
     for step in 0..30_u8 {
         let (mut world, all) = cluster(3, 20 + u64::from(step));
         let mut requests = Vec::new();
@@ -284,7 +284,7 @@ fn a_keyed_job_without_a_context_is_one_job_in_one_context_wherever_it_is_repeat
 
 /// The same while the holder, or the server that was asked first, dies at any moment.
 #[test]
-fn a_keyed_job_without_a_context_is_one_job_though_a_server_dies() {
+fn adhoc_job_unique_despite_crash() {
     for step in 0..60 {
         let (mut world, all) = cluster(3, 100 + step);
         world.run_for(secs(3));

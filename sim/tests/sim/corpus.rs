@@ -48,7 +48,7 @@ fn corpus() -> Vec<(String, String, Schedule)> {
 }
 
 #[test]
-fn every_schedule_has_its_name_its_story_and_the_form_it_is_written_in() {
+fn name_story_and_canonical_form() {
     for (stem, text, schedule) in corpus() {
         assert_eq!(schedule.name, stem);
         assert_eq!(
@@ -88,7 +88,7 @@ fn is_of_a_family(stem: &str) -> bool {
 
 /// A story is prose: that the run does what it tells is checked by what the schedule names.
 #[test]
-fn every_story_is_checked_by_more_than_its_verdict() {
+fn stories_state_their_coverage() {
     for (stem, _, schedule) in corpus() {
         let waits = schedule.waits();
         let says = !schedule.happens.is_empty() || !schedule.never.is_empty();
@@ -105,7 +105,7 @@ fn every_story_is_checked_by_more_than_its_verdict() {
 }
 
 #[test]
-fn every_weakness_race_case_hazard_and_rule_has_a_schedule() {
+fn every_required_case_has_a_schedule() {
     let names: BTreeSet<String> = corpus().into_iter().map(|(stem, ..)| stem).collect();
     let numbered = |family: &'static str, count: u32| {
         (1..=count).map(move |number| format!("{family}{number:02}-"))
@@ -122,7 +122,7 @@ fn every_weakness_race_case_hazard_and_rule_has_a_schedule() {
 }
 
 #[test]
-fn what_waits_for_nothing_ends_as_it_says() {
+fn schedules_end_as_expected() {
     let failed: Vec<String> = corpus()
         .into_iter()
         .filter(|(_, _, schedule)| !schedule.waits())

@@ -6,7 +6,7 @@ use doyen_core::output::{Answer, TakenBy};
 use doyen_core::records::call::CallOutcome;
 
 #[test]
-fn twelve_servers_stay_together_and_lose_only_the_one_that_died() {
+fn only_dead_server_is_removed() {
     let (mut world, all) = cluster(12, 1);
     let before = world.view(&all[0]).unwrap().generation;
     world.run_for(secs(60));
@@ -32,7 +32,7 @@ fn twelve_servers_stay_together_and_lose_only_the_one_that_died() {
 }
 
 #[test]
-fn of_twelve_servers_one_that_is_cut_off_goes_down_alone() {
+fn only_isolated_server_is_downed() {
     for lone in [2, 9] {
         let (mut world, all) = cluster(12, 2);
         let rest = others(&all, &all[lone]);
@@ -44,7 +44,7 @@ fn of_twelve_servers_one_that_is_cut_off_goes_down_alone() {
 }
 
 #[test]
-fn in_a_crowd_the_office_is_granted_to_the_next_oldest() {
+fn hand_over_to_next_oldest() {
     let (mut world, all) = cluster(12, 3);
     let mut rest = all.clone();
     for _ in 0..3 {

@@ -79,8 +79,9 @@ fn suite(bytes: &[u8]) -> String {
     format!("{:?}", saved(bytes, Suite::read).unwrap())
 }
 
+/// Schedules are written with the released ones.
 #[test]
-fn clear_names_mean_the_same_as_released_ones_which_are_written() {
+fn clear_names_equal_released_names() {
     for (released, _) in CLEAR {
         let is_used = RELEASED.contains(released) || SUITE.contains(released);
         assert!(is_used, "{released}");
@@ -93,7 +94,7 @@ fn clear_names_mean_the_same_as_released_ones_which_are_written() {
 }
 
 #[test]
-fn an_error_spells_a_key_as_the_file_does() {
+fn errors_keep_the_spelling() {
     let clear = with_clear_names(RELEASED);
     for (text, old, new, expected) in [
         (
@@ -148,7 +149,7 @@ fn variants(text: &str) -> [Vec<u8>; 5] {
 }
 
 #[test]
-fn line_ends_byte_order_marks_and_utf16_change_nothing() {
+fn encodings_and_line_ends() {
     let plain = read("plain.toml", RELEASED).unwrap();
     for bytes in variants(RELEASED) {
         assert_eq!(saved(&bytes, read_schedule).unwrap(), plain);
@@ -159,7 +160,7 @@ fn line_ends_byte_order_marks_and_utf16_change_nothing() {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_gets_its_cause() {
+fn unreadable_file_gets_its_cause() {
     for (bytes, cause) in [
         (
             b"\n\nname = \"caf\xe9\"".to_vec(),
@@ -188,7 +189,7 @@ fn a_file_that_cannot_be_read_gets_its_cause() {
 }
 
 #[test]
-fn an_empty_suite_is_not_the_default_suite() {
+fn empty_suite_is_refused() {
     for text in ["", "\n \n", "\u{feff}", "# to do\n"] {
         let error = saved(text.as_bytes(), Suite::read).unwrap_err();
         assert!(error.contains("the suite is empty"), "{error}");
@@ -196,7 +197,7 @@ fn an_empty_suite_is_not_the_default_suite() {
 }
 
 #[test]
-fn a_corpus_includes_files_with_an_upper_case_extension() {
+fn upper_case_extension_in_corpus() {
     let folder = tempfile::tempdir().unwrap();
     for name in ["A.TOML", "b.toml", "c.txt"] {
         std::fs::write(folder.path().join(name), RELEASED).unwrap();

@@ -16,6 +16,6 @@ fn schedule_singleton_h02_loser_stops_late() {
 
 #[test]
 #[should_panic(expected = "tests/corpus/never-found.toml")]
-fn a_schedule_that_is_not_there_is_named_with_the_remedy() {
+fn missing_schedule_is_named() {
     common::check_schedule("never-found");
 }

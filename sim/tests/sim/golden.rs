@@ -9,7 +9,7 @@ use doyen_sim::trace::trail::Tracker;
 use std::fs;
 
 #[test]
-fn golden_files_are_written_back_as_they_are() {
+fn files_round_trip() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden");
     let mut seen = 0;
     for entry in fs::read_dir(folder).unwrap() {
@@ -26,7 +26,7 @@ fn golden_files_are_written_back_as_they_are() {
 /// with every change of core or of the simulated world that sends a schedule another way: the golden one,
 /// or those of the weaknesses of the reference.
 #[test]
-fn the_version_of_the_rules_rises_when_a_schedule_goes_another_way() {
+fn changed_trace_needs_new_rules() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
     let mut files: Vec<_> = fs::read_dir(format!("{root}/tests/corpus"))
         .unwrap()

@@ -27,7 +27,7 @@ impl Sink for Ready {
 
 /// The schedule lies in the corpus, too, where the oracles judge the rest of it.
 #[test]
-fn a_server_that_reaches_neither_the_store_nor_another_one_is_not_ready() {
+fn isolated_server_is_not_ready() {
     let name = "found-a-server-that-reached-nobody-was-ready.toml";
     let text =
         include_str!("../../../tests/corpus/found-a-server-that-reached-nobody-was-ready.toml");

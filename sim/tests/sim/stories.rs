@@ -14,7 +14,7 @@ use doyen_sim::backend::direct::story::Happened;
 use std::time::Duration;
 
 #[test]
-fn three_servers_that_start_together_make_one_cluster() {
+fn simultaneous_start_forms_one_cluster() {
     for seed in 0..30 {
         let (world, all) = cluster(3, seed);
         let founded = |h: &Happened| matches!(h, Happened::Event(ClusterEvent::Founded { .. }));
@@ -38,7 +38,7 @@ fn a_lone_server_serves_at_once() {
 }
 
 #[test]
-fn the_office_moves_by_proof_when_its_holder_is_killed() {
+fn killed_holder_replaced_by_proof() {
     for count in [2, 3] {
         for seed in 0..20 {
             let (mut world, all) = cluster(count, seed);
@@ -53,8 +53,9 @@ fn the_office_moves_by_proof_when_its_holder_is_killed() {
     }
 }
 
+/// Afterwards it serves as an ordinary member.
 #[test]
-fn a_stopped_holder_is_challenged_and_serves_on_as_an_ordinary_member() {
+fn paused_holder_is_challenged() {
     for count in [2, 3] {
         for seed in 0..10 {
             let (mut world, all) = cluster(count, seed);
@@ -80,7 +81,7 @@ fn a_stopped_holder_is_challenged_and_serves_on_as_an_ordinary_member() {
 }
 
 #[test]
-fn a_holder_that_leaves_grants_its_office() {
+fn leaving_holder_hands_over() {
     for count in [2, 3] {
         let (mut world, all) = cluster(count, 7);
         let victim = holder(&world, &all);
@@ -101,7 +102,7 @@ fn a_holder_that_leaves_grants_its_office() {
 }
 
 #[test]
-fn a_killed_server_joins_again_at_its_address() {
+fn killed_server_rejoins() {
     for seed in 0..10 {
         let (mut world, all) = cluster(3, seed);
         let victim = holder(&world, &all);
@@ -117,7 +118,7 @@ fn a_killed_server_joins_again_at_its_address() {
 }
 
 #[test]
-fn of_two_servers_that_are_cut_apart_exactly_one_stays() {
+fn one_of_two_survives_partition() {
     for seed in 0..10 {
         let (mut world, all) = cluster(2, seed);
         world.isolate(&all[0], false);
@@ -134,7 +135,7 @@ fn of_two_servers_that_are_cut_apart_exactly_one_stays() {
 }
 
 #[test]
-fn the_survivor_of_two_stays_whoever_dies() {
+fn either_of_two_survives_crash() {
     for dead in 0..2 {
         let (mut world, all) = cluster(2, 3);
         world.kill(&all[dead]);
@@ -150,7 +151,7 @@ fn the_survivor_of_two_stays_whoever_dies() {
 }
 
 #[test]
-fn a_lone_oldest_goes_down_and_the_others_stay() {
+fn isolated_oldest_is_downed() {
     for seed in 0..10 {
         let (mut world, all) = cluster(3, seed);
         let victim = holder(&world, &all);
@@ -165,8 +166,9 @@ fn a_lone_oldest_goes_down_and_the_others_stay() {
     }
 }
 
+/// No server is downed.
 #[test]
-fn a_holder_without_store_is_replaced_and_nobody_goes_down() {
+fn holder_without_store_is_replaced() {
     let (mut world, all) = cluster(3, 11);
     let victim = holder(&world, &all);
     let rest = others(&all, &victim);
@@ -178,8 +180,9 @@ fn a_holder_without_store_is_replaced_and_nobody_goes_down() {
     assert!(world.run_until(secs(5), |world| serves(world, &all)));
 }
 
+/// All servers serve again when the store is back.
 #[test]
-fn without_the_store_nobody_decides_and_everybody_serves_again_when_it_is_back() {
+fn store_outage_suspends_decisions() {
     for count in [1, 2, 3] {
         let (mut world, all) = cluster(count, 12);
         let before = world.view(&all[0]).unwrap().generation;
@@ -206,7 +209,7 @@ fn without_the_store_nobody_decides_and_everybody_serves_again_when_it_is_back()
 /// S7: only while another server has the store is a holder without it vacant; S6: nor is it taken for
 /// hung for the time in which nobody had the store.
 #[test]
-fn the_office_stays_where_it_is_when_the_store_stops_for_everybody() {
+fn common_outage_keeps_the_holder() {
     for seed in 0..20 {
         let (mut world, all) = cluster(3, seed);
         world.run_for(Duration::from_millis(3_000 + seed * 97));

@@ -76,7 +76,7 @@ impl Sink for Accidents {
 }
 
 #[test]
-fn every_point_of_a_sweep_is_hit() {
+fn every_point_is_hit() {
     let base = read("base", BASE).unwrap();
     let mut counter = Counter::default();
     Direct.run(&base, &mut counter).unwrap();
@@ -117,7 +117,7 @@ const STORY: &str = include_str!("../../../tests/corpus/seed-join-02-all-at-once
 const JUDGED: u64 = 200;
 
 #[test]
-fn whatever_happens_at_a_point_of_a_story_no_promise_is_broken() {
+fn no_point_violates_an_oracle() {
     let mut base = read("story", STORY).unwrap();
     // Some runs last until a driver is lost.
     for (name, millis) in [("driver-lost-after", 20_000), ("driver-stamp", 2_500)] {

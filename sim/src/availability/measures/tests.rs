@@ -38,8 +38,9 @@ fn cut(from: &[usize], to: &[usize]) -> Vec<(u64, Change)> {
     from.iter().flat_map(links).collect()
 }
 
+/// The cluster's formation does not count.
 #[test]
-fn a_quiet_run_costs_nothing_and_formation_does_not_count() {
+fn quiet_run_costs_nothing() {
     let expected = Measures {
         recovered: true,
         ..Measures::default()
@@ -47,8 +48,9 @@ fn a_quiet_run_costs_nothing_and_formation_does_not_count() {
     assert_eq!(measures(3, &[]), expected);
 }
 
+/// Without a successor, it lasts until the schedule ends.
 #[test]
-fn a_singleton_is_missing_until_its_successor_serves_or_the_schedule_ends() {
+fn outage_lasts_until_successor_serves() {
     let crash = (10, Stopped(0, Exit::Other));
     let found = measures(
         2,
@@ -63,7 +65,7 @@ fn a_singleton_is_missing_until_its_successor_serves_or_the_schedule_ends() {
 }
 
 #[test]
-fn time_in_which_nobody_could_serve_is_counted_apart() {
+fn no_server_time_counts_apart() {
     let found = measures(
         2,
         &[
@@ -79,7 +81,7 @@ fn time_in_which_nobody_could_serve_is_counted_apart() {
 }
 
 #[test]
-fn two_holders_both_write_only_without_a_fence() {
+fn two_write_only_without_fence() {
     let overlap = [(20, Believes(1, Serving)), (24, Believes(0, NotHeld))];
     let found = measures(2, &overlap);
     assert_eq!(
@@ -94,8 +96,9 @@ fn two_holders_both_write_only_without_a_fence() {
     assert_eq!(found.no_singleton.as_secs(), 1);
 }
 
+/// The count is the difference between the sides' sizes.
 #[test]
-fn downing_the_larger_side_is_needless_by_the_difference_in_size() {
+fn downing_larger_side_is_needless() {
     let partition = cut(&[0, 1], &[2, 3, 4]);
     for (downed, needless) in [
         (vec![0, 1], 0),
@@ -109,7 +112,7 @@ fn downing_the_larger_side_is_needless_by_the_difference_in_size() {
 }
 
 #[test]
-fn a_member_that_is_paused_or_alone_without_the_store_is_not_needed() {
+fn paused_or_storeless_member_not_needed() {
     for (faults, needless) in [
         (vec![], 1),
         (vec![(10, Paused(1, true))], 0),
@@ -125,7 +128,7 @@ fn a_member_that_is_paused_or_alone_without_the_store_is_not_needed() {
 }
 
 #[test]
-fn a_cluster_is_lost_when_its_last_member_stops_because_it_was_downed() {
+fn downed_last_member_loses_cluster() {
     for (exit, lost) in [(Exit::Downed, 1), (Exit::Other, 0)] {
         let changes = [
             (30, Stopped(1, Exit::Downed)),
@@ -137,7 +140,7 @@ fn a_cluster_is_lost_when_its_last_member_stops_because_it_was_downed() {
 }
 
 #[test]
-fn a_run_has_the_worst_outcome_that_applies() {
+fn worst_outcome_wins() {
     let restart = |at, server| vec![(at, Stopped(server, Exit::Downed)), (at, Started(server))];
     let rejoin = |at, server| vec![(at, Joined(server))];
     let serve = |at, server| vec![(at, Believes(server, Serving))];

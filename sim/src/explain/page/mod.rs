@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_in_a_picture_ends_its_script_or_asks_the_network() {
+    fn escaped_and_self_contained() {
         let picture = Picture {
             name: "<b>".to_owned(),
             story: "</script><script>alert(1)</script><!--".to_owned(),

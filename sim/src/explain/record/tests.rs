@@ -73,7 +73,7 @@ impl Run {
 }
 
 #[test]
-fn a_fault_of_nobody_is_on_no_lane_and_one_of_everybody_on_all() {
+fn faults_of_nobody_and_everybody() {
     let target = Target::Oldest;
     let targets = Vec::new();
     let mut run = Run::new(vec![
@@ -92,7 +92,7 @@ fn a_fault_of_nobody_is_on_no_lane_and_one_of_everybody_on_all() {
 }
 
 #[test]
-fn a_fault_is_on_the_lane_of_a_server_that_begins_later() {
+fn fault_before_its_server_starts() {
     let target = Target::Named("s2".to_owned());
     let mut run = Run::new(vec![FaultKind::Start { target }]);
     run.begins(0, 1);
@@ -102,7 +102,7 @@ fn a_fault_is_on_the_lane_of_a_server_that_begins_later() {
 }
 
 #[test]
-fn what_is_over_at_once_has_no_length_and_the_rest_lasts_to_the_heal() {
+fn instant_and_lasting_faults() {
     let target = Target::Oldest;
     let mut run = Run::new(vec![
         FaultKind::EngineDeath {
@@ -124,7 +124,7 @@ fn what_is_over_at_once_has_no_length_and_the_rest_lasts_to_the_heal() {
 }
 
 #[test]
-fn a_write_that_the_store_carries_out_late_keeps_its_cause_and_when_it_was_sent() {
+fn late_write_keeps_its_origin() {
     let mut run = Run::new(Vec::new());
     run.begins(0, 1);
     let warning = ClusterEvent::Warning {
@@ -165,7 +165,7 @@ fn a_write_that_the_store_carries_out_late_keeps_its_cause_and_when_it_was_sent(
 }
 
 #[test]
-fn a_message_that_is_lost_is_not_taken_for_the_next_one() {
+fn lost_message_matches_no_arrival() {
     let mut run = Run::new(Vec::new());
     run.begins(0, 1);
     run.begins(0, 2);

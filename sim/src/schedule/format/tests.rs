@@ -40,7 +40,7 @@ fn known(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_kind_is_read_as_it_was_written() {
+fn every_kind_round_trips() {
     let schedule = read("full.toml", EVERYTHING).unwrap();
     let text = write(&schedule).unwrap();
     assert_eq!(text, EVERYTHING);
@@ -50,7 +50,7 @@ fn every_kind_is_read_as_it_was_written() {
 }
 
 #[test]
-fn the_golden_files_have_one_of_every_kind() {
+fn golden_files_have_every_kind() {
     for (old, tag) in [
         ("kind = \"crash-all\"", "kind = "),
         ("ask = \"kill\"", "ask = "),
@@ -80,7 +80,7 @@ fn the_golden_files_have_one_of_every_kind() {
 }
 
 #[test]
-fn what_has_its_default_value_is_left_out() {
+fn defaults_are_omitted() {
     let text = "format = 1\nrules = 1\nseed = 3\nservers = [\n  { name = \"s1\" },\n]\n";
     let schedule = read("small.toml", text).unwrap();
     assert_eq!(write(&schedule).unwrap(), text);
@@ -300,7 +300,7 @@ const WRONG: &[(&str, &str, &str, &str)] = &[
 ];
 
 #[test]
-fn what_is_wrong_is_named_with_its_place_and_what_was_expected() {
+fn errors_name_place_and_expectation() {
     let good = EVERYTHING;
     for (old, new, key, words) in WRONG.iter().copied() {
         assert!(good.contains(old), "{old}");
@@ -321,7 +321,7 @@ fn what_is_wrong_is_named_with_its_place_and_what_was_expected() {
 }
 
 #[test]
-fn deeds_are_words_of_the_counters() {
+fn happens_and_never_take_counters() {
     let with = |line: &str| {
         let text =
             format!("format = 1\nrules = 1\n{line}seed = 3\nservers = [{{ name = \"s1\" }}]\n");
@@ -340,7 +340,7 @@ fn deeds_are_words_of_the_counters() {
 }
 
 #[test]
-fn too_much_is_refused_with_its_limit() {
+fn errors_name_the_exceeded_limit() {
     let mut schedule = everything();
     schedule.servers = (0..17)
         .map(|i| Server {
@@ -373,7 +373,7 @@ fn too_much_is_refused_with_its_limit() {
 }
 
 #[test]
-fn other_rules_are_told_with_both_versions() {
+fn rules_mismatch_names_both_versions() {
     let mut schedule = everything();
     schedule.rules = RULES;
     assert_eq!(rules_mismatch(&schedule), None);

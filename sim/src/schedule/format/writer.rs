@@ -248,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strings_are_read_as_they_were() {
+    fn strings_round_trip() {
         for string in [
             "",
             "plain",

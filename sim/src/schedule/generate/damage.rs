@@ -122,7 +122,7 @@ mod tests {
     use crate::schedule::properties::Tag;
 
     #[test]
-    fn only_a_suite_that_asks_for_damage_has_it_and_only_once() {
+    fn only_on_request_and_once() {
         let profile: Profile = toml::from_str("weights = { damage = 100, overload = 0 }").unwrap();
         let profile = profile.validate().unwrap();
         for seed in 0..200 {

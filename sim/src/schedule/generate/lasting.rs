@@ -109,7 +109,7 @@ mod tests {
     use crate::schedule::generate::profile::Profile;
 
     #[test]
-    fn schedules_are_valid_and_most_hold_a_fault_beyond_the_limit() {
+    fn most_faults_outlast_the_limit() {
         let profile: Profile = toml::from_str("weights.lasting = 100").unwrap();
         let profile = profile.validate().unwrap();
         let holds = |seed: &u64| {

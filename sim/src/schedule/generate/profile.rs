@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suite_says_only_what_differs() {
+    fn missing_keys_have_defaults() {
         let text = "servers = { least = 3, most = 3 }\nnames = [\"a\", \"b\"]\n\
                     seed-list = [\"b\", \"s1\"]\nsettings.stable-after = \"30s\"\nweights.cut = 0\n";
         let profile = read(text);
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_profile_from_rust_takes_the_names_of_a_file() {
+    fn rust_profile_takes_clear_names() {
         let file = read("weights.partition = 90\nsettings.unreachable-after = \"4s\"");
         let mut profile = Profile::default();
         profile.weights.insert("partition".into(), 90);
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_name_their_key() {
         for (text, key, words) in [
             (
                 "servers = { least = 0, most = 3 }",

@@ -223,19 +223,20 @@ mod tests {
     }
 
     #[test]
-    fn mostly_a_crowd_exchanges_few_beats() {
+    fn large_clusters_mostly_monitor_few() {
         assert!(drawn("monitored-by", &cast(5, 0)) > 60);
         assert!(drawn("monitored-by", &cast(3, 0)) < 30);
     }
 
     #[test]
-    fn contexts_are_limited_only_where_more_are_created() {
+    fn context_limit_only_if_exceeded() {
         assert!(drawn("contexts-max", &cast(3, 2)) > 10);
         assert_eq!(drawn("contexts-max", &cast(3, 1)), 0);
     }
 
+    /// A suite can set another time.
     #[test]
-    fn a_driver_is_lost_within_a_minute_unless_a_suite_says_otherwise() {
+    fn drivers_lost_within_a_minute() {
         let mut profile = Profile::default();
         let drawn = signs(&profile);
         let soon = |[lost, _, beat]: &[u128; 3]| {

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn draws_stay_in_their_bounds_and_reach_them() {
+    fn draws_cover_exactly_their_range() {
         let mut stream = Stream::of(7, "test");
         let mut seen = [0_u32; 3];
         for _ in 0..1_000 {

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_of_weight_zero_never_comes() {
+    fn weight_zero_is_never_drawn() {
         let mut profile = Profile::default();
         let only = [("pause", 3), ("halves", 3)];
         profile.weights = names()

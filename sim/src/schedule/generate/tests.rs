@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 const SEEDS: std::ops::Range<u64> = 0..2_000;
 
 #[test]
-fn what_is_drawn_can_be_run_and_is_drawn_again() {
+fn valid_and_repeatable() {
     let profile = ValidProfile::default();
     for seed in SEEDS {
         let schedule = generate(seed, &profile);
@@ -34,7 +34,7 @@ fn what_is_drawn_can_be_run_and_is_drawn_again() {
 
 /// Change these hashes only on purpose: seeds that people have noted then give other schedules.
 #[test]
-fn the_texts_of_some_seeds_are_the_known_ones() {
+fn known_seeds_are_stable() {
     let profile = ValidProfile::default();
     let hashes: Vec<_> = [0, 1, 7, 1_000_000, (1 << 62) + 1]
         .map(|seed| generate(seed, &profile))
@@ -56,7 +56,7 @@ fn the_texts_of_some_seeds_are_the_known_ones() {
 }
 
 #[test]
-fn every_kind_and_every_topology_comes() {
+fn every_kind_and_topology_occurs() {
     let profile = ValidProfile::default();
     let mut kinds: BTreeMap<&str, u32> = BTreeMap::new();
     let mut shapes = BTreeMap::new();
@@ -112,7 +112,7 @@ fn shape(topology: &Topology) -> String {
 }
 
 #[test]
-fn a_suite_has_its_own_servers_settings_and_weights() {
+fn suite_sets_servers_settings_and_weights() {
     let text = "servers = { least = 3, most = 3 }\nnames = [\"a\", \"b\", \"c\"]\n\
                 seed-list = [\"b\", \"a\"]\nsettings.stable-after = \"30s\"\nheal = \"50s\"\n\
                 store = \"zookeeper\"\nfaults = { least = 2, most = 2 }\nswarm = false\n";
@@ -137,7 +137,7 @@ fn a_suite_has_its_own_servers_settings_and_weights() {
 }
 
 #[test]
-fn what_a_suite_never_wants_comes_with_no_combination_either() {
+fn combinations_omit_excluded_faults() {
     let text = include_str!("../../../suites/own.toml");
     let suite: crate::run::suite::Suite = toml::from_str(text).unwrap();
     let profile = suite.profile().unwrap();
@@ -150,7 +150,7 @@ fn what_a_suite_never_wants_comes_with_no_combination_either() {
 }
 
 #[test]
-fn every_number_of_servers_and_contexts_that_a_suite_allows_comes() {
+fn every_allowed_size_occurs() {
     let text = "servers = { least = 4, most = 9 }\ncontexts = { least = 3, most = 7 }\n";
     let profile = toml::from_str::<Profile>(text).unwrap().validate().unwrap();
     let all: Vec<_> = (0..100).map(|seed| generate(seed, &profile)).collect();
@@ -188,8 +188,9 @@ fn parts(schedule: &Schedule) -> [(&'static str, bool); 9] {
     ]
 }
 
+/// Some runs have all of them together.
 #[test]
-fn the_default_suite_has_every_feature_and_all_of_them_together() {
+fn default_suite_has_every_feature() {
     let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
     let mut together = 0;
     for seed in SEEDS {
@@ -228,7 +229,7 @@ fn the_default_suite_has_every_feature_and_all_of_them_together() {
 }
 
 #[test]
-fn crash_points_aim_at_every_operation_and_record_of_the_tasks() {
+fn crash_points_cover_background_tasks() {
     let faults = SEEDS.flat_map(|seed| generate(seed, &ValidProfile::default()).faults);
     let in_tasks = faults.filter(|fault| fault.options().is_in_background());
     let aims = in_tasks.filter_map(|fault| match fault.kind {
@@ -248,7 +249,7 @@ fn crash_points_aim_at_every_operation_and_record_of_the_tasks() {
 }
 
 #[test]
-fn no_feature_changes_what_a_suite_fixes() {
+fn features_keep_fixed_settings() {
     let fixed = "settings = { jobs-per-context = 7, queued-per-context = 3, contexts-max = 9, \
                  strategy = 'keep-majority', cleanup-after = '600s' }";
     for text in [fixed, "vary-settings = false", "heal = '30s'"] {

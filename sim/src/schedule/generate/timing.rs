@@ -291,8 +291,9 @@ fn of(span: Duration) -> At {
 mod tests {
     use super::*;
 
+    /// They also stay near their limits.
     #[test]
-    fn spans_stay_near_their_bounds_and_often_end_after_something_is_due() {
+    fn spans_often_end_after_timeouts() {
         let edges = Edges::new(&BTreeMap::new(), &[]);
         let least = At::from_millis(100);
         let most = At::from_secs(40);
@@ -314,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn two_calls_about_one_context_are_rivals_when_they_come_close_to_each_other() {
+    fn close_operations_are_rivals() {
         let delete = |millis, context: &str| {
             let context = context.to_owned();
             let what = Request::DeleteContext { context };
@@ -326,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_is_written_and_a_job_ends_as_the_next_one_comes() {
+    fn predicts_writes_and_job_ends() {
         let submit = |seconds, context: &str| {
             let what = Request::Submit {
                 context: context.to_owned(),

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_of_the_deaths_follow_a_job_of_their_own_context() {
+    fn half_of_deaths_follow_submissions() {
         let submit = |seconds, context: &str| {
             let what = Request::Submit {
                 context: context.to_owned(),

@@ -76,8 +76,9 @@ mod tests {
         Ask::new(At::from_secs(at), Target::FirstSeed, what)
     }
 
+    /// Everything else keeps its order and distance.
     #[test]
-    fn the_first_fault_comes_soon_and_all_else_keeps_its_order_and_distance() {
+    fn late_first_fault_moves_forward() {
         let asks = [1, 4, 12, 21, 41].map(ask).to_vec();
         let mut schedule = schedule(asks, [20, 25].map(crash).to_vec());
         schedule.phases.heal = At::from_secs(40);
@@ -95,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_comes_soon_stays() {
+    fn early_first_fault_stays() {
         let schedule = schedule(Vec::new(), [1, 30].map(crash).to_vec());
         let mut hastened = schedule.clone();
         hasten(&mut hastened, &mut Stream::of(1, "hasten"));

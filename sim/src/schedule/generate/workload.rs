@@ -247,8 +247,9 @@ fn mistake(what: &mut Request) {
 mod tests {
     use super::*;
 
+    /// A job ends by then, whoever submits it again.
     #[test]
-    fn soon_after_the_heal_nobody_asks_and_a_job_ends_whoever_asks_for_it_again() {
+    fn workload_ends_soon_after_heal() {
         let submit = |seconds| {
             let what = Request::Submit {
                 context: "c1".to_owned(),

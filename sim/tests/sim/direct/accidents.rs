@@ -16,7 +16,7 @@ fn at_act(act: Act, what: Accident) -> Trace {
 }
 
 #[test]
-fn who_is_killed_before_an_act_never_does_it_and_who_is_killed_after_it_did() {
+fn kill_before_and_after() {
     for act in [Act::Commit, Act::Read, Act::Send] {
         let before = at_act(act, Accident::KillBefore);
         assert_eq!(before.during("killed"), 1, "{act:?}");
@@ -28,7 +28,7 @@ fn who_is_killed_before_an_act_never_does_it_and_who_is_killed_after_it_did() {
 }
 
 #[test]
-fn who_is_stopped_before_an_act_does_it_when_it_goes_on() {
+fn pause_defers_the_operation() {
     for act in [Act::Commit, Act::Read, Act::Send] {
         for what in [Accident::PauseBefore, Accident::PauseAfter] {
             let trace = at_act(act, what);
@@ -40,7 +40,7 @@ fn who_is_stopped_before_an_act_does_it_when_it_goes_on() {
 }
 
 #[test]
-fn a_lost_answer_is_unknown_and_the_act_is_done() {
+fn lost_response_still_takes_effect() {
     let trace = at_act(Act::Commit, Accident::LoseAnswer);
     assert_eq!(trace.during("untold"), 1);
     assert_eq!(trace.during("unknown"), 1);
@@ -49,7 +49,7 @@ fn a_lost_answer_is_unknown_and_the_act_is_done() {
 }
 
 #[test]
-fn a_call_that_is_lost_on_its_way_is_unknown_and_never_done() {
+fn lost_request_never_takes_effect() {
     let trace = at_act(Act::Commit, Accident::Never);
     assert_eq!(trace.during("unknown"), 1);
     assert_eq!(trace.after("untold"), 0);
@@ -58,7 +58,7 @@ fn a_call_that_is_lost_on_its_way_is_unknown_and_never_done() {
 }
 
 #[test]
-fn who_writes_nothing_any_more_reads_on_and_writes_again_when_the_fault_ends() {
+fn commits_fail_while_reads_work() {
     let trace = at_act(Act::Commit, Accident::CommitsFail);
     assert!(trace.during("unknown") >= 1);
     assert_eq!(trace.during("read-failed"), 0);
@@ -67,7 +67,7 @@ fn who_writes_nothing_any_more_reads_on_and_writes_again_when_the_fault_ends() {
 }
 
 #[test]
-fn a_late_act_is_done_when_the_fault_ends() {
+fn delay_ends_with_the_fault() {
     let trace = at_act(Act::Commit, Accident::ActLate);
     assert_eq!(trace.count("unknown", BEGINS, ENDS), 1);
     assert_eq!(trace.count("untold", BEGINS, ENDS), 0);
@@ -75,14 +75,14 @@ fn a_late_act_is_done_when_the_fault_ends() {
 }
 
 #[test]
-fn who_loses_the_store_at_an_act_has_it_again_when_the_fault_ends() {
+fn store_returns_after_the_fault() {
     let trace = at_act(Act::Commit, Accident::StoreLost);
     assert!(trace.during("unknown") + trace.during("not-sent") >= 1);
     assert!(trace.count("committed", ENDS, ENDS + 5_000) >= 1);
 }
 
 #[test]
-fn an_accident_waits_for_the_record_that_it_names() {
+fn waits_for_the_named_record() {
     let at = |family| {
         let (trace, _) = run(&with_fault(FaultKind::AtAct {
             target: target("driver-of(c1)"),

@@ -23,7 +23,7 @@ fn each(cases: Vec<(&'static str, FaultKind, usize, Shows)>) {
 }
 
 #[test]
-fn cuts() {
+fn partitions() {
     let cut = |topology, refuses| FaultKind::Cut { topology, refuses };
     let names = |all: &[&str]| all.iter().map(|one| target(one)).collect::<Vec<_>>();
     each(vec![
@@ -339,7 +339,7 @@ fn faults_of_engines() {
 
 /// Its driver dies a little later: without its lock file nothing proves that.
 #[test]
-fn a_death_is_not_proved_on_a_host_without_its_data() {
+fn lost_data_prevents_death_proof() {
     for (lost, proofs) in [(false, 1), (true, 0)] {
         let target = || target("driver-of(c1)");
         let mut schedule = with_fault(FaultKind::Crash { target: target() });
@@ -355,7 +355,7 @@ fn a_death_is_not_proved_on_a_host_without_its_data() {
 
 /// Its driver dies after the server is back: the lock file is no longer there to prove it.
 #[test]
-fn a_server_comes_back_with_its_data_or_without() {
+fn restart_with_or_without_data() {
     for (lost, proofs) in [(false, 1), (true, 0)] {
         let crash = |whom| FaultKind::Crash {
             target: target(whom),
@@ -377,7 +377,7 @@ fn a_server_comes_back_with_its_data_or_without() {
 
 /// The context is deleted while its engine does not heed SIGTERM: it takes SIGKILL.
 #[test]
-fn an_engine_that_ignores_sigterm_ends_two_seconds_later() {
+fn ignored_sigterm_delays_engine_exit() {
     for ignores in [false, true] {
         let kind = if ignores {
             FaultKind::IgnoresTerm {
@@ -457,7 +457,7 @@ fn launches_misbehave() {
 }
 
 #[test]
-fn a_fault_that_names_nobody_hits_nobody() {
+fn vacant_role_hits_nobody() {
     let kind = FaultKind::Pause {
         target: target("driver-of(absent)"),
     };
@@ -468,7 +468,7 @@ fn a_fault_that_names_nobody_hits_nobody() {
 
 /// A cut that lasts less than five seconds breaks no connection: TCP sends again.
 #[test]
-fn a_short_cut_breaks_no_connection_and_a_long_one_does() {
+fn only_long_partitions_break_connections() {
     let kind = FaultKind::Cut {
         topology: isolate("s3"),
         refuses: false,

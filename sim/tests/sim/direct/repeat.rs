@@ -12,8 +12,9 @@ use doyen_sim::schedule::settings::config_of;
 use doyen_sim::trace::observation::{Observation, Phase, Sink};
 use doyen_sim::trace::trail::Tracker;
 
+/// It passes every phase, and every job can be read at every server.
 #[test]
-fn a_calm_run_passes_its_phases_and_every_job_can_be_read_everywhere() {
+fn fault_free_run_completes() {
     let (trace, ran) = run(&calm());
     assert!(trace.serves());
     assert_eq!(trace.phases, [Phase::WarmUp, Phase::Converge, Phase::Final]);
@@ -28,7 +29,7 @@ fn a_calm_run_passes_its_phases_and_every_job_can_be_read_everywhere() {
 }
 
 #[test]
-fn the_same_schedule_runs_the_same_twice() {
+fn same_schedule_same_run() {
     let profile = Profile::default().validate().unwrap();
     for seed in 0..12 {
         let schedule = generate(seed, &profile);
@@ -62,7 +63,7 @@ impl Sink for Order {
 }
 
 #[test]
-fn time_never_goes_back_whoever_stood_still() {
+fn time_is_monotonic_despite_pauses() {
     for name in ["s1", "s2"] {
         let target = target(name);
         let schedule = with_fault(FaultKind::Pause { target });
@@ -71,7 +72,7 @@ fn time_never_goes_back_whoever_stood_still() {
 }
 
 #[test]
-fn another_seed_of_a_purpose_is_another_run() {
+fn purpose_seed_changes_the_run() {
     let mut schedule = calm();
     let (one, _) = run(&schedule);
     schedule.seeds.insert("latency".to_owned(), 8);
@@ -80,7 +81,7 @@ fn another_seed_of_a_purpose_is_another_run() {
 }
 
 #[test]
-fn a_setting_that_is_none_is_a_fault_of_the_harness() {
+fn unknown_setting_is_an_error() {
     let mut schedule = calm();
     let at = Setting::Time(At::from_secs(1));
     schedule.settings.insert("nonsense".to_owned(), at);

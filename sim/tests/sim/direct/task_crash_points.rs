@@ -69,7 +69,7 @@ fn events(request: &str, point: &str) -> String {
 }
 
 #[test]
-fn an_operation_happens_before_or_after_the_action() {
+fn order_of_operation_and_action() {
     for (request, operation, action, expected) in [
         (UPLOAD, "read", "kill-after", "killed healed"),
         (UPLOAD, "commit", "kill-before", "killed healed"),
@@ -94,7 +94,7 @@ fn an_operation_happens_before_or_after_the_action() {
 }
 
 #[test]
-fn only_a_background_crash_point_for_its_record_counts_the_commit_of_a_task() {
+fn needs_background_and_matching_record() {
     for (filter, expected) in [
         ("background = true, writes = 'binary'", "killed healed"),
         ("background = true, writes = 'data'", "stored healed"),
@@ -106,7 +106,7 @@ fn only_a_background_crash_point_for_its_record_counts_the_commit_of_a_task() {
 }
 
 #[test]
-fn a_crash_point_at_a_message_of_a_task_is_refused() {
+fn message_of_task_is_refused() {
     let point = "background = true, operation = 'send', action = 'kill-before'";
     let error = read("test", &schedule(UPLOAD, point)).unwrap_err();
     assert!(error.to_string().contains("no messages"), "{error}");

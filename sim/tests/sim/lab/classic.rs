@@ -60,8 +60,9 @@ fn named(name: &str) -> String {
     fs::read_to_string(format!("{CORPUS}/{name}.toml")).unwrap()
 }
 
+/// Their twins for Doyen have the same faults.
 #[test]
-fn both_limits_hold_for_any_seed_and_their_twins_have_the_same_faults() {
+fn both_limits_hold_for_any_seed() {
     for limit in ["limit-oldest-dies", "limit-two-members"] {
         let [classic, doyen] = ["classic", "doyen"].map(|twin| named(&format!("{limit}-{twin}")));
         holds(&classic);
@@ -71,7 +72,7 @@ fn both_limits_hold_for_any_seed_and_their_twins_have_the_same_faults() {
 }
 
 #[test]
-fn the_outage_follows_stable_after_and_the_failure_detector() {
+fn outage_follows_the_settings() {
     let crash = r#"{ at = "20s", kind = "crash", target = "singleton-host" }"#;
     for (setting, range) in [
         (r#"stable-after = "12s""#, r#"min = "17s", max = "23s""#),
@@ -86,7 +87,7 @@ fn the_outage_follows_stable_after_and_the_failure_detector() {
 }
 
 #[test]
-fn faults_that_akka_rides_out_cost_nothing() {
+fn tolerated_faults_cost_nothing() {
     for fault in [
         r#"kind = "crash", target = "s3""#,
         r#"kind = "crash", target = "driver-of(c1)""#,
@@ -108,14 +109,14 @@ fn faults_that_akka_rides_out_cost_nothing() {
 }
 
 #[test]
-fn a_quick_restart_of_the_oldest_downs_its_earlier_incarnation() {
+fn quick_restart_downs_earlier_incarnation() {
     let restart = r#"{ at = "20s", until = "22s", kind = "crash", target = "oldest" }"#;
     let measures = format!(r#"{HARMLESS}, no-singleton = {{ min = "3s", max = "9s" }}"#);
     holds(&text(3, 1, restart, &measures));
 }
 
 #[test]
-fn the_side_of_the_oldest_survives_even_as_a_minority() {
+fn minority_with_oldest_survives() {
     let sides = r#"[["s1", "driver-of(c1)"], ["s2", "s3", "s4"]]"#;
     let cut = format!(r#"{{ at = "20s", kind = "partition", topology.sides = {sides} }}"#);
     let measures = r#"downed = 3, clusters-lost = 0, no-singleton = "0s", two-write = "0s""#;
@@ -133,7 +134,7 @@ fn drivers_vote() {
 }
 
 #[test]
-fn a_restarted_first_seed_finds_only_the_drivers_of_running_contexts() {
+fn restarted_seed_finds_only_running_drivers() {
     let restart = r#"{ at = "20s", until = "22s", kind = "crash", target = "s1" }"#;
     // It joins the driver's cluster at its second attempt, and does not form one at once.
     holds(&text(
@@ -176,7 +177,7 @@ fn generated_schedules_run_and_repeat() {
 }
 
 #[test]
-fn replay_prints_what_happened_to_whom_as_the_book_shows() {
+fn replay_output_matches_book() {
     let (code, printed, said) = call("replay a.toml", &named("limit-oldest-dies-classic"));
     assert_eq!(code, 0, "{said}");
     let page = include_str!("../../../../docs/src/simulation/compare.md");
@@ -189,7 +190,7 @@ fn replay_prints_what_happened_to_whom_as_the_book_shows() {
 }
 
 #[test]
-fn replay_runs_a_schedule_of_doyen_on_the_baseline_on_request() {
+fn replay_with_classic_flag() {
     let twin = named("limit-two-members-doyen");
     for (line, lost) in [
         ("replay a.toml --json", 0),
@@ -203,7 +204,7 @@ fn replay_runs_a_schedule_of_doyen_on_the_baseline_on_request() {
 }
 
 #[test]
-fn the_corpus_check_fails_when_a_measure_is_not_as_expected() {
+fn unmet_measure_fails_corpus_check() {
     let not_reproduced = named("limit-two-members-classic") + "settings.down-if-alone = false\n";
     let slow = named("limit-oldest-dies-doyen").replace("\"crash\"", "\"pause\"");
     for (text, words) in [
@@ -228,7 +229,7 @@ fn the_corpus_check_fails_when_a_measure_is_not_as_expected() {
 }
 
 #[test]
-fn what_has_no_counterpart_is_reported_or_refused() {
+fn unsupported_input_is_reported_or_refused() {
     let slow = r#"{ at = "20s", kind = "store-slow", latency = "1s" }"#;
     let ignored = text(2, 0, slow, "") + "settings.store-timeout = \"900ms\"\n";
     let (code, _, said) = call("replay a.toml", &ignored);
@@ -261,7 +262,7 @@ fn what_has_no_counterpart_is_reported_or_refused() {
 }
 
 #[test]
-fn a_wrong_key_is_named_with_its_line_and_remedy() {
+fn errors_name_line_and_remedy() {
     let error = |text: String| format::read("a.toml", &text).unwrap_err().to_string();
     for (measures, words) in [
         (

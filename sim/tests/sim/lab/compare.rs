@@ -66,8 +66,9 @@ fn totals(called: &Called, measure: &str) -> Vec<f64> {
     variants.map(total).collect()
 }
 
+/// Doyen replaces a crashed holder at once, and `classic` after `stable-after`.
 #[test]
-fn doyen_replaces_a_crashed_holder_at_once_and_classic_after_stable_after() {
+fn doyen_fails_over_before_classic() {
     let folder = story(r#"{ at = "25s", kind = "crash", target = "s1" }"#);
     let line = "compare story.toml --variant doyen --variant classic --json";
     let called = succeed(folder.path(), line);
@@ -92,7 +93,7 @@ fn doyen_replaces_a_crashed_holder_at_once_and_classic_after_stable_after() {
 }
 
 #[test]
-fn a_setting_changes_the_outcome_of_the_same_fault() {
+fn setting_changes_the_outcome() {
     let folder = story(r#"{ at = "25s", until = "40s", kind = "cut", topology.isolate = ["s1"] }"#);
     let line = "compare story.toml --json --variant doyen --variant stable-after=5s \
                 --variant stable-after=5s,down-if-alone=false";
@@ -108,7 +109,7 @@ fn a_setting_changes_the_outcome_of_the_same_fault() {
 }
 
 #[test]
-fn a_store_outage_is_not_charged_to_the_protocol() {
+fn store_outage_counts_apart() {
     let folder = story(r#"{ at = "25s", until = "35s", kind = "store-unavailable" }"#);
     let line = "compare story.toml --variant doyen --variant classic --json";
     let called = succeed(folder.path(), line);
@@ -121,7 +122,7 @@ fn a_store_outage_is_not_charged_to_the_protocol() {
 }
 
 #[test]
-fn the_report_does_not_depend_on_the_number_of_threads() {
+fn report_is_independent_of_threads() {
     let folder = tempfile::tempdir().unwrap();
     let report = |jobs: u32| {
         let line = format!(
@@ -139,8 +140,9 @@ fn the_report_does_not_depend_on_the_number_of_threads() {
     assert!(chart.contains("Time without a singleton in 4 schedules"));
 }
 
+/// It is reported, and the schedule counts for no variant.
 #[test]
-fn a_violation_is_reported_and_its_schedule_left_out_for_all_variants() {
+fn violation_excludes_its_schedule() {
     let folder = story("");
     let tiny =
         "format = 1\nrules = 12\nseed = 1\nservers = [{ name = \"s1\" }]\nphases.heal = \"10s\"\n";
@@ -159,7 +161,7 @@ fn a_violation_is_reported_and_its_schedule_left_out_for_all_variants() {
 }
 
 #[test]
-fn bad_input_is_refused_with_the_reason() {
+fn bad_input_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     for (arguments, words) in [
         (

@@ -12,8 +12,9 @@ fn rows_of_two(text: &str) -> Vec<Vec<&str>> {
         .collect()
 }
 
+/// The smallest graphs can be run again.
 #[test]
-fn two_servers_end_as_the_book_says_and_the_smallest_graphs_run_again() {
+fn two_servers_match_the_book() {
     let folder = tempfile::tempdir().unwrap();
     let called = succeed(folder.path(), "explore --servers 2");
     let page = include_str!("../../../../docs/src/simulation/compare.md");
@@ -47,7 +48,7 @@ fn two_servers_end_as_the_book_says_and_the_smallest_graphs_run_again() {
 }
 
 #[test]
-fn a_hold_shorter_than_stable_after_downs_nobody() {
+fn short_hold_downs_nobody() {
     let folder = tempfile::tempdir().unwrap();
     let called = succeed(
         folder.path(),
@@ -64,7 +65,7 @@ fn a_hold_shorter_than_stable_after_downs_nobody() {
 }
 
 #[test]
-fn a_shard_of_the_second_faults_passes_under_each_strategy() {
+fn second_fault_shard_passes() {
     let folder = tempfile::tempdir().unwrap();
     let called = succeed(
         folder.path(),
@@ -89,7 +90,7 @@ fn a_shard_of_the_second_faults_passes_under_each_strategy() {
 }
 
 #[test]
-fn bad_input_is_refused_with_the_reason() {
+fn bad_input_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     for (arguments, words) in [
         ("--servers 5", "2..=4"),

@@ -156,7 +156,7 @@ fn every_command_saves_the_run() {
 }
 
 #[test]
-fn only_the_corpus_is_written_without_a_header() {
+fn only_corpus_has_no_header() {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut writers = files_in(&sources);
     writers.retain(|file| file.extension().is_some_and(|end| end == "rs"));
@@ -187,7 +187,7 @@ fn every_kind_of_failure_is_named() {
 }
 
 #[test]
-fn replay_says_how_to_get_the_saved_run() {
+fn replay_advises_on_reproduction() {
     let file = saved(FAILS);
     let clean = "build = { version = '9', commit = 'abc', modified = false, sources = '1' }";
     let modified = clean.replace("false", "true");
@@ -221,7 +221,7 @@ fn replay_says_how_to_get_the_saved_run() {
 }
 
 #[test]
-fn shrink_says_how_to_get_the_saved_run() {
+fn shrink_advises_on_reproduction() {
     let folder = tempfile::tempdir().unwrap();
     let file = with_header(&saved(FAILS), "bug = 'canary'").replace(FAILS, "");
     fs::write(folder.path().join("a.toml"), file).unwrap();
@@ -254,7 +254,7 @@ fn only_changed_values_are_edits() {
 }
 
 #[test]
-fn a_missing_or_damaged_header_claims_nothing() {
+fn missing_or_damaged_header() {
     let old = replay(format!("{SMALL}{FAILS}\n"));
     assert!(!old.text.contains("header"), "{}", old.text);
     let damaged = replay(saved(FAILS).replace("#| result =", "#| result"));

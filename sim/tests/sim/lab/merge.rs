@@ -91,8 +91,9 @@ fn results(mut summary: Value) -> Value {
     summary
 }
 
+/// Named schedules count once.
 #[test]
-fn merged_shards_equal_one_run_and_count_named_schedules_once() {
+fn shards_equal_one_run() {
     let machine = Machine::with_suite("seeds = \"3..8\"\ncorpus = [\"ok.toml\", \"bad.toml\"]");
     machine.write("ok.toml", PASSES);
     machine.write("bad.toml", &format!("{PASSES}happens = [\"left-out\"]\n"));
@@ -120,7 +121,7 @@ fn merged_shards_equal_one_run_and_count_named_schedules_once() {
 }
 
 #[test]
-fn coverage_is_required_of_the_whole_and_not_of_a_shard() {
+fn only_the_whole_needs_coverage() {
     // The first of two shards of one seed runs nothing.
     let machine = Machine::with_suite("seeds = \"0..1\"\ncoverage = [\"founded\"]");
     assert_eq!(machine.shards(2), [0, 0]);
@@ -140,7 +141,7 @@ fn coverage_is_required_of_the_whole_and_not_of_a_shard() {
 }
 
 #[test]
-fn a_required_check_that_was_only_excused_fails_the_whole() {
+fn excused_required_check_fails() {
     // With `--for 0s`, only the named schedule runs.
     let keys = "corpus = [\"a.toml\"]\njudged = [\"one_cluster\"]";
     let machine = Machine::with_suite(keys);
@@ -174,8 +175,9 @@ fn a_required_check_that_was_only_excused_fails_the_whole() {
     assert_eq!(Machine::with_suite("judged = [\"typo\"]").run("").code, 3);
 }
 
+/// Shards without such counts merge too.
 #[test]
-fn counts_of_checks_do_not_depend_on_threads_and_shards_without_them_merge() {
+fn check_counts_are_reproducible() {
     let machine = Machine::with_suite("seeds = \"0..4\"\ncorpus = [\"ok.toml\"]");
     machine.write("ok.toml", PASSES);
     machine.shards(2);
@@ -199,7 +201,7 @@ fn counts_of_checks_do_not_depend_on_threads_and_shards_without_them_merge() {
 }
 
 #[test]
-fn missing_and_overlapping_shards_are_named() {
+fn missing_and_overlapping_shards() {
     let machine = Machine::with_suite("seeds = \"0..4\"");
     assert_eq!(machine.shards(4), [0; 4]);
     machine.assert_refused("shard-1 shard-2 shard-4", &["shard 3/4 is missing", "2..3"]);
@@ -223,7 +225,7 @@ fn missing_and_overlapping_shards_are_named() {
 }
 
 #[test]
-fn shards_of_another_suite_backend_or_version_are_refused() {
+fn mismatched_shards_are_refused() {
     let machine = Machine::with_suite("seeds = \"0..2\"");
     machine.shards(2);
     let summary = machine.summary("shard-2");
@@ -285,8 +287,9 @@ fn shards_need_the_same_sources() {
     );
 }
 
+/// No report is overwritten either.
 #[test]
-fn damaged_reports_are_refused_and_none_is_overwritten() {
+fn damaged_reports_are_refused() {
     let machine = Machine::with_suite("seeds = \"0..2\"\ncorpus = [\"bad.toml\"]");
     machine.write("bad.toml", &format!("{PASSES}happens = [\"left-out\"]\n"));
     machine.shards(2);
@@ -305,7 +308,7 @@ fn damaged_reports_are_refused_and_none_is_overwritten() {
 }
 
 #[test]
-fn a_time_limit_cuts_a_shard_short_only_if_it_has_a_seed_range() {
+fn time_limit_truncates_only_seed_ranges() {
     let machine = Machine::with_suite("");
     for index in 1..=2 {
         machine.run(&format!(
@@ -339,7 +342,7 @@ fn an_interrupted_shard_is_refused() {
 }
 
 #[test]
-fn a_failure_replays_from_the_report_folder_alone() {
+fn report_folder_is_self_contained() {
     let first = Machine::with_suite("seeds = \"0..2\"\ncorpus = [\"corpus\"]");
     first.shell("mkdir corpus");
     let names = ["it's $HOME; ä", "-rf", ".hidden", "Twin", "twin", "../up"];

@@ -150,7 +150,7 @@ fn check(schedule: &Schedule) -> BTreeSet<&'static str> {
 
 /// Fails when a server decides from a field that `core/src/recording/shapes.rs` does not list.
 #[test]
-fn placeholders_change_no_decision_of_a_simulated_server() {
+fn placeholders_change_no_decision() {
     check_placeholders(
         2,
         &["rule-e10", "rule-e12", "rule-j6", "quota-", "found-rows-"],
@@ -159,7 +159,7 @@ fn placeholders_change_no_decision_of_a_simulated_server() {
 
 #[test]
 #[ignore = "needs Heavy"]
-fn placeholders_change_no_decision_in_any_story_of_a_rule() {
+fn placeholders_change_no_corpus_decision() {
     check_placeholders(40, &["rule-"]);
 }
 
@@ -240,7 +240,7 @@ fn change_header(bytes: &[u8], change: impl FnOnce(&mut Value)) -> Vec<u8> {
 /// cargo xtask sim replay sim/tests/lab/recordings > sim/tests/lab/recordings/decisions.txt
 /// ```
 #[test]
-fn the_golden_recordings_replay_to_their_decisions() {
+fn golden_recordings_match() {
     let (code, out, err) = sim(&["replay", GOLDEN, "--any-version"]);
     assert_eq!(code, 0, "{err}");
     assert_eq!(out, DECISIONS);
@@ -255,7 +255,7 @@ fn released_and_diverging() -> Vec<u8> {
 
 /// Today's rules may or may not repeat its decisions.
 #[test]
-fn a_released_recording_is_read_to_its_end_and_names_its_version() {
+fn released_recording_stays_readable() {
     for (bytes, codes) in [
         (RELEASED.to_vec(), 0..=1),
         (released_and_diverging(), 1..=1),
@@ -286,7 +286,7 @@ fn a_picture_continues_after_a_divergence() {
 }
 
 #[test]
-fn damage_after_a_divergence_is_an_error() {
+fn damage_after_divergence_is_an_error() {
     let mut bytes = released_and_diverging();
     *bytes.last_mut().unwrap() ^= 0x55;
     let (code, out, err) = replay(&bytes, &[]);
@@ -294,7 +294,7 @@ fn damage_after_a_divergence_is_an_error() {
 }
 
 #[test]
-fn the_recordings_of_all_servers_make_one_picture() {
+fn all_servers_in_one_picture() {
     let page = tempfile::NamedTempFile::new().unwrap();
     let file = page.path().to_str().unwrap();
     let (code, _, err) = sim(&["explain", GOLDEN, "--any-version", "--output", file]);
@@ -329,8 +329,9 @@ fn a_window_shows_only_its_part() {
     }
 }
 
+/// A truncated file is replayed as far as it goes; a damaged one is an error.
 #[test]
-fn a_cut_file_is_replayed_as_far_as_it_is_whole_and_a_damaged_one_is_an_error() {
+fn truncated_and_damaged_files() {
     let packed = golden_packed();
     let (code, out, _) = replay(&packed[..packed.len() / 2], &[]);
     assert_eq!(code, 0);
@@ -347,7 +348,7 @@ fn a_cut_file_is_replayed_as_far_as_it_is_whole_and_a_damaged_one_is_an_error() 
 }
 
 #[test]
-fn another_version_is_refused_with_both_versions_and_a_remedy() {
+fn other_version_is_refused() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, with_header(|h| h["version"] = "0.0.7".into())).unwrap();
     let (code, _, err) = sim(&["replay", file.path().to_str().unwrap()]);
@@ -359,7 +360,7 @@ fn another_version_is_refused_with_both_versions_and_a_remedy() {
 }
 
 #[test]
-fn a_recording_with_another_setting_diverges() {
+fn changed_setting_diverges() {
     let bytes = with_header(|h| h["config"]["times"]["beat"]["nanos"] = 100_000_000.into());
     let (code, out, err) = replay(&bytes, &[]);
     assert_eq!(code, 1, "{err}");
@@ -368,7 +369,7 @@ fn a_recording_with_another_setting_diverges() {
 }
 
 #[test]
-fn a_panic_of_the_server_is_reported() {
+fn server_panic_is_reported() {
     let bytes = golden_unpacked();
     let mut golden = Replay::open_any_version(bytes.as_slice()).unwrap();
     let mut start = golden.next_step().unwrap().unwrap();

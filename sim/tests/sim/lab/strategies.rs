@@ -53,8 +53,9 @@ fn schedule(settings: &str, sides: &str) -> Result<Schedule, String> {
     format::read("test.toml", &text).map_err(|error| error.to_string())
 }
 
+/// Without a preferred side, exactly one survives.
 #[test]
-fn the_preferred_side_survives_and_without_one_exactly_one_side_does() {
+fn preferred_side_survives() {
     let oldest = "strategy = 'keep-oldest'";
     let majority = "strategy = 'keep-majority'";
     let quorum = |size| format!("strategy = 'static-quorum', quorum-size = {size}");
@@ -79,7 +80,7 @@ fn the_preferred_side_survives_and_without_one_exactly_one_side_does() {
 }
 
 #[test]
-fn a_wrong_strategy_is_refused_with_what_is_expected() {
+fn invalid_strategy_is_refused() {
     for (settings, words) in [
         (
             "strategy = 'down-all'",
@@ -100,7 +101,7 @@ fn a_wrong_strategy_is_refused_with_what_is_expected() {
 }
 
 #[test]
-fn a_seed_has_the_same_faults_under_every_strategy() {
+fn faults_are_independent_of_strategy() {
     let with = |text: &str| toml::from_str::<Profile>(text).unwrap().validate().unwrap();
     for strategy in ["keep-majority", "random"] {
         let profile = with(&format!("settings.strategy = '{strategy}'"));
@@ -121,7 +122,7 @@ fn a_seed_has_the_same_faults_under_every_strategy() {
 }
 
 #[test]
-fn the_suite_draws_every_strategy_and_servers_that_disagree() {
+fn suite_draws_all_and_mixed_strategies() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("suites/strategies.toml");
     let profile = Suite::read(&file).unwrap().profile().unwrap();
     let mut names = BTreeSet::new();

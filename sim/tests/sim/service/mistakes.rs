@@ -158,7 +158,7 @@ fn misbehaving_services() {
 }
 
 #[test]
-fn tests_that_share_a_name_keep_their_own_files() {
+fn shared_name_keeps_separate_files() {
     let folder = tempfile::tempdir().unwrap();
     let simulation = |oracle| {
         let simulation = Simulation::new("own", || Mistake::OracleObjects).shrink_runs(0);
