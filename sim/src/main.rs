@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// A run makes and drops small things all the time: a tenth of its time with the system's allocator.
+/// A run makes many small allocations, which take a tenth of its time with the system's allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

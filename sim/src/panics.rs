@@ -1,4 +1,4 @@
-//! Panics of simulated processes: caught, kept with their place, and not printed.
+//! Catches the panics of simulated processes, with their location, without printing them.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -30,10 +30,10 @@ impl fmt::Display for Panic {
     }
 }
 
-/// Does something that may panic as what is simulated may.
+/// Runs simulated code, and catches its panic.
 ///
 /// # Errors
-/// What the panic said, and where in the code, when the place is known.
+/// The panic's message, and its location if known.
 pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, Panic> {
     HOOK.call_once(install);
     let before = EXPECTED.replace(true);
@@ -45,7 +45,7 @@ pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, Panic> {
     })
 }
 
-/// From now on expected panics keep their place instead of printing; others print as before.
+/// Installs a hook that records the location of expected panics. Other panics print as before.
 fn install() {
     let before = take_hook();
     set_hook(Box::new(move |panic| {
@@ -57,7 +57,7 @@ fn install() {
     }));
 }
 
-/// In a crate that depends on this one, our paths begin with the checkout's, which is left out.
+/// In a crate that depends on this one, our paths begin with the checkout's, which is removed.
 fn place(location: &Location<'_>) -> String {
     let checkout = file!().trim_end_matches("sim/src/panics.rs");
     let place = location.to_string();
@@ -69,7 +69,7 @@ fn words(panic: &(dyn Any + Send)) -> &str {
         .downcast_ref::<String>()
         .map(String::as_str)
         .or_else(|| panic.downcast_ref::<&str>().copied())
-        .unwrap_or("a panic without words")
+        .unwrap_or("a panic without a message")
 }
 
 #[cfg(test)]

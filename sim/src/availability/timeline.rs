@@ -102,7 +102,7 @@ impl Change {
             Self::Paused(server, false) => (server, "resumes"),
             Self::Joined(server) => (server, "becomes a member"),
             Self::Downed(server) => (server, "is downed"),
-            Self::Believes(server, Singleton::NotHeld) => (server, "gives up the singleton"),
+            Self::Believes(server, Singleton::NotHeld) => (server, "releases the singleton"),
             Self::Believes(server, Singleton::Starting) => (server, "takes the singleton"),
             Self::Believes(server, Singleton::Serving) => (server, "serves as the singleton"),
             Self::Fenced(Some(server)) => (server, "is the only holder that the store accepts"),

@@ -13,7 +13,7 @@ const THRESHOLD_DEVIATIONS: u128 = 6_292;
 const DEVIATION_MS_MIN: u128 = 100;
 /// Akka's `max-sample-size`.
 const SAMPLES_MAX: usize = 1_000;
-/// Akka's `expected-response-after`: a member that never responds counts as heard this late.
+/// Akka's `expected-response-after`: a member that never responds gets a first heartbeat this late.
 const EXPECTED_RESPONSE_AFTER: Duration = Duration::from_secs(1);
 
 /// The detectors of one member.

@@ -10,7 +10,7 @@ use std::fmt;
 pub(super) enum StopReason {
     Killed,
     ContextEnded,
-    /// Gossip told it that it is Down.
+    /// It learned from gossip that it is Down.
     Downed,
     OldestAlone,
     WithoutOldest,

@@ -52,7 +52,7 @@
 //!   even if other servers cannot reach it.
 //! - A context operation is retried for 40 s at any singleton, so that the baseline has the same
 //!   drivers as Doyen. Jobs and reads are not simulated.
-//! - Defects of the implementation are left out: stale timers and member entries in the resolver,
+//! - Defects of the implementation are omitted: stale timers and member entries in the resolver,
 //!   Akka's 5 s pause after a failed connection, and contexts that a starting server marks as
 //!   failed.
 

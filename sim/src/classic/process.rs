@@ -153,7 +153,7 @@ impl Process {
         self.change_singleton(|singleton| singleton.handle_timeout(now));
     }
 
-    /// Marks a member Down, and tells it so if it is reachable.
+    /// Marks a member Down, and notifies it if it is reachable.
     pub(super) fn down(&mut self, now: Time, member: MemberId) {
         if let Some(Status::Joining | Status::Up) = self.gossip.status(member) {
             self.report(Happening::Downs(member));

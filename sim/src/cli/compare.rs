@@ -205,7 +205,7 @@ fn report(experiment: &Experiment, schedules: &Schedules, comparison: &Compariso
     }
     if compared < ran {
         lines.push(format!(
-            "{} schedules are left out for all variants, after a violation or an error",
+            "{} schedules are excluded for all variants, after a violation or an error",
             ran - compared
         ));
     }

@@ -125,9 +125,9 @@ Measures, by their columns in runs.csv:
 
 Statistics:
   Quantiles are nearest ranks. A difference is the mean of the paired differences, with a 95%
-  confidence interval by Student's t. A schedule with a violation or an error is printed, and left
-  out for all variants. Exit codes are those of `run`, and Ctrl-C reports what has run. One command
-  runs at most 1,000,000 schedules, on the direct backend.
+  confidence interval by Student's t. A schedule with a violation or an error is printed, and
+  excluded for all variants. Exit codes are those of `run`, and Ctrl-C reports what has run. One
+  command runs at most 1,000,000 schedules, on the direct backend.
 
 Files of --report:
   runs.csv      schedule, servers, variant, verdict, the measures, and `recovered`: at the end all

@@ -62,7 +62,7 @@ const EXAMPLES: &str = "Examples:
   doyen-sim shrink out/failures/seed-4711.toml      find a minimal schedule with the same failure
   doyen-sim explain out/failures/seed-4711.toml     draw the run as an offline HTML page
   doyen-sim replay /srv/doyen/recordings            print what real servers decided, and check it
-  doyen-sim history history.jsonl                   check what real clients were told
+  doyen-sim history history.jsonl                   check the responses that real clients got
 
 Exit codes:
   0  all schedules passed
@@ -95,7 +95,7 @@ enum Verb {
     Compare(compare::Options),
     /// Run every network partition of a small cluster, for each strategy.
     Explore(explore::Options),
-    /// Check what the clients of real servers asked and were told.
+    /// Check the requests and responses of real servers' clients.
     ///
     /// Uses the oracles that need only requests, answers and the runs of jobs: `idempotency`,
     /// `truthful_answers` and `consistent_job_status`. `cargo xtask chaos` records such a history.

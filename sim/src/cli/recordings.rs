@@ -100,7 +100,7 @@ impl Options {
             };
             let replay = match replay {
                 Ok(replay) => replay,
-                // A server that dies as it starts leaves such a file. The others still tell.
+                // A server that dies as it starts leaves such a file. The others are still useful.
                 Err(error @ ReplayError::Empty) => {
                     progress.suspend(|| note(&format!("{name}: {error}")));
                     continue;
@@ -176,7 +176,7 @@ impl Recordings {
         picture.name = format!("Flight recordings from {from} to {to}");
         let summaries: Vec<_> = self.tracks.iter().map(summary).collect();
         picture.story = summaries.join("\n");
-        // Also one that ends so before the window.
+        // This includes a track that ends that way before the window.
         let is_bad =
             |end: &End| matches!(end, End::Damaged(_) | End::Diverged(_) | End::Panicked(_));
         if let Some(track) = self.first(is_bad) {
@@ -194,7 +194,7 @@ impl Recordings {
         self.conclude(false)
     }
 
-    /// The track that is the first to end so.
+    /// The first track that ends in this way.
     fn first(&self, ends_so: impl Fn(&End) -> bool) -> Option<&Track> {
         let tracks = self.tracks.iter();
         let tracks = tracks.filter(|track| track.end.iter().chain(track.last_end()).any(&ends_so));

@@ -200,7 +200,7 @@ fn is_default(name: &str, value: &Setting) -> bool {
     }
 }
 
-/// The nearest value that a schedule can hold. No run is long or busy enough to tell them apart.
+/// The nearest value that a schedule can hold. No run is long or busy enough to distinguish them.
 fn within_limits(name: &str, value: Setting) -> Setting {
     let nearest = match &value {
         Setting::Time(time) => Setting::Time((*time).clamp(At(1), SETTING_TIME_MAX)),

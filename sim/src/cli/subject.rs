@@ -44,7 +44,7 @@ impl Subject {
         Path::new(&self.what)
     }
 
-    /// Whether anything is said about how to run it.
+    /// Whether any option for running a schedule is given.
     pub(super) const fn has_options(&self) -> bool {
         self.engine.is_some() || self.suite.is_some() || self.config.is_some() || self.bug.is_some()
     }

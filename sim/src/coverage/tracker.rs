@@ -27,7 +27,7 @@ use std::time::Duration;
 pub struct Tracker {
     /// The launches for which the cluster manager has accepted a submission.
     submitted: BTreeSet<(ContextId, IntentNumber)>,
-    /// The requests for a grant or a hand-over.
+    /// The requests for a grant or a transfer of ownership.
     sharing: BTreeSet<String>,
     /// The counts so far.
     pub counters: Counters,

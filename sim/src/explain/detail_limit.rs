@@ -3,7 +3,7 @@
 use super::picture::{Item, ItemKind};
 use crate::trace::describe::shorten;
 
-/// The most bytes of all details together: a page of 10,000 items stays below 2 MB.
+/// The maximum size of all details together: a page of 10,000 items stays below 2 MB.
 const DETAILS_MAX: usize = 300_000;
 /// How far each detail is shortened, step by step, until they fit.
 const DETAIL_STEPS: [usize; 5] = [1_000, 500, 240, 80, 0];

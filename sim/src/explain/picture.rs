@@ -72,7 +72,7 @@ pub use IncarnationSpan as Life;
 /// A process's view of itself and the cluster, from a time on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Thought {
-    /// Since when.
+    /// Its start.
     pub at: u64,
     /// Its own status: `Up`, …; empty when it knows none.
     pub status: String,
@@ -97,22 +97,22 @@ pub struct Tenure {
     pub epoch: u64,
     /// The holder's lane.
     pub lane: Option<usize>,
-    /// Since when.
+    /// Its start.
     pub from: u64,
-    /// Until when.
+    /// Its end.
     pub to: u64,
 }
 
 /// A fault and the lanes that it hits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct FaultBand {
-    /// In words.
+    /// Its description.
     pub what: String,
     /// Its kind, as in the schedule.
     pub kind: String,
-    /// Since when.
+    /// Its start.
     pub from: u64,
-    /// Until when; equal to `from` when it is over at once.
+    /// Its end; equal to `from` for an instantaneous fault.
     pub to: u64,
     /// The lanes that it hits; empty if its targets matched no process.
     pub lanes: Vec<usize>,
@@ -120,7 +120,7 @@ pub struct FaultBand {
     pub everybody: bool,
 }
 
-/// What an item is; the page draws and filters by it.
+/// The kind of an item; the page draws and filters by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ItemKind {
@@ -130,7 +130,7 @@ pub enum ItemKind {
     Accepted,
     /// A transaction that the store refused.
     Refused,
-    /// Something done outside the cluster: launches, kills, engines, jobs.
+    /// An effect outside the cluster: launches, kills, engines, jobs.
     Deed,
     /// An event that a process logs.
     Event,
@@ -138,7 +138,7 @@ pub enum ItemKind {
     Call,
     /// The answer to it.
     Answer,
-    /// Something that was decided and never carried out.
+    /// An output that was never performed.
     Lost,
     /// A process panicked or spins.
     Broken,
@@ -147,24 +147,24 @@ pub enum ItemKind {
 /// Something that happened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Item {
-    /// When; for a message, when it was sent.
+    /// Its time; for a message, when it was sent.
     pub at: u64,
-    /// Where; for a message, its sender.
+    /// Its lane; for a message, the sender's.
     pub lane: usize,
-    /// What it is.
+    /// Its kind.
     pub kind: ItemKind,
-    /// In one line.
+    /// Its description in one line.
     pub text: String,
     /// The details, shown when it is selected.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub detail: String,
-    /// A message: to which lane.
+    /// For a message, the receiver's lane.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<usize>,
-    /// A message: when it arrived, if it did. A store's transaction: when it was sent.
+    /// For a message, when it arrived, if it did. For a transaction, when it was sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<u64>,
-    /// What it directly came from.
+    /// Its direct causes.
     pub causes: Vec<ItemId>,
     /// Whether it is part of what led to the violation.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -202,10 +202,10 @@ pub struct LeftOut {
 /// A violation, as the page shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Wrong {
-    /// When it was seen.
+    /// When it was detected.
     pub at: u64,
-    /// Which invariant.
+    /// The oracle that found it.
     pub oracle: String,
-    /// In words.
+    /// Its description.
     pub what: String,
 }

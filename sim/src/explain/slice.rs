@@ -213,7 +213,7 @@ mod tests {
                 &[4],
             ),
         ];
-        assert_eq!(sliced(items, "s2 took the office from s1"), [0, 4, 5]);
+        assert_eq!(sliced(items, "s2 took the singleton from s1"), [0, 4, 5]);
     }
 
     /// The client's own request stays, though it has no id yet.

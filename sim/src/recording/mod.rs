@@ -6,7 +6,7 @@
 //! A file is a gzip stream that is flushed after each frame. It holds the line `doyen-recording 1`,
 //! a header with the versions and settings, and checksummed frames of steps. A step is a time, an
 //! input, and the kind and a 32-bit digest of each output. Only the fields that
-//! `core/src/recording/shapes.rs` lists are recorded, so a field of a later release is left out.
+//! `core/src/recording/shapes.rs` lists are recorded, so a field of a later release is omitted.
 
 pub(crate) mod files;
 pub(crate) mod track;

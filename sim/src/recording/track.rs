@@ -187,7 +187,7 @@ impl Track {
 }
 
 impl End {
-    /// For programs.
+    /// Its name in JSON.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Ended(Ending::SizeLimit) => "size-limit",
@@ -202,7 +202,7 @@ impl End {
         }
     }
 
-    /// To follow the server's name.
+    /// A phrase that follows the server's name.
     pub(crate) fn text(&self) -> String {
         let ends = |why: &str| format!("ends its recording{why}");
         match self {

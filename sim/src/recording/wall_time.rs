@@ -16,7 +16,7 @@ pub(crate) fn show(wall: Duration) -> String {
     text.unwrap_or_else(|| format!("{} s after 1970", wall.as_secs()))
 }
 
-/// RFC 3339. The seconds may be left out, and so may the zone, for UTC.
+/// RFC 3339. The seconds are optional, and the zone defaults to UTC.
 pub(crate) fn parse(text: &str) -> Result<Duration> {
     let error = || {
         anyhow!(

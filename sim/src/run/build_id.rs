@@ -41,7 +41,7 @@ pub(crate) struct BuildId {
 }
 
 impl BuildId {
-    /// That of this program.
+    /// The build of this program.
     pub(crate) fn current() -> Self {
         static CURRENT: OnceLock<BuildId> = OnceLock::new();
         CURRENT.get_or_init(Self::compiled).clone()

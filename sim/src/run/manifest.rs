@@ -1,4 +1,4 @@
-//! What a report says about the run that wrote it: enough to join shards, and to tell which belong
+//! What a report says about the run that wrote it: enough to join shards, and to check which belong
 //! together. It is `run` in `summary.json`.
 
 use super::build_id::BuildId;
@@ -100,7 +100,7 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
-    /// Those of one schedule.
+    /// The totals of one schedule.
     pub(crate) fn of(tried: &Tried, standing: &Standing) -> Self {
         let mut totals = Self {
             schedules: 1,

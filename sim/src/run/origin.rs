@@ -42,7 +42,8 @@ pub(crate) enum RunResult {
 }
 
 impl Origin {
-    /// Of a run that has just ended. Call it on the run's thread, which holds the planted bug.
+    /// The origin of a run that has just ended. Call it on the run's thread, which holds the
+    /// planted bug.
     pub(crate) fn new(
         backend: &str,
         schedule: &Schedule,

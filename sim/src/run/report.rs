@@ -19,15 +19,15 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Where failures are kept when no folder is named: each is a file that can be run again.
+/// The default folder for failing schedules.
 const FAILURES: &str = "doyen-sim-failures";
 /// Passed trials share a test case of a report, so that 100,000 seeds stay readable.
 const TRIALS_PER_CASE: u64 = 1_000;
 
-/// One trial's schedule and what came of it; the error is a fault of schedule or simulator.
+/// A schedule and its trial, or the error that kept it from running.
 pub type Tried = (Schedule, Result<Trial, String>);
 
-/// How a trial stands to what its schedule expects.
+/// A trial's result, compared with what its schedule expects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// As expected.
@@ -36,11 +36,11 @@ pub enum Standing {
     Failed(String),
     /// It could not be decided.
     Undecided(String),
-    /// A fault of schedule or simulator.
+    /// An error in the schedule or the simulator.
     Fault(String),
 }
 
-/// How this came out, measured by what was expected.
+/// Compares a trial's result with what its schedule expects.
 #[must_use]
 pub fn standing(schedule: &Schedule, result: &Result<Trial, String>) -> Standing {
     let trial = match result {
@@ -74,7 +74,7 @@ pub(super) fn fingerprint(schedule: &Schedule, trial: &Trial) -> Option<String> 
 }
 
 /// The first point under `happens` that was not reached. Only in the direct backend: madsim
-/// draws other latencies, so that a fault meets another act there.
+/// draws other latencies, so that a fault meets another operation there.
 fn unreached(schedule: &Schedule, trial: &Trial) -> Option<CoveragePoint> {
     if trial.engine != Direct.name() {
         return None;
@@ -102,14 +102,14 @@ fn judged(schedule: &Schedule, trial: &Trial) -> Standing {
     }
 }
 
-/// A schedule's name as that of a file.
+/// Turns a schedule's name into a file name.
 #[must_use]
 pub fn plain(name: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
     name.replace(|c| !is_plain(c), "-")
 }
 
-/// Removes what a report is made of, and nothing else.
+/// Removes the files of an earlier report, and nothing else.
 fn clear(folder: &Path) -> anyhow::Result<()> {
     let mut files = vec![folder.join("junit.xml"), folder.join("summary.json")];
     let failures = fs::read_dir(folder.join("failures")).into_iter().flatten();
@@ -129,17 +129,17 @@ fn clear(folder: &Path) -> anyhow::Result<()> {
 /// Trials counted so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// All.
+    /// The number of trials.
     pub trials: u64,
     /// Violations that were not expected, and expected ones that did not come.
     pub violations: u64,
-    /// Those that could not be decided.
+    /// Undecided trials.
     pub undecided: u64,
-    /// Faults of schedule or simulator.
+    /// Errors in a schedule or the simulator.
     pub faults: u64,
-    /// Events of all.
+    /// The total number of events.
     pub events: u64,
-    /// Simulated time of all.
+    /// The total simulated time.
     pub simulated: Duration,
 }
 
@@ -159,8 +159,8 @@ pub struct Report {
 }
 
 impl Report {
-    /// An empty report; its folder is made, and what an earlier run left there is removed. Without one only
-    /// failures are kept, in `./doyen-sim-failures`.
+    /// An empty report. Creates its folder, and removes an earlier report from it. Without a folder,
+    /// only failures are saved, in `./doyen-sim-failures`.
     ///
     /// # Errors
     /// The folder cannot be made.
@@ -182,13 +182,13 @@ impl Report {
         })
     }
 
-    /// What was counted.
+    /// The counts so far.
     #[must_use]
     pub const fn counts(&self) -> Counts {
         self.counts
     }
 
-    /// How often interesting things happened.
+    /// How often each coverage point was reached.
     #[must_use]
     pub const fn sometimes(&self) -> &Counters {
         &self.sometimes
@@ -325,7 +325,7 @@ impl Report {
         cases
     }
 
-    /// Writes `junit.xml` and `summary.json`. What should have happened and never did fails there, too.
+    /// Writes `junit.xml` and `summary.json`. Each point in `never` is a failed test case.
     ///
     /// # Errors
     /// They cannot be written.
@@ -388,7 +388,7 @@ pub fn summary(report: &Report, took: Duration, jobs: usize, never: &[CoveragePo
     })
 }
 
-/// How often each thing happened, by its word.
+/// How often each coverage point was reached, by name.
 #[must_use]
 pub fn counted(sometimes: &Counters) -> Value {
     sometimes

@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
-/// How many results may wait for whoever listens: enough to never stop a thread, and bounded.
+/// The capacity of the channel of results: large enough that no thread has to wait.
 const WAITING_MAX: usize = 1_024;
 
-/// Runs `trial` for every number of the range on so many threads, and gives each result, as it
-/// comes, to `listen`, which ends everything by returning `false`. Numbers are taken in order, so
-/// that what was run is a prefix of the range but for the last few.
+/// Runs `trial` for every number of the range on several threads, and passes each result to
+/// `listen`, which stops the run by returning `false`. Numbers are taken in order, so the finished
+/// ones are a prefix of the range, except for the last few.
 pub fn run_all<T: Send>(
     numbers: Range<u64>,
     threads: usize,

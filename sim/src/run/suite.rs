@@ -92,7 +92,7 @@ impl Default for Suite {
 }
 
 impl Suite {
-    /// Reads a suite's file; paths in it are beside it.
+    /// Reads a suite's file; paths in it are relative to its folder.
     ///
     /// # Errors
     /// The file cannot be read, is empty, or is invalid; the error names file, line and key.
@@ -143,17 +143,17 @@ impl Suite {
         files.iter().map(|file| read_schedule(file)).collect()
     }
 
-    /// The profile, checked.
+    /// The validated profile.
     ///
     /// # Errors
-    /// It names a setting or a weight that does not exist, or a range that cannot be.
+    /// It names a setting or a weight that does not exist, or has an invalid range.
     pub fn profile(&self) -> Result<ValidProfile, String> {
         let profile = self.profile.clone().validate();
         profile.map_err(|error| format!("suite {}: profile: {error}", self.name))
     }
 }
 
-/// Reads the schedule in a file; one without a name is called as the file is.
+/// Reads the schedule in a file; its name defaults to the file's.
 ///
 /// # Errors
 /// The file cannot be read, or is invalid; the error names file, line, key and what was expected.
@@ -184,7 +184,7 @@ pub fn write_schedule(file: &Path, schedule: &Schedule) -> Result<(), String> {
 /// The schedules at a path: itself, or every `.toml` in the folder, by name.
 ///
 /// # Errors
-/// It cannot be listed.
+/// The folder cannot be read.
 pub fn schedule_files(path: &Path) -> Result<Vec<PathBuf>, String> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -204,11 +204,11 @@ pub fn schedule_files(path: &Path) -> Result<Vec<PathBuf>, String> {
     Ok(files)
 }
 
-/// The schedules of a sweep: at each store call and each effect of this one a process dies, stands
-/// still, or loses the answer.
+/// The schedules of a sweep: at each store operation and each effect of this one, a process is
+/// killed or paused, or loses the response.
 ///
 /// # Errors
-/// It cannot be carried out.
+/// The schedule cannot be run.
 pub fn swept(base: &Schedule) -> Result<Vec<Schedule>, String> {
     if base.is_classic() {
         let name = &base.name;
@@ -222,7 +222,7 @@ pub fn swept(base: &Schedule) -> Result<Vec<Schedule>, String> {
     Ok(sweep(base, &counter.acts(), &Plan::default()).collect())
 }
 
-/// What a run has before it: the named schedules first, then generated ones, by number.
+/// The schedules of a run, by number: the named ones first, then the generated ones.
 #[derive(Debug)]
 pub struct Work {
     named: Vec<Schedule>,
@@ -243,7 +243,7 @@ impl Work {
         }
     }
 
-    /// The work of a suite with these seeds. Schedules that wait for something are counted and left out.
+    /// The work of a suite with these seeds. Waiting schedules are counted and skipped.
     ///
     /// # Errors
     /// A named schedule cannot be read.
@@ -263,13 +263,13 @@ impl Work {
         &self.named
     }
 
-    /// How many are not, since they wait for what is not built yet.
+    /// The number of schedules that are skipped because they wait for a feature.
     #[must_use]
     pub const fn waiting(&self) -> usize {
         self.waiting
     }
 
-    /// How many trials.
+    /// The number of trials.
     #[must_use]
     pub fn len(&self) -> u64 {
         let named = u64::try_from(self.named.len()).unwrap_or(u64::MAX);

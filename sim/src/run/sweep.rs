@@ -1,5 +1,5 @@
-//! The crash-point sweep: at each store call and each effect of a workload a process dies, stands
-//! still, or loses the answer, one schedule for each.
+//! The crash-point sweep: at each store operation and each effect of a workload, a process is
+//! killed or paused, or loses the response. Each case is one schedule.
 
 use crate::schedule::check::{NAME_MAX, check};
 use crate::schedule::crash_point::Doing;
@@ -8,14 +8,14 @@ use crate::trace::observation::{NodeId, Observation, Sink};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
 
-/// What a place did in an undisturbed run, from the moment at which a fault can name it.
+/// A node's operations in an undisturbed run, from the moment at which a fault can target it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acts {
-    /// By what a fault names it: a server's name, or the context that a driver owns.
+    /// The target that names it: a server's name, or the context that a driver owns.
     pub target: Target,
-    /// From when on it can be named.
+    /// The time from which the target resolves to it.
     pub from: At,
-    /// When each act of a kind was decided, in order.
+    /// The times of its operations, by kind.
     pub times: Vec<(Act, Vec<At>)>,
 }
 
@@ -29,7 +29,7 @@ impl Acts {
         }
     }
 
-    /// How many acts of this kind there were.
+    /// The number of operations of this kind.
     #[must_use]
     pub fn count(&self, act: Act) -> usize {
         let times = self.times.iter().find(|(kind, _)| *kind == act);
@@ -37,7 +37,7 @@ impl Acts {
     }
 }
 
-/// Listens to an undisturbed run and counts the acts of its nodes.
+/// Observes an undisturbed run and counts the operations of its nodes.
 #[derive(Clone, Debug, Default)]
 pub struct Counter {
     began: Option<Time>,
@@ -45,7 +45,7 @@ pub struct Counter {
 }
 
 impl Counter {
-    /// What each place did.
+    /// The operations of each node.
     #[must_use]
     pub fn acts(self) -> Vec<Acts> {
         self.nodes.into_values().collect()
@@ -65,7 +65,7 @@ impl Sink for Counter {
             Observation::Began { node, name, .. } => {
                 let name = name.split('#').next().unwrap_or_default().to_owned();
                 if let Ok(target) = Target::try_from(name) {
-                    // A fault hits only who is there already.
+                    // A fault hits only a process that has started.
                     let acts = || Acts::new(target, At(at.0.saturating_add(1)));
                     self.nodes.entry(*node).or_insert_with(acts);
                 }
@@ -88,16 +88,16 @@ impl Sink for Counter {
     }
 }
 
-/// What a sweep does where.
+/// The crash points that a sweep tries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Which accidents happen at which kind of act.
+    /// The actions for each kind of operation.
     pub accidents: Vec<(Act, Vec<Accident>)>,
-    /// How long who is killed stays dead.
+    /// How long a killed process stays down.
     pub dead: At,
-    /// How long who is stopped stands still, or a late act takes: one schedule for each.
+    /// The durations of a pause or a delay: one schedule for each.
     pub pauses: Vec<At>,
-    /// Of each kind of act of each place only the first so many.
+    /// The maximum number of operations of each kind and node.
     pub acts_max: usize,
 }
 
@@ -129,7 +129,7 @@ impl Default for Plan {
                 (Act::Read, vec![KillAfter, PauseAfter, LoseAnswer]),
             ],
             dead: At::from_secs(2),
-            // Longer than a claim takes, and long enough for a split to be decided by default.
+            // Longer than a take-over takes, and long enough for a split to be decided by default.
             pauses: vec![At::from_secs(3), At::from_secs(30)],
             acts_max: 1_000,
         }
@@ -147,8 +147,8 @@ struct Point<'a> {
     lasts: At,
 }
 
-/// The schedules of a sweep, one by one: the base with one accident more. The driver of a context that
-/// is made for one job alone cannot be named, and has none.
+/// The schedules of a sweep: the base with one crash point added. The driver of an ad-hoc context
+/// has no target, and gets none.
 pub fn sweep<'a>(
     base: &'a Schedule,
     acts: &'a [Acts],

@@ -16,26 +16,26 @@ use doyen_core::config::Config;
 use doyen_core::time::Time;
 use std::time::Duration;
 
-/// What came of it.
+/// The result of running and judging a schedule.
 #[derive(Clone, Debug)]
 pub struct Trial {
-    /// The backend that carried it out.
+    /// The backend that ran it.
     pub engine: &'static str,
-    /// The judgement.
+    /// The oracles' verdict.
     pub verdict: Verdict,
-    /// How often interesting things happened.
+    /// How often each coverage point was reached.
     pub sometimes: Counters,
-    /// Events carried out.
+    /// The number of events handled.
     pub events: u64,
     /// Simulated time.
     pub simulated: Duration,
 }
 
-/// Carries a schedule out and judges it by every oracle, and by the measures that it expects. A
+/// Runs a schedule and judges it by every oracle, and by the measures that it expects. A
 /// schedule for the baseline runs on the baseline, whatever the backend.
 ///
 /// # Errors
-/// The schedule cannot be carried out.
+/// The schedule cannot be run.
 pub fn trial(engine: &dyn Backend, schedule: &Schedule) -> Result<Trial, HarnessFault> {
     if schedule.is_measured() {
         return measured(engine, schedule, None).map(|run| run.trial);
@@ -46,7 +46,7 @@ pub fn trial(engine: &dyn Backend, schedule: &Schedule) -> Result<Trial, Harness
 /// The same, on a thread of its own if the backend needs one.
 ///
 /// # Errors
-/// The schedule cannot be carried out.
+/// The schedule cannot be run.
 pub fn tried(engine: &(dyn Backend + Sync), schedule: &Schedule) -> Result<Trial, String> {
     alone(engine, || trial(engine, schedule)).map_err(|fault| fault.0)
 }
@@ -54,7 +54,7 @@ pub fn tried(engine: &(dyn Backend + Sync), schedule: &Schedule) -> Result<Trial
 /// Runs Doyen and judges it by the oracles and its `never`, while `recorder` listens to the run.
 ///
 /// # Errors
-/// The schedule cannot be carried out.
+/// The schedule cannot be run.
 pub fn recorded(
     engine: &dyn Backend,
     schedule: &Schedule,
@@ -126,7 +126,7 @@ fn run(
     })
 }
 
-/// Whether a panic comes from what is simulated, by its place in the code.
+/// Whether a panic's location is in the simulated code.
 fn is_of_program(panic: &str) -> bool {
     let place = panic.rsplit_once(" at ").map_or("", |(_, place)| place);
     ["core/", "runtime/"]
@@ -134,13 +134,13 @@ fn is_of_program(panic: &str) -> bool {
         .any(|folder| place.starts_with(folder))
 }
 
-/// What all processes of a schedule have in common.
+/// The configuration that all processes of a schedule share.
 fn common_config(schedule: &Schedule) -> Result<Config, HarnessFault> {
     let config = config_of(schedule, None).map_err(|error| HarnessFault(error.to_string()))?;
     Ok(config.get().clone())
 }
 
-/// Does something with an engine, on a thread of its own if the backend needs one.
+/// Runs `work`, on a thread of its own if the backend needs one.
 pub fn alone<T: Send>(engine: &dyn Backend, work: impl FnOnce() -> T + Send) -> T {
     if !engine.needs_thread() {
         return work();

@@ -75,9 +75,9 @@ coverage_points! {
         "A context operation was settled two or more epochs after it began.",
     KeyRepeated "key-repeated" "A second request found its idempotency key in use.",
     NotReady "not-ready" "A server that was not ready refused a request.",
-    AnswerUnknown "answer-unknown" "A client was told that the outcome is not known.",
+    AnswerUnknown "answer-unknown" "A response said that the outcome is not known.",
     AnswerInProgress "answer-in-progress"
-        "A client was told that its context operation is in progress.",
+        "A response said that the context operation is in progress.",
     JobFinished "job-finished" "A job finished.",
     JobFailed "job-failed" "A job ended with an error.",
     JobKilled "job-killed" "A job was killed.",
@@ -110,7 +110,7 @@ coverage_points! {
     DriverDenied "driver-denied" "A server denied a request that was made with an attempt's credential.",
     QuotaRefused "quota-refused" "A request was refused by a quota.",
     SpareHandedOut "spare-handed-out" "A warm spare became the context of a creation.",
-    RightsChanged "rights-changed" "A grant, a revocation or a hand-over succeeded.",
+    RightsChanged "rights-changed" "A grant, a revocation or a transfer of ownership succeeded.",
     RowsDeleted "rows-deleted" "Stored rows of a query were deleted.",
     TaskCrashPoint "task-crash-point" "A background task reached a crash point.",
 }

@@ -50,20 +50,20 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
         .saturating_add(t.challenge_timeout())
         .saturating_add(t.candidate_delay().saturating_mul(servers));
     let all = [
-        ("last ask", last_ask(schedule)),
-        ("detection", t.unreachable_after()),
+        ("last request", last_ask(schedule)),
+        ("unreachable-after", t.unreachable_after()),
         ("stable-after", t.stable_after),
-        ("witness-delay", t.downing_delay()),
+        ("downing-delay", t.downing_delay()),
         ("2 × join-retry", t.join_retry.saturating_mul(2)),
-        ("refound-after", t.rebootstrap_after()),
+        ("rebootstrap-after", t.rebootstrap_after()),
         ("seed-node-timeout", t.seed_node_timeout),
         (
-            "seed-takeover × turns",
+            "bootstrap-delay × turns",
             t.bootstrap_delay().saturating_mul(turns),
         ),
-        ("hung-after + claim-after + challenge-wait + turns", claim),
+        ("hung-after + challenge-after + challenge-timeout + turns", claim),
         (
-            "drain-delay + leave-bound",
+            "drain-delay + shutdown-timeout",
             t.drain_delay.saturating_add(t.shutdown_timeout()),
         ),
         ("client-deadline", t.client_deadline),

@@ -1,8 +1,8 @@
-//! Delta debugging: the fewest elements of a list with which something still holds
+//! Delta debugging: a minimal sublist for which a predicate still holds
 //! (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002).
 
 /// A list of elements of `all`, in their order, for which `holds` and from which no single element
-/// can be taken away. `all` itself must hold.
+/// can be removed. `all` itself must hold.
 pub(super) fn fewest<T: Clone>(all: &[T], mut holds: impl FnMut(&[T]) -> bool) -> Vec<T> {
     let mut kept = all.to_vec();
     if !kept.is_empty() && holds(&[]) {

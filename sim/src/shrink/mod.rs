@@ -31,7 +31,7 @@ struct Search<'a> {
     runs_max: u32,
 }
 
-/// The smallest schedule for which `fails` still holds, within a bound of runs. `fails` must hold
+/// The smallest schedule for which `fails` still holds, within a limit of runs. `fails` must hold
 /// for `schedule` itself, and gives the same answer for the same schedule.
 pub fn shrink(
     schedule: &Schedule,

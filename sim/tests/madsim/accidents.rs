@@ -1,4 +1,4 @@
-//! What an accident at an act, or a server's own setting, does to the real runtime.
+//! Crash points and a server's own settings, on the real runtime.
 
 use crate::watcher::{Watcher, at, play, schedule, with};
 use doyen_sim::schedule::crash_point::{Accident, Act};
@@ -23,7 +23,7 @@ fn at_the_launch(what: Accident) -> Watcher {
     play(&with(schedule(1, 1, 40), vec![fault], vec![create])).0
 }
 
-/// When something was seen first, in milliseconds.
+/// The time of the first matching observation, in milliseconds.
 fn first(watcher: &Watcher, what: &str) -> Option<u64> {
     let line = watcher.lines.iter().find(|line| line.contains(what))?;
     let nanos: u64 = line.split(' ').next()?.parse().ok()?;
@@ -33,7 +33,7 @@ fn first(watcher: &Watcher, what: &str) -> Option<u64> {
 #[test]
 fn lost_launch_response() {
     let reported = "EffectReport(Launched";
-    // Only a call of the store can be lost on its way.
+    // Only a store operation can be lost on its way.
     let calm = at_the_launch(Accident::Never);
     assert!(first(&calm, reported).is_some_and(|at| at < 6_000));
     let lost = at_the_launch(Accident::LoseAnswer);

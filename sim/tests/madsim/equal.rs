@@ -36,7 +36,7 @@ fn end_of(engine: impl Backend + Send + 'static, schedule: &Schedule) -> StoreMo
     std::thread::spawn(run).join().unwrap()
 }
 
-/// The same as soon as everything is at rest.
+/// The store as soon as the run has converged.
 fn rest_of(engine: impl Backend + Send + 'static, schedule: &Schedule) -> StoreModel {
     let schedule = schedule.clone();
     let run = move || {
@@ -54,7 +54,7 @@ fn record<T: Record>(store: &StoreModel, key: &Key) -> T {
     decode(key, "a record", stored).unwrap().value
 }
 
-/// The listed addresses. Who is older is a matter of who was quicker.
+/// The members' addresses, sorted: the order of age depends on timing.
 fn members(store: &StoreModel) -> Vec<String> {
     let cluster: ClusterRecord = record(store, &cluster_key());
     let listed = cluster.roster.listed.iter();

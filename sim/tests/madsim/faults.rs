@@ -1,4 +1,4 @@
-//! Stories of servers over the real runtime: found, killed, cut, stopped.
+//! Servers on the real runtime: bootstrap, crashes, partitions and pauses.
 
 use crate::watcher::{Watcher, at, named, play, schedule, with};
 use doyen_core::output::{ClusterEvent, TakenBy};
@@ -70,7 +70,7 @@ fn flap_follows_its_role() {
         period: at(15_000),
         cut: at(10_000),
     };
-    // At its begin nobody is the oldest yet.
+    // When the fault begins, no server is the oldest yet.
     let fault = Fault::new(at(0), flap);
     let (watcher, _, _) = play(&with(schedule(3, 4, 60), vec![fault], vec![]));
     let missed = |event: &ClusterEvent| matches!(event, ClusterEvent::Unreachable { .. });

@@ -1,4 +1,4 @@
-//! Stories of contexts and jobs over the real runtime: drivers are processes of their own.
+//! Contexts and jobs on the real runtime, where each driver is a process.
 
 use crate::watcher::{Watcher, at, named, play, schedule, with};
 use doyen_core::output::Answer;
@@ -29,7 +29,7 @@ fn delete(millis: u64, of: &str) -> Ask {
     Ask::new(at(millis), named(of), Request::DeleteContext { context })
 }
 
-/// Answers in the order in which they were asked for.
+/// The answers, in the order of their requests.
 fn answers(watcher: &Watcher) -> Vec<Option<Answer>> {
     let mut asked: Vec<_> = watcher
         .asked
@@ -96,7 +96,7 @@ fn jobs_and_results_at_every_server() {
         [Some(true); 9],
         "two jobs and a context at three servers: {story}"
     );
-    // What a server has under way when it begins a new life (F2) is lost, and nothing else.
+    // Only the outputs in flight when a server restarts as a new incarnation (F2) are lost.
     assert!(
         conformance.answers == 4 && conformance.lost <= 3,
         "{conformance:?}"

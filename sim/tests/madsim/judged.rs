@@ -8,7 +8,7 @@ use doyen_sim::schedule::generate::profile::Profile;
 use doyen_sim::schedule::model::Schedule;
 use doyen_sim::schedule::settings::config_of;
 
-/// What a schedule led to; why it was not carried out, otherwise.
+/// The result of a schedule, or why it could not be run.
 fn judged(schedule: &Schedule) -> Result<(Judgement, Conformance), String> {
     let schedule = schedule.clone();
     let thread = std::thread::spawn(move || {

@@ -78,7 +78,7 @@ fn failure_is_shrunk_and_replayed() {
     assert!(again.to_string().contains("same run"), "{again}");
 }
 
-/// Starts a member with the counter and the rule on a machine of its own, and waits until it is in.
+/// Starts a member with the counter and the rule on its own machine, and waits until it has joined.
 async fn join(host: &'static str, store: Arc<MemoryStore>) -> Member {
     let machine = madsim::runtime::Handle::current().create_node().build();
     Net::current().add_host(machine.id(), host);

@@ -1,4 +1,4 @@
-//! A sink that keeps what tests ask for.
+//! A sink that records what the tests check.
 
 use doyen_core::identity::Identity;
 use doyen_core::input::RequestId;
@@ -112,7 +112,7 @@ pub(crate) fn named(name: &str) -> Target {
     Target::Named(name.to_owned())
 }
 
-/// Carries a schedule out on a thread of its own; conformance is checked.
+/// Runs a schedule on its own thread, and checks conformance.
 pub(crate) fn play(schedule: &Schedule) -> (Watcher, Ran, Conformance) {
     let schedule = schedule.clone();
     let thread = std::thread::spawn(move || {

@@ -63,7 +63,7 @@ fn names_every_golden_key() {
         let told = page.contains(&format!("`{key}`")) || page.contains(&format!("`{key}."));
         assert!(
             told,
-            "docs/src/simulation/schedule.md does not tell `{key}`"
+            "docs/src/simulation/schedule.md does not name `{key}`"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! What the stories share: clusters, calls, and what "serves" means.
+//! Helpers of the scenario tests: clusters, requests, and what "serves" means.
 
 use doyen_core::config::Config;
 use doyen_core::identity::{Address, CallId, JobId};
@@ -24,7 +24,7 @@ pub(crate) fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// All of these are listed and ready, and agree on one holder among them.
+/// All of these are members and ready, and agree on one holder among them.
 pub(crate) fn serves(world: &World, members: &[Address]) -> bool {
     let views: Vec<_> = members
         .iter()
@@ -102,7 +102,7 @@ pub(crate) fn delete_absent(world: &mut World, at: &Address, number: u64) -> Req
     })
 }
 
-/// Sends deciding calls to these for a while; every one must be answered as expected. Returns the
+/// Sends context operations to these for a while; every one must be answered as expected. Returns the
 /// time from now to the first answer.
 #[track_caller]
 pub(crate) fn deciding_calls(world: &mut World, at: &[Address], for_: Duration) -> Duration {
@@ -123,7 +123,7 @@ pub(crate) fn deciding_calls(world: &mut World, at: &[Address], for_: Duration) 
     world.run_for(secs(31));
     let mut first = None;
     for request in asked {
-        let (at, answer) = world.answer(request).expect("every call is answered");
+        let (at, answer) = world.answer(request).expect("every request is answered");
         assert_eq!(
             *answer,
             Answer::Call(CallOutcome::ContextNotFound),
@@ -261,8 +261,8 @@ pub(crate) fn answer(world: &mut World, request: RequestId) -> Answer {
     world.answer(request).unwrap().1.clone()
 }
 
-/// Runs a schedule of `tests/corpus` in the direct engine and judges it: the test that
-/// `doyen-sim shrink` prints calls this. A failure tells the story and how to see it again.
+/// Runs a schedule of `tests/corpus` on the direct backend and judges it: the test that
+/// `doyen-sim shrink` prints calls this. A failure prints the story and how to replay it.
 #[track_caller]
 pub(crate) fn check_schedule(name: &str) {
     let file = format!("tests/corpus/{name}.toml");

@@ -168,7 +168,7 @@ fn the_ninth_job_finds_no_slot() {
     assert_eq!(refused, Answer::JobRefused(JobRefusal::NoSlots { max: 8 }));
 }
 
-/// Rule J2: also who does not wait for the result is told.
+/// Rule J2: a client that does not wait for the result gets the refusal too.
 #[test]
 fn invalid_job_frees_its_slot() {
     let (mut world, all) = cluster(1, 9);
@@ -182,7 +182,7 @@ fn invalid_job_frees_its_slot() {
     }
 }
 
-/// What is final goes after `dao-cleanup-after`, and nothing else.
+/// Only records in a terminal state are deleted, after `dao-cleanup-after`.
 #[test]
 fn cleanup_deletes_only_expired_records() {
     let (mut world, all) = common::cluster_with(1, 8, |config| {
@@ -216,7 +216,7 @@ fn cleanup_deletes_only_expired_records() {
     assert_eq!(left(&world, "young"), 0);
 }
 
-/// E8: the holder counts from the last beat that any server reports.
+/// E8: the holder counts from the last heartbeat that any server reports.
 #[test]
 fn indirectly_reachable_driver_is_not_lost() {
     let (mut world, all) = cluster(3, 9);

@@ -1,5 +1,5 @@
-//! The corpus: named schedules in `tests/corpus`, each with its story. All are in the form that
-//! they are written in; those that wait for nothing end as they say.
+//! The corpus: named schedules in `tests/corpus`, each with its story. All are in canonical form,
+//! and those that are not waiting end as expected.
 
 use doyen_sim::backend::direct::Direct;
 use doyen_sim::run::report::{Standing, standing};
@@ -86,7 +86,7 @@ fn is_of_a_family(stem: &str) -> bool {
         .any(|family| stem.starts_with(family))
 }
 
-/// A story is prose: that the run does what it tells is checked by what the schedule names.
+/// A story is prose. `happens`, `never` and `catches` check that the run follows it.
 #[test]
 fn stories_state_their_coverage() {
     for (stem, _, schedule) in corpus() {
@@ -99,7 +99,7 @@ fn stories_state_their_coverage() {
         let catches = !schedule.catches.is_empty() || !stem.starts_with("rule-");
         assert!(
             catches || waits,
-            "{stem}: no planted bug shows what is without the rule"
+            "{stem}: no planted bug shows what happens without the rule"
         );
     }
 }

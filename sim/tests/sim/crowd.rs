@@ -1,5 +1,5 @@
-//! More servers than beat to each other: those that exchange no beats go by what others hear
-//! (rule R3).
+//! Clusters too large for all servers to monitor each other. Servers that exchange no heartbeats
+//! rely on the reachability that others gossip (rule R3).
 
 use crate::common::{answer, cluster, delete, holder, others, secs, serves, taken_by};
 use doyen_core::output::{Answer, TakenBy};

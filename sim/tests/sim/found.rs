@@ -4,13 +4,13 @@ use crate::common;
 
 #[test]
 fn schedule_lifecycle_03_two_servers_die() {
-    // The schedule lies in tests/corpus/lifecycle-03-two-servers-die.toml with its story.
+    // The schedule is in tests/corpus/lifecycle-03-two-servers-die.toml with its story.
     common::check_schedule("lifecycle-03-two-servers-die");
 }
 
 #[test]
 fn schedule_singleton_h02_loser_stops_late() {
-    // The schedule lies in tests/corpus/singleton-h02-loser-stops-late.toml with its story.
+    // The schedule is in tests/corpus/singleton-h02-loser-stops-late.toml with its story.
     common::check_schedule("singleton-h02-loser-stops-late");
 }
 

@@ -1,5 +1,5 @@
-//! Golden files of every version of the format stay readable, are written back as they are, and go the
-//! way that the version of the rules stands for.
+//! Golden files of every version of the format stay readable and are written back unchanged. Their
+//! traces change only with the version of the rules.
 
 use doyen_sim::backend::direct::Direct;
 use doyen_sim::run::trial::recorded;
@@ -22,9 +22,9 @@ fn files_round_trip() {
     assert!(seen >= 3, "golden files are missing in {folder}");
 }
 
-/// Whoever replays a schedule is told when it was recorded under other rules. So their version rises
-/// with every change of core or of the simulated world that sends a schedule another way: the golden one,
-/// or those of the weaknesses of the reference.
+/// A replay warns if its schedule was recorded under other rules. So their version must rise with
+/// every change of core or the environment that changes a trace: that of the golden schedule, or of
+/// one about a weakness of spark-jobserver.
 #[test]
 fn changed_trace_needs_new_rules() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");

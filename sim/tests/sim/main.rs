@@ -1,4 +1,4 @@
-//! The tests of the simulator that need no madsim, as one program: each further one is linked anew.
+//! The tests of the simulator that need no madsim, as one program, which is linked only once.
 #![allow(clippy::unwrap_used, reason = "a test reports a failure by panicking")]
 
 mod book;

@@ -1,4 +1,4 @@
-//! Who is ready while something is wrong: no oracle says so.
+//! Which servers are ready during a fault, where no oracle checks it.
 
 use doyen_core::time::Time;
 use doyen_sim::backend::Backend;
@@ -7,7 +7,7 @@ use doyen_sim::schedule::format;
 use doyen_sim::trace::observation::{Observation, Sink};
 use std::collections::BTreeMap;
 
-/// Who was ready, second by second.
+/// The ready servers, second by second.
 #[derive(Default)]
 struct Ready(BTreeMap<u64, Vec<u16>>);
 
@@ -25,7 +25,7 @@ impl Sink for Ready {
     }
 }
 
-/// The schedule lies in the corpus, too, where the oracles judge the rest of it.
+/// The schedule is in the corpus too, where the oracles judge the rest of it.
 #[test]
 fn isolated_server_is_not_ready() {
     let name = "found-a-server-that-reached-nobody-was-ready.toml";

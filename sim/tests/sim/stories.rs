@@ -145,7 +145,7 @@ fn either_of_two_survives_crash() {
         assert_eq!(
             world.view(&rest[0]).unwrap().members.len(),
             1,
-            "left out after stable-after"
+            "downed after stable-after"
         );
     }
 }
@@ -160,7 +160,7 @@ fn isolated_oldest_is_downed() {
         deciding_calls(&mut world, &rest, secs(40));
         assert!(
             world.identity(&victim).is_none(),
-            "the lone oldest is left out and exits"
+            "the isolated oldest is downed and exits"
         );
         assert!(serves(&world, &rest));
     }
@@ -206,8 +206,8 @@ fn store_outage_suspends_decisions() {
     }
 }
 
-/// S7: only while another server has the store is a holder without it vacant; S6: nor is it taken for
-/// hung for the time in which nobody had the store.
+/// S7: a holder without the store is replaced only if another server has the store. S6: the time in
+/// which no server had the store does not count towards `hung-after`.
 #[test]
 fn common_outage_keeps_the_holder() {
     for seed in 0..20 {

@@ -1,5 +1,5 @@
-//! The crash-point sweep over the direct engine: every point of an undisturbed run is hit, and no
-//! promise is broken by it.
+//! The crash-point sweep on the direct backend: every point of an undisturbed run is hit, and none
+//! violates an oracle.
 
 use doyen_core::input::Input;
 use doyen_core::splitmix::mix;
@@ -34,15 +34,15 @@ workload = [
 ]
 "#;
 
-/// What an accident does that can be seen.
+/// The visible effects of a crash point.
 #[derive(Default)]
 struct Accidents {
     killed: usize,
     paused: usize,
     untold: usize,
-    /// Commits of which their senders do not know that they were carried out.
+    /// Commits that took effect without their senders learning of it.
     unsure: usize,
-    /// Commits that got a time of the store that has not come yet.
+    /// Commits whose store timestamp is in the future.
     ahead: usize,
 }
 

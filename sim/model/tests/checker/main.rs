@@ -1,7 +1,7 @@
 //! Checks the model with Stateright, and shows what each guard is for.
 //!
 //! A check also fails if a step never commits, or if one of ten situations never arises, such as
-//! two servers that both act as the holder. `cargo xtask ci --part model` runs the larger bounds.
+//! two servers that both act as the holder. `cargo xtask ci --part model` runs the larger models.
 
 mod cluster;
 mod promises;

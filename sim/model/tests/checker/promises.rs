@@ -32,9 +32,9 @@ pub(crate) enum Membership {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct History {
     pub(crate) membership: Membership,
-    /// No holder has shown life since its acknowledged challenge.
+    /// No holder has written a store heartbeat since its acknowledged challenge.
     pub(crate) awaits_answer: bool,
-    /// A holder has shown life since this starting server last looked.
+    /// A holder has written a store heartbeat since this starting server last looked.
     has_missed_holder: bool,
     /// Another server has announced its side since this one last looked.
     has_missed_announcement: bool,
@@ -240,7 +240,7 @@ pub(crate) fn situations() -> Vec<Property<Cluster>> {
         sometimes("a challenge is answered", |_, state| {
             state.any(|it| it.baseline.is_some() && !it.history.awaits_answer)
         }),
-        sometimes("a starting server misses a sign of life", |_, state| {
+        sometimes("a starting server misses a store heartbeat", |_, state| {
             state.any(|it| it.history.has_missed_holder)
         }),
         sometimes("a member misses an announcement", |_, state| {

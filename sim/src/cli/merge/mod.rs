@@ -84,7 +84,7 @@ pub(super) fn run(options: &Options) -> Outcome {
         let lacks_counts = |totals: &Totals| totals.events > 0 && totals.checks.is_empty();
         if lacks_counts(&shard.run.generated) {
             note(&format!(
-                "{shard} has no counts of checks, so the sums leave it out"
+                "{shard} has no counts of checks, so the sums omit it"
             ));
         }
     }

@@ -50,9 +50,9 @@ const SUITES: [&str; 16] = [
 /// How a bug was found.
 #[derive(Clone, Debug)]
 struct Found {
-    /// Seeds run until then, itself included.
+    /// The number of seeds run, including the one that found it.
     seeds: u64,
-    /// Seconds of one core until then.
+    /// The CPU seconds until it was found.
     core_seconds: f64,
     oracle: &'static str,
     /// Faults of the smallest schedule.

@@ -4,7 +4,7 @@ use super::picture::Picture;
 use serde::Serialize;
 use std::time::Duration;
 
-/// What the page's script is given.
+/// The data for the page's script.
 #[derive(Serialize)]
 struct Data<'a> {
     #[serde(flatten)]
@@ -30,7 +30,7 @@ pub(crate) fn html_at(picture: &Picture, origin: Option<Duration>) -> serde_json
         .replace("</", "<\\/")
         .replace("<!--", "<\\u0021--");
     let title = escape(&format!("{} – doyen-sim", picture.name));
-    // The data goes in last, so that nothing in it is taken for a place to fill.
+    // The data goes in last, so that nothing in it is mistaken for a placeholder.
     Ok(include_str!("page.html")
         .replace("{{title}}", &title)
         .replace("{{style}}", include_str!("page.css"))
@@ -64,7 +64,7 @@ mod tests {
         for outside in ["<script src", "<link", "<img", "<iframe", "@import"] {
             assert!(
                 !page.contains(outside),
-                "everything is inside, not by {outside}"
+                "the page must not load anything with {outside}"
             );
         }
     }

@@ -6,7 +6,7 @@
   // Flight recordings have the wall-clock time of their start, and are shown in UTC.
   const recorded = picture.origin !== undefined;
   const LABEL = 156, LANE = 84, RIGHT = 16, ROW = 17, ROWS_MAX = 5;
-  // Faults lie in rows of their own above the lanes, so that their words never overlap.
+  // Faults lie in rows of their own above the lanes, so that their labels never overlap.
   const faultRows = [];
   const rowOf = picture.faults.map((fault) => {
     const long = Math.max(fault.to, fault.from + picture.end / 5);
@@ -167,7 +167,7 @@
       const [a, b] = span(x, life.from, life.to);
       if (b > a) { pen.strokeStyle = palette.faint; pen.lineWidth = 1; pen.beginPath(); pen.moveTo(a, y); pen.lineTo(b, y); pen.stroke(); }
     }
-    // Equal thoughts in a row are one piece, for words that stay readable.
+    // Consecutive equal views are drawn as one bar, so that its label fits.
     const alive = (at) => lane.lives.findLast((life) => life.from <= at);
     const pieces = [];
     lane.thoughts.forEach((thought, at) => {
@@ -264,7 +264,7 @@
     ? d3.scaleUtc(x.domain().map(date), [0, 1]).ticks(Math.max(3, width / 150)).map((tick) => tick * 1e3 - picture.origin)
     : x.ticks(Math.max(3, width / 110));
   const tickWords = (tick) => recorded ? seconds(tick).replace(".000", "") : `${+(tick / 1e6).toPrecision(9)} s`;
-  // What stays in sight when lanes are scrolled: times, phases, faults, the violation.
+  // These stay visible when the lanes scroll: times, phases, faults, the violation.
   function drawHead(x) {
     pen.save();
     pen.translate(0, diagram.scrollTop);
@@ -391,7 +391,7 @@
   }
 
   // ---- moving
-  // The wheel zooms, but for over the names: there it scrolls lanes, as dragging up and down does.
+  // The wheel zooms. Over the names it scrolls the lanes, as dragging vertically does.
   const zoom = d3.zoom().scaleExtent([1, Math.max(20000, picture.end / 1e4)])
     .filter((event) => event.type === "wheel" ? event.offsetX >= LABEL : !event.ctrlKey && !event.button)
     .on("zoom", (event) => {
@@ -454,7 +454,7 @@
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", draw);
   resize();
   if (wrong && slice.length) select(slice[slice.length - 1]);
-  // For tests: what is seen now.
+  // The visible state, for tests.
   window.doyen = {
     picture, select, shown: () => picture.items.filter(isShown).length,
     view: () => scale().domain().map(Math.round), selected: () => selected,

@@ -32,7 +32,7 @@ const TRANSACTIONS_MAX: usize = 10_000;
 /// How many of the latest writes count as the causes of a read.
 const READ_CAUSES_MAX: usize = 3;
 
-/// From which lane, to which, and what kind of message.
+/// The sender's lane, the receiver's lane, and the kind of message.
 type Path = (usize, usize, &'static str);
 
 /// Listens to a run and draws it.
@@ -62,7 +62,7 @@ pub struct Recorder {
 struct LaneState {
     /// The causes of its next outputs.
     causes: Vec<ItemId>,
-    /// The last item of it that changed something.
+    /// Its last effect.
     decisive: Option<ItemId>,
     tickets: BTreeMap<Ticket, TransactionId>,
     paused: Option<u64>,

@@ -56,7 +56,7 @@ impl Draw<'_> {
         (until < self.heal).then_some(until)
     }
 
-    /// A time from `least` to `most` after `at`, but before the heal.
+    /// A time from `min` to `max` after `at`, but before the heal.
     pub(super) fn near(&mut self, at: At, least: At, most: At) -> At {
         let offset = self.stream.span(least, most);
         let last = At(self.heal.0.saturating_sub(1_000));

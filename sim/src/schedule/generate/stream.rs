@@ -20,7 +20,7 @@ impl Stream {
         self.0.next()
     }
 
-    /// A number below `bound`; 0 if `bound` is 0.
+    /// A number below `limit`; 0 if `limit` is 0.
     pub(super) fn below(&mut self, bound: u64) -> u64 {
         let wide = u128::from(self.next()).wrapping_mul(u128::from(bound)) >> 64;
         u64::try_from(wide).unwrap_or_default()
@@ -32,7 +32,7 @@ impl Stream {
         usize::try_from(self.below(bound)).unwrap_or_default()
     }
 
-    /// A number from `least` to `most`, inclusive.
+    /// A number from `min` to `max`, inclusive.
     pub(super) fn between(&mut self, least: u64, most: u64) -> u64 {
         let span = most.saturating_sub(least).saturating_add(1);
         least.saturating_add(self.below(span))
@@ -69,13 +69,13 @@ impl Stream {
         None
     }
 
-    /// A time from `least` to `most`, in whole milliseconds.
+    /// A time from `min` to `max`, in whole milliseconds.
     pub(super) fn time(&mut self, least: At, most: At) -> At {
         let millis = self.between(least.0 / 1_000, most.0 / 1_000);
         At::from_millis(millis)
     }
 
-    /// A duration from `least` to `most` with a log-uniform distribution: 100 to 200 ms is as
+    /// A duration from `min` to `max` with a log-uniform distribution: 100 to 200 ms is as
     /// likely as 10 to 20 s.
     pub(super) fn span(&mut self, least: At, most: At) -> At {
         let low = (least.0 / 1_000).max(1);

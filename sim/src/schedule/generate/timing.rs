@@ -311,7 +311,7 @@ mod tests {
             after.count() > 20,
             "some end while a split is being decided"
         );
-        assert!(edges.ask(most, &mut stream).is_none(), "nobody asks");
+        assert!(edges.ask(most, &mut stream).is_none(), "there is no request");
     }
 
     #[test]

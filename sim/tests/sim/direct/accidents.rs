@@ -1,4 +1,4 @@
-//! Accidents at an act: between decision and act, and right after it.
+//! Crash points: between the decision and the operation, and right after the operation.
 
 use super::trace::{BEGINS, ENDS, Trace, run, target, with_fault};
 use doyen_sim::schedule::model::{Accident, Act, Family, FaultKind};

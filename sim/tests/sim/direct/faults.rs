@@ -1,4 +1,4 @@
-//! Every kind of fault hits whom it names, shows, and is taken back.
+//! Every kind of fault hits its targets, has a visible effect, and is undone.
 
 use super::trace::{BEGINS, ENDS, Trace, calm, run, target, with_fault};
 use doyen_sim::schedule::model::{At, Fault, FaultKind, LaunchFault, Request, Topology};
@@ -88,7 +88,7 @@ fn faults_of_links() {
             "flap",
             flap(false),
             1,
-            // Cut half of the time: what lay in sockets comes with the next heal.
+            // Partitioned half of the time. Buffered packets arrive at the next repair.
             |trace| trace.count("beat", 10_000, 10_390) < 12 && trace.at("beat", 1) > 15,
         ),
         ("flap of a firewall", flap(true), 1, |trace| {
@@ -263,7 +263,7 @@ fn faults_of_the_store() {
             |trace| trace.during("read-failed") > 2 && trace.during("untold") > 0,
         ),
         (
-            "too slow for any call: each is over at its bound all the same",
+            "too slow for any operation: each still ends at its timeout",
             FaultKind::StoreSlow {
                 targets: s1(),
                 latency: At::from_secs(6),
@@ -375,7 +375,7 @@ fn restart_with_or_without_data() {
     }
 }
 
-/// The context is deleted while its engine does not heed SIGTERM: it takes SIGKILL.
+/// The context is deleted while its engine ignores SIGTERM, so it needs SIGKILL.
 #[test]
 fn ignored_sigterm_delays_engine_exit() {
     for ignores in [false, true] {
@@ -408,7 +408,7 @@ fn launches_misbehave() {
             trace.after("driver-started") >= 1
         }),
         (LaunchFault::Doubled, |trace| {
-            // Where the lock is no use, two start; only one takes the context.
+            // Where the lock does not help, two drivers start; only one takes the context.
             trace.after("driver-started") >= 1 && trace.after("engine-started") == 1
         }),
         (LaunchFault::Unreported, |trace| {
@@ -466,7 +466,7 @@ fn vacant_role_hits_nobody() {
     assert_eq!(trace.after("paused"), 0);
 }
 
-/// A cut that lasts less than five seconds breaks no connection: TCP sends again.
+/// A partition of less than five seconds breaks no connection, since TCP retransmits.
 #[test]
 fn only_long_partitions_break_connections() {
     let kind = FaultKind::Cut {

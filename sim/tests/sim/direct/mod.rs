@@ -1,5 +1,5 @@
-//! The direct backend: runs are repeatable, every fault hits and is taken back, and what happens at
-//! the edges is what happens on real hosts.
+//! The direct backend: runs are repeatable, every fault takes effect and is undone, and edge cases
+//! behave as on real hosts.
 
 mod accidents;
 mod faults;

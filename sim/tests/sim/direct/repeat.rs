@@ -47,7 +47,7 @@ fn same_schedule_same_run() {
     }
 }
 
-/// Whoever listens to a run is told everything in order of time.
+/// A sink gets all observations in the order of time.
 #[derive(Default)]
 struct Order(Time);
 

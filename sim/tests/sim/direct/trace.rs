@@ -1,4 +1,4 @@
-//! A schedule to begin with, and what a run of it showed, in words that tests count.
+//! A base schedule, and a sink that labels the observations of a run so that tests can count them.
 
 use doyen_core::input::{EffectReport, Input, LinkEvent, Verdict};
 use doyen_core::output::Output;
@@ -63,7 +63,7 @@ pub(crate) fn calm() -> Schedule {
         seed: 7,
         seeds: BTreeMap::new(),
         servers: ["s1", "s2", "s3"].map(server).to_vec(),
-        // Beats come often, so that what happens to them shows.
+        // Heartbeats are frequent, so that a fault's effect on them is visible.
         settings: BTreeMap::from([("beat".to_owned(), Setting::Time(At::from_millis(100)))]),
         store: StoreProfile::Local,
         phases: Phases {
@@ -85,10 +85,10 @@ pub(crate) fn with_fault(kind: FaultKind) -> Schedule {
     schedule
 }
 
-/// What was seen.
+/// The labelled observations of a run.
 #[derive(Default)]
 pub(crate) struct Trace {
-    /// When, where, and a word for it.
+    /// The time, node and label of each.
     pub(crate) words: Vec<(u64, NodeId, &'static str)>,
     pub(crate) hits: Vec<(bool, Vec<NodeId>)>,
     clocks: BTreeMap<NodeId, (Time, Time)>,
@@ -107,7 +107,7 @@ impl Trace {
             .count()
     }
 
-    /// How often a node was told something while the fault lasted, but for its first moments.
+    /// How often a node got this input while the fault lasted, except in its first moments.
     pub(crate) fn at(&self, word: &str, node: u16) -> usize {
         let within = |at: u64| (BEGINS + 10..ENDS).contains(&at);
         let words = self.words.iter();
@@ -125,7 +125,7 @@ impl Trace {
         self.count(word, BEGINS, ENDS)
     }
 
-    /// Whether at the last look all three servers were ready under one holder.
+    /// Whether at the last sample all three servers were ready under one holder.
     pub(crate) fn serves(&self) -> bool {
         let mut servers = self.views.iter().filter(|(node, _)| node.0 < 3);
         let holder = self.views.first().and_then(|(_, view)| view.holder.clone());
