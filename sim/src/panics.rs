@@ -79,17 +79,23 @@ mod tests {
     #[test]
     fn panic_has_its_location() {
         assert_eq!(caught(|| 7), Ok(7));
-        let told = caught(|| panic!("number {}", 3)).unwrap_err().to_string();
-        assert!(told.starts_with("number 3 at sim/src/panics.rs:"), "{told}");
+        let message = caught(|| panic!("number {}", 3)).unwrap_err().to_string();
+        assert!(
+            message.starts_with("number 3 at sim/src/panics.rs:"),
+            "{message}"
+        );
     }
 
     #[test]
     fn second_panic_has_its_location() {
-        let told = caught(|| {
+        let message = caught(|| {
             let _ = caught(|| panic!("first"));
             panic!("second")
         });
-        let told = told.map(|()| String::new()).unwrap_err().to_string();
-        assert!(told.starts_with("second at sim/src/panics.rs:"), "{told}");
+        let message = message.map(|()| String::new()).unwrap_err().to_string();
+        assert!(
+            message.starts_with("second at sim/src/panics.rs:"),
+            "{message}"
+        );
     }
 }

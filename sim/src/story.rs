@@ -2,8 +2,8 @@
 
 use crate::oracle::Violation;
 use crate::schedule::model::{
-    Accident, Act, Ask, Family, Fault, FaultKind, LaunchFault, ManagerFault, Schedule, Target,
-    Topology,
+    CrashAction, Family, Fault, FaultKind, LaunchFault, ManagerFault, OperationKind, Schedule,
+    ScheduledRequest, Target, Topology,
 };
 use crate::trace::describe;
 
@@ -13,16 +13,16 @@ pub fn tell(schedule: &Schedule, violation: &Violation) -> String {
     let names: Vec<_> = schedule
         .servers
         .iter()
-        .map(|one| one.name.clone())
+        .map(|server| server.name.clone())
         .collect();
     let mut sentences = vec![match names.as_slice() {
-        [one] => format!("Server {one} runs alone."),
+        [only] => format!("Server {only} runs alone."),
         several => format!("Servers {} run.", and(several)),
     }];
     let mut events: Vec<_> = schedule
         .workload
         .iter()
-        .map(|ask| (ask.at, ask_text(ask)))
+        .map(|request| (request.at, request_text(request)))
         .chain(
             schedule
                 .faults
@@ -56,10 +56,10 @@ pub fn test(schedule: &Schedule) -> String {
     )
 }
 
-fn ask_text(ask: &Ask) -> String {
-    let key = ask.key.as_ref().map(|key| format!(" with key {key}"));
-    let of = &ask.of;
-    let what = describe::request(&ask.what);
+fn request_text(request: &ScheduledRequest) -> String {
+    let key = request.key.as_ref().map(|key| format!(" with key {key}"));
+    let of = &request.of;
+    let what = describe::request(&request.what);
     format!("a client asks {of} {what}{}", key.unwrap_or_default())
 }
 
@@ -137,7 +137,7 @@ fn kind_text(kind: &FaultKind) -> String {
         } => format!(
             "a crash point is armed: {}, {target} {}",
             nth_text(*nth, *act, *writes),
-            accident_text(*what)
+            action_text(*what)
         ),
         FaultKind::ClockDrift { target, ppm } => {
             format!("the clock of {target} drifts by {ppm} ppm")
@@ -219,12 +219,12 @@ const fn manager_text(fault: ManagerFault) -> &'static str {
     }
 }
 
-fn nth_text(nth: u32, act: Act, writes: Option<Family>) -> String {
+fn nth_text(nth: u32, act: OperationKind, writes: Option<Family>) -> String {
     let act = match act {
-        Act::Commit => "commit",
-        Act::Read => "read",
-        Act::Effect => "effect",
-        Act::Send => "message",
+        OperationKind::Commit => "commit",
+        OperationKind::Read => "read",
+        OperationKind::Effect => "effect",
+        OperationKind::Send => "message",
     };
     let what = writes.map(|family| format!(" of a record `{}`", family.part()));
     let what = what.unwrap_or_default();
@@ -234,18 +234,18 @@ fn nth_text(nth: u32, act: Act, writes: Option<Family>) -> String {
     }
 }
 
-const fn accident_text(accident: Accident) -> &'static str {
-    match accident {
-        Accident::KillBefore => "is killed before it",
-        Accident::KillAfter => "is killed right after it",
-        Accident::PauseBefore => "is paused before it",
-        Accident::PauseAfter => "is paused right after it",
-        Accident::LoseAnswer => "loses the response",
-        Accident::Never => "loses it before it reaches the store",
-        Accident::ActLate => "loses the response, and it takes effect late",
-        Accident::StoreLost => "loses the store",
-        Accident::CommitsFail => "fails to write it, and every later write",
-        Accident::StampLeaps => "gets a store timestamp that is an hour ahead",
+const fn action_text(action: CrashAction) -> &'static str {
+    match action {
+        CrashAction::KillBefore => "is killed before it",
+        CrashAction::KillAfter => "is killed right after it",
+        CrashAction::PauseBefore => "is paused before it",
+        CrashAction::PauseAfter => "is paused right after it",
+        CrashAction::LoseAnswer => "loses the response",
+        CrashAction::Never => "loses it before it reaches the store",
+        CrashAction::ActLate => "loses the response, and it takes effect late",
+        CrashAction::StoreLost => "loses the store",
+        CrashAction::CommitsFail => "fails to write it, and every later write",
+        CrashAction::StampLeaps => "gets a store timestamp that is an hour ahead",
     }
 }
 
@@ -262,10 +262,10 @@ fn topology_text(topology: &Topology) -> String {
         Topology::OneWay(from, to) => {
             format!("{} cannot reach {}, one way", all_of(from), all_of(to))
         }
-        Topology::Bridge(one, bridge, other) => format!(
+        Topology::Bridge(left, bridge, right) => format!(
             "{} and {} reach each other only through {bridge}",
-            all_of(one),
-            all_of(other)
+            all_of(left),
+            all_of(right)
         ),
         Topology::MajoritiesRing => "each server reaches only a majority around itself".to_owned(),
     }
@@ -282,7 +282,7 @@ fn all_of(targets: &[Target]) -> String {
 fn and(names: &[String]) -> String {
     match names {
         [] => "no process".to_owned(),
-        [one] => one.clone(),
+        [only] => only.clone(),
         [first @ .., last] => format!("{} and {last}", first.join(", ")),
     }
 }

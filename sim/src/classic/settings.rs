@@ -1,7 +1,7 @@
 //! What the baseline takes from a schedule, what it ignores, and what it refuses.
 
 use crate::env::HarnessFault;
-use crate::schedule::model::{Ask, Request, Schedule};
+use crate::schedule::model::{Request, Schedule, ScheduledRequest};
 use crate::schedule::names::{FAULTS, SETTINGS};
 use crate::schedule::properties::Classic;
 use doyen_core::config::Config;
@@ -63,9 +63,9 @@ pub(super) fn check(schedule: &Schedule) -> Result<(), HarnessFault> {
             )));
         }
     }
-    let launches = |ask: &&Ask| {
+    let launches = |request: &&ScheduledRequest| {
         matches!(
-            ask.what,
+            request.what,
             Request::CreateContext { .. } | Request::Submit { adhoc: true, .. }
         )
     };
@@ -91,7 +91,7 @@ pub(crate) fn ignored(schedule: &Schedule) -> BTreeSet<String> {
         .filter(|name| !COUNTERPARTS.contains(&name.as_str()))
         .map(|name| format!("setting `{}`", SETTINGS.clear(name)));
     let mut requests = schedule.workload.iter();
-    let restart = requests.find(|ask| ask.options().restart.is_some());
+    let restart = requests.find(|request| request.options().restart.is_some());
     let restart = restart.map(|_| "option `restart`".to_owned());
     faults.chain(settings).chain(restart).collect()
 }

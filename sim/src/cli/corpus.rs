@@ -44,7 +44,7 @@ pub(super) enum Verb {
         /// The simulator backend.
         #[arg(long = "backend", alias = "engine", value_name = "BACKEND")]
         #[arg(value_enum, default_value_t = BackendName::Direct)]
-        engine: BackendName,
+        backend: BackendName,
         /// Print the result as one line of JSON on standard output.
         #[arg(long)]
         json: bool,
@@ -71,9 +71,9 @@ pub(super) fn run(verb: &Verb) -> Outcome {
         } => add(what, name, story.as_deref(), folder),
         Verb::Check {
             paths,
-            engine,
+            backend,
             json,
-        } => check(paths, *engine, *json),
+        } => check(paths, *backend, *json),
         Verb::Minimise { paths, runs } => minimise(paths, *runs),
     }
 }
@@ -91,8 +91,8 @@ fn add(what: &str, name: &str, story: Option<&str>, folder: &Path) -> Outcome {
     if schedule.story.is_empty() {
         bail!("the schedule has no story: say what happens and why it is kept with --story");
     }
-    let engine = backend_of(BackendName::Direct)?;
-    match standing(&schedule, &tried(&*engine, &schedule)) {
+    let backend = backend_of(BackendName::Direct)?;
+    match standing(&schedule, &tried(&*backend, &schedule)) {
         Standing::AsExpected => {}
         Standing::Failed(why) | Standing::Undecided(why) => note(&format!(
             "`corpus check` fails on this schedule: {why}; fix the bug or the file's `expect`"
@@ -128,8 +128,8 @@ fn read(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Schedule)>> {
     Ok(found)
 }
 
-fn check(paths: &[PathBuf], engine: BackendName, json: bool) -> Outcome {
-    let engine = backend_of(engine)?;
+fn check(paths: &[PathBuf], backend: BackendName, json: bool) -> Outcome {
+    let backend = backend_of(backend)?;
     let all = read(paths)?;
     let (waiting, ready): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|(_, schedule)| schedule.waits());
@@ -137,11 +137,11 @@ fn check(paths: &[PathBuf], engine: BackendName, json: bool) -> Outcome {
     let mut undecided = 0_u32;
     let mut fault = None;
     let length = u64::try_from(ready.len()).unwrap_or(u64::MAX);
-    let one = |number: u64| {
+    let run_one = |number: u64| {
         let (_, schedule) = ready.get(usize::try_from(number).ok()?)?;
-        Some(standing(schedule, &tried(&*engine, schedule)))
+        Some(standing(schedule, &tried(&*backend, schedule)))
     };
-    run_all(0..length, cores(), one, |number, standing| {
+    run_all(0..length, cores(), run_one, |number, standing| {
         let file = usize::try_from(number)
             .ok()
             .and_then(|index| ready.get(index));
@@ -183,8 +183,9 @@ fn check(paths: &[PathBuf], engine: BackendName, json: bool) -> Outcome {
 }
 
 fn minimise(paths: &[PathBuf], runs: u32) -> Outcome {
-    let engine = backend_of(BackendName::Direct)?;
-    let expected = |(_, one): &(PathBuf, Schedule)| matches!(one.expect, Expect::Violation(_));
+    let backend = backend_of(BackendName::Direct)?;
+    let expected =
+        |(_, schedule): &(PathBuf, Schedule)| matches!(schedule.expect, Expect::Violation(_));
     let (fail, pass): (Vec<_>, Vec<_>) = read(paths)?.into_iter().partition(expected);
     if !pass.is_empty() {
         let count = pass.len();
@@ -193,12 +194,12 @@ fn minimise(paths: &[PathBuf], runs: u32) -> Outcome {
         ));
     }
     for (file, schedule) in fail {
-        let found = violation(&*engine, &schedule)?;
+        let found = violation(&*backend, &schedule)?;
         let expects = |found: &Violation| match &schedule.expect {
             Expect::Violation(oracle) => found.is_of(oracle),
             _ => false,
         };
-        let Some(first) = found.as_ref().filter(|one| expects(one)) else {
+        let Some(first) = found.as_ref().filter(|violation| expects(violation)) else {
             note(&format!(
                 "{}: skipped: the violation that it expects did not occur (found: {})",
                 file.display(),
@@ -207,7 +208,7 @@ fn minimise(paths: &[PathBuf], runs: u32) -> Outcome {
             continue;
         };
         let shrunk = shrink(&schedule, runs, &mut |candidate| {
-            let found = violation(&*engine, candidate).ok().flatten();
+            let found = violation(&*backend, candidate).ok().flatten();
             found.is_some_and(|found| found.fingerprint == first.fingerprint)
         });
         let mut smallest = shrunk.schedule;

@@ -37,12 +37,12 @@ pub(super) fn run(options: &Options) -> Outcome {
             "it is for the baseline, which has no trace to draw",
         ));
     }
-    let engine = options.subject.engine(&suite)?;
-    let mut recorder = Recorder::new(&schedule, engine.name());
+    let backend = options.subject.backend(&suite)?;
+    let mut recorder = Recorder::new(&schedule, backend.name());
     let trial = if schedule.is_measured() {
-        measured(&*engine, &schedule, Some(&mut recorder))?.trial
+        measured(&*backend, &schedule, Some(&mut recorder))?.trial
     } else {
-        recorded(&*engine, &schedule, &mut recorder)?
+        recorded(&*backend, &schedule, &mut recorder)?
     };
     let violation = match &trial.verdict {
         Verdict::Violation(violation) => Some(violation.clone()),
@@ -54,7 +54,7 @@ pub(super) fn run(options: &Options) -> Outcome {
         picture.remark.clone_from(why);
     }
     if standing != Standing::AsExpected {
-        picture.schedule = failure_file::text(&schedule, &Origin::record(&*engine, &schedule))?;
+        picture.schedule = failure_file::text(&schedule, &Origin::record(&*backend, &schedule))?;
     }
     let causes = picture.items.iter().filter(|item| item.in_slice).count();
     let text = page::html(&picture)?;

@@ -5,7 +5,7 @@ use super::{Outcome, ended, note, say, say_json};
 use crate::backend::Backend;
 use crate::classic;
 use crate::judge::Verdict;
-use crate::run::measured::{Measured, amount, measured};
+use crate::run::measured::{MeasuredTrial, amount, measured};
 use crate::run::report::{Standing, standing};
 use crate::run::reproduction::Reproduction;
 use crate::run::trial::alone;
@@ -15,12 +15,12 @@ use anyhow::anyhow;
 use serde_json::{Map, Value, json};
 
 pub(super) fn replay(
-    engine: &(dyn Backend + Sync),
+    backend: &(dyn Backend + Sync),
     schedule: &Schedule,
     reproduction: Option<&Reproduction>,
     json: bool,
 ) -> Outcome {
-    let run = alone(engine, || measured(engine, schedule, None))?;
+    let run = alone(backend, || measured(backend, schedule, None))?;
     let standing = standing(schedule, &Ok(run.trial.clone()));
     let verdict = match &run.trial.verdict {
         Verdict::Pass => "pass".to_owned(),
@@ -74,7 +74,7 @@ pub(super) fn only_replayed(schedule: &Schedule, why: &str) -> anyhow::Error {
 }
 
 /// Ends with an empty line.
-fn print_history(schedule: &Schedule, run: &Measured) {
+fn print_history(schedule: &Schedule, run: &MeasuredTrial) {
     if let Some(log) = &run.log {
         return say(&log.to_string());
     }
@@ -85,7 +85,7 @@ fn print_history(schedule: &Schedule, run: &Measured) {
     say("");
 }
 
-fn print_measures(schedule: &Schedule, run: &Measured) {
+fn print_measures(schedule: &Schedule, run: &MeasuredTrial) {
     let expected = schedule.expected_measures().unwrap_or_default();
     for measure in Measure::ALL {
         let range = expected.iter().find(|range| range.measure == measure);

@@ -194,7 +194,7 @@ pub fn main() -> ExitCode {
 /// The backend that the command names, or else the suite.
 fn backend_name(named: Option<BackendName>, suite: &Suite) -> Result<BackendName> {
     match (named, suite.engine.as_deref()) {
-        (Some(engine), _) => Ok(engine),
+        (Some(backend), _) => Ok(backend),
         (None, None | Some("direct")) => Ok(BackendName::Direct),
         (None, Some("madsim")) => Ok(BackendName::Madsim),
         (None, Some(other)) => Err(anyhow!(

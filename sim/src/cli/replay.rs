@@ -32,7 +32,7 @@ pub(super) struct Options {
     #[arg(long)]
     print: bool,
     /// Run it on the baseline `classic`, a model of spark-jobserver's cluster, instead of Doyen.
-    #[arg(long, conflicts_with_all = ["trace", "engine", "bug"])]
+    #[arg(long, conflicts_with_all = ["trace", "backend", "bug"])]
     classic: bool,
     /// Print every observation of the run with its time, one on each line.
     #[arg(long, conflicts_with = "json")]
@@ -95,7 +95,7 @@ pub(super) fn run(options: &Options) -> Outcome {
         super::say(&format::write(&schedule)?);
         return Ok(Exit::Passed);
     }
-    let engine = options.subject.engine(&suite)?;
+    let backend = options.subject.backend(&suite)?;
     if schedule.rest.contains_key(SERVICE) {
         // The backend refuses it in every build, so there is no run to compare.
         header = None;
@@ -103,14 +103,14 @@ pub(super) fn run(options: &Options) -> Outcome {
     // `--trace` is for Doyen, and ignores measures. The saved run did not, so it gets a run of its own.
     let mut reproduction = header
         .take_if(|_| schedule.is_measured())
-        .map(|header| Reproduction::new(header, Origin::record(&*engine, &schedule)));
+        .map(|header| Reproduction::new(header, Origin::record(&*backend, &schedule)));
     let outcome = if schedule.is_classic() || (schedule.is_measured() && !options.trace) {
-        measured::replay(&*engine, &schedule, reproduction.as_ref(), options.json)
+        measured::replay(&*backend, &schedule, reproduction.as_ref(), options.json)
     } else {
-        alone(&*engine, || {
-            let (result, trail) = traced(options, &*engine, &schedule);
+        alone(&*backend, || {
+            let (result, trail) = traced(options, &*backend, &schedule);
             if let Some(header) = header {
-                let origin = Origin::new(engine.name(), &schedule, &result, Some(trail.hash()));
+                let origin = Origin::new(backend.name(), &schedule, &result, Some(trail.hash()));
                 reproduction = Some(Reproduction::new(header, origin));
             }
             report(options, &schedule, &result, &trail, reproduction.as_ref())
@@ -124,7 +124,7 @@ pub(super) fn run(options: &Options) -> Outcome {
 
 fn traced(
     options: &Options,
-    engine: &dyn Backend,
+    backend: &dyn Backend,
     schedule: &Schedule,
 ) -> (Result<Trial, String>, Trail) {
     let lines = || BufWriter::new(io::stdout().lock());
@@ -132,7 +132,7 @@ fn traced(
         tracker: Tracker::default(),
         lines: options.trace.then(lines),
     };
-    let result = recorded(engine, schedule, &mut tracer);
+    let result = recorded(backend, schedule, &mut tracer);
     (result.map_err(|fault| fault.0), tracer.tracker.trail())
 }
 

@@ -10,7 +10,7 @@ use crate::fnv::fnv;
 use crate::run::build_id::BuildId;
 use crate::run::manifest::{Manifest, Stop, Totals, version};
 use crate::run::origin::Origin;
-use crate::run::report::{Counts, Report, Tried, summary};
+use crate::run::report::{Counts, Report, TrialRecord, summary};
 use crate::run::runner::run_all;
 use crate::run::suite::{Suite, Work, swept};
 use crate::run::trial::tried;
@@ -47,7 +47,7 @@ pub(super) struct Options {
     seeds: Option<Range<u64>>,
     /// The simulator backend. Default: the suite's, or direct.
     #[arg(long = "backend", alias = "engine", value_name = "BACKEND", value_enum)]
-    engine: Option<BackendName>,
+    backend: Option<BackendName>,
     /// The number of threads. Default: one for each core.
     #[arg(long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
@@ -100,7 +100,7 @@ pub(super) fn run(options: &Options) -> Outcome {
         for_: time_limit(options, &suite)?,
         ..options.clone()
     };
-    let engine = backend_of(backend_name(options.engine, &suite)?)?;
+    let backend = backend_of(backend_name(options.backend, &suite)?)?;
     let all_seeds = seeds_of(options, &suite)?;
     let shard = options.shard.unwrap_or((1, 1));
     let seeds = shard_of(&all_seeds, shard);
@@ -122,10 +122,10 @@ pub(super) fn run(options: &Options) -> Outcome {
         generated: Totals::default(),
     };
     let interrupted = stop_flag()?;
-    let mut report = Report::new(engine.name(), options.report.clone()).map_err(Error::msg)?;
+    let mut report = Report::new(backend.name(), options.report.clone()).map_err(Error::msg)?;
     let mut progress = Progress::new(&work, options.for_);
     let stop = run_work(
-        &*engine,
+        &*backend,
         &work,
         &mut manifest,
         &mut report,
@@ -163,7 +163,7 @@ fn note_stop(stop: Option<Stop>) {
 /// Runs schedules into the report and the manifest. After each, `observe` gets the counts and the
 /// text of a failure, and may stop the run.
 fn run_work(
-    engine: &(dyn Backend + Sync),
+    backend: &(dyn Backend + Sync),
     work: &Work,
     manifest: &mut Manifest,
     report: &mut Report,
@@ -175,11 +175,11 @@ fn run_work(
         manifest.jobs,
         |number| {
             let schedule = work.schedule(number)?;
-            let result = tried(engine, &schedule);
+            let result = tried(backend, &schedule);
             let tried = (schedule, result);
-            Some((Origin::of_failure(engine, &tried), tried))
+            Some((Origin::of_failure(backend, &tried), tried))
         },
-        |number, tried: Option<(Option<Origin>, Tried)>| {
+        |number, tried: Option<(Option<Origin>, TrialRecord)>| {
             let is_named = number < named_count(work);
             let totals = if is_named {
                 &mut manifest.named
@@ -231,10 +231,10 @@ fn work_of(options: &Options, suite: &Suite, seeds: Range<u64>) -> Result<Work> 
 /// second signal exits, unless it comes at once, as with `timeout`.
 pub(super) fn stop_flag() -> Result<Arc<AtomicBool>> {
     let stopped = Arc::new(AtomicBool::new(false));
-    let told = stopped.clone();
+    let flag = stopped.clone();
     let mut first: Option<Instant> = None;
     let handled = ctrlc::set_handler(move || {
-        told.store(true, Ordering::Relaxed);
+        flag.store(true, Ordering::Relaxed);
         if first.get_or_insert_with(Instant::now).elapsed() >= AT_ONCE {
             std::process::exit(130);
         }

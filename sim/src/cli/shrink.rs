@@ -6,7 +6,7 @@ use super::{Exit, Outcome, ended, note, say, say_json};
 use crate::backend::Backend;
 use crate::judge::Verdict;
 use crate::oracle::Violation;
-use crate::run::expectation::Unmet;
+use crate::run::expectation::UnmetExpectation;
 use crate::run::failure_file;
 use crate::run::origin::Origin;
 use crate::run::report::{plain, standing};
@@ -14,7 +14,7 @@ use crate::run::reproduction::Reproduction;
 use crate::run::trial::tried;
 use crate::schedule::fairness;
 use crate::schedule::model::{Expect, Schedule};
-use crate::shrink::{Shrunk, shrink};
+use crate::shrink::{ShrinkResult, shrink};
 use crate::story;
 use anyhow::{Context as _, Error, Result};
 use clap::Args;
@@ -41,30 +41,30 @@ pub(super) struct Options {
 
 pub(super) fn run(options: &Options) -> Outcome {
     let (suite, schedule, header) = options.subject.read()?;
-    let engine = options.subject.engine(&suite)?;
-    let Some(violation) = violation(&*engine, &schedule)? else {
+    let backend = options.subject.backend(&suite)?;
+    let Some(violation) = violation(&*backend, &schedule)? else {
         let name = &schedule.name;
         note(&format!(
             "{name} violates no oracle: there is nothing to shrink"
         ));
         if let Some(header) = header {
-            note(&Reproduction::new(header, Origin::record(&*engine, &schedule)).to_string());
+            note(&Reproduction::new(header, Origin::record(&*backend, &schedule)).to_string());
         }
-        return ended(standing(&schedule, &tried(&*engine, &schedule)));
+        return ended(standing(&schedule, &tried(&*backend, &schedule)));
     };
     let started = Instant::now();
-    let shrunk = search(&*engine, &schedule, &violation, options.runs);
+    let shrunk = search(&*backend, &schedule, &violation, options.runs);
     let file = options
         .output
         .clone()
         .unwrap_or_else(|| PathBuf::from(format!("{}-shrunk.toml", plain(&schedule.name))));
-    let mut smallest = with_time_to_converge(shrunk.schedule, &*engine, &violation);
+    let mut smallest = with_time_to_converge(shrunk.schedule, &*backend, &violation);
     smallest.name = file.file_stem().unwrap_or_default().display().to_string();
     // It passes once the bug is fixed, and then serves as a regression test.
     smallest.expect = Expect::Pass;
-    let found = self::violation(&*engine, &smallest)?.context("the shrunk schedule passes")?;
+    let found = self::violation(&*backend, &smallest)?.context("the shrunk schedule passes")?;
     smallest.story = story::tell(&smallest, &found);
-    failure_file::write(&file, &smallest, &Origin::record(&*engine, &smallest))?;
+    failure_file::write(&file, &smallest, &Origin::record(&*backend, &smallest))?;
     say(&story::test(&smallest));
     note(&format!(
         "{}\n{} runs in {:.1} s: faults {} → {}, requests {} → {}, servers {} → {}{}\nsaved to {}",
@@ -101,14 +101,14 @@ pub(super) fn run(options: &Options) -> Outcome {
 
 /// Shrinks a schedule that leads to the violation `first`. An expectation that failed is kept.
 fn search(
-    engine: &(dyn Backend + Sync),
+    backend: &(dyn Backend + Sync),
     schedule: &Schedule,
     first: &Violation,
     runs_max: u32,
-) -> Shrunk {
+) -> ShrinkResult {
     let bar = ProgressBar::new_spinner();
     bar.enable_steady_tick(Duration::from_millis(200));
-    let unmet = Unmet::of(first);
+    let unmet = UnmetExpectation::of(first);
     let mut runs = 0_u64;
     let mut shrunk = shrink(schedule, runs_max, &mut |candidate| {
         let mut candidate = candidate.clone();
@@ -125,7 +125,7 @@ fn search(
             candidate.workload.len(),
             candidate.servers.len()
         ));
-        let found = violation(engine, &candidate).ok().flatten();
+        let found = violation(backend, &candidate).ok().flatten();
         found.is_some_and(|found| found.fingerprint == first.fingerprint)
     });
     bar.finish_and_clear();
@@ -140,12 +140,12 @@ fn search(
 /// Shrinking left only enough time for the failure.
 fn with_time_to_converge(
     smallest: Schedule,
-    engine: &(dyn Backend + Sync),
+    backend: &(dyn Backend + Sync),
     first: &Violation,
 ) -> Schedule {
     let mut longer = smallest.clone();
     longer.phases.end = fairness::end(&longer);
-    let found = violation(engine, &longer).ok().flatten();
+    let found = violation(backend, &longer).ok().flatten();
     match found {
         Some(found) if found.fingerprint == first.fingerprint => longer,
         _ => smallest,
@@ -154,14 +154,14 @@ fn with_time_to_converge(
 
 /// The violation that a schedule leads to: of an oracle, or of its `measures` or `never`.
 pub(super) fn violation(
-    engine: &(dyn Backend + Sync),
+    backend: &(dyn Backend + Sync),
     schedule: &Schedule,
 ) -> Result<Option<Violation>> {
     if schedule.is_classic() {
         let why = "it is for the baseline, which no oracle judges";
         return Err(only_replayed(schedule, why));
     }
-    match tried(engine, schedule).map_err(Error::msg)?.verdict {
+    match tried(backend, schedule).map_err(Error::msg)?.verdict {
         Verdict::Violation(violation) => Ok(Some(violation)),
         Verdict::Pass | Verdict::Undecided(_) => Ok(None),
     }

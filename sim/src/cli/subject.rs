@@ -18,7 +18,7 @@ pub(super) struct Subject {
     what: String,
     /// The simulator backend. Default: the suite's, or direct.
     #[arg(long = "backend", alias = "engine", value_name = "BACKEND", value_enum)]
-    engine: Option<BackendName>,
+    backend: Option<BackendName>,
     /// The suite that the seed or name belongs to. Its profile generates the schedule.
     #[arg(long, value_name = "FILE")]
     suite: Option<PathBuf>,
@@ -46,13 +46,16 @@ impl Subject {
 
     /// Whether any option for running a schedule is given.
     pub(super) const fn has_options(&self) -> bool {
-        self.engine.is_some() || self.suite.is_some() || self.config.is_some() || self.bug.is_some()
+        self.backend.is_some()
+            || self.suite.is_some()
+            || self.config.is_some()
+            || self.bug.is_some()
     }
 
     /// The backend. Also plants the named bug, if any, for this thread.
-    pub(super) fn engine(&self, suite: &Suite) -> Result<Box<dyn Backend + Sync>> {
-        let engine = backend_of(backend_name(self.engine, suite)?)?;
+    pub(super) fn backend(&self, suite: &Suite) -> Result<Box<dyn Backend + Sync>> {
+        let backend = backend_of(backend_name(self.backend, suite)?)?;
         plant(self.bug.as_deref())?;
-        Ok(engine)
+        Ok(backend)
     }
 }

@@ -30,9 +30,9 @@ pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
         rest.retain(|key, _| !server.takes(key));
         look(format!("servers[{index}]."), &rest);
     }
-    for (index, ask) in schedule.workload.iter().enumerate() {
-        let mut rest = ask.rest.clone();
-        rest.retain(|key, _| !ask.takes(key));
+    for (index, request) in schedule.workload.iter().enumerate() {
+        let mut rest = request.rest.clone();
+        rest.retain(|key, _| !request.takes(key));
         look(format!("workload[{index}]."), &rest);
     }
     for (index, fault) in schedule.faults.iter().enumerate() {
@@ -47,7 +47,7 @@ pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
     found.extend(
         idle.map(|(index, _)| format!("faults[{index}].how (no context has a `spark.master`)")),
     );
-    let is_purpose = |name: &String| PURPOSES.iter().any(|one| one.name() == name);
+    let is_purpose = |name: &String| PURPOSES.iter().any(|purpose| purpose.name() == name);
     let purposes = schedule.seeds.keys().filter(|name| !is_purpose(name));
     found.extend(purposes.map(|name| format!("seeds.{name}")));
     found

@@ -60,14 +60,14 @@ impl Counters {
         CoveragePoint::ALL
             .iter()
             .copied()
-            .filter(|one| self.of(*one) == 0)
+            .filter(|point| self.of(*point) == 0)
     }
 
     /// All counts, by name.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         CoveragePoint::ALL
             .iter()
-            .map(|one| (one.word(), self.of(*one)))
+            .map(|point| (point.word(), self.of(*point)))
     }
 }
 

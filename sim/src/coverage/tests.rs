@@ -16,10 +16,13 @@ use std::rc::Rc;
 
 #[test]
 fn names_and_descriptions_are_unique() {
-    let words: BTreeSet<_> = CoveragePoint::ALL.iter().map(|one| one.word()).collect();
+    let words: BTreeSet<_> = CoveragePoint::ALL
+        .iter()
+        .map(|point| point.word())
+        .collect();
     let sentences: BTreeSet<_> = CoveragePoint::ALL
         .iter()
-        .map(|one| one.sentence())
+        .map(|point| point.sentence())
         .collect();
     assert_eq!(words.len(), CoveragePoint::ALL.len());
     assert_eq!(sentences.len(), CoveragePoint::ALL.len());
@@ -27,18 +30,21 @@ fn names_and_descriptions_are_unique() {
 
 #[test]
 fn counters_of_runs_are_added() {
-    let mut one = Counters::default();
+    let mut total = Counters::default();
     let mut other = Counters::default();
-    one.note(CoveragePoint::Founded);
+    total.note(CoveragePoint::Founded);
     other.note(CoveragePoint::Founded);
     other.note(CoveragePoint::Left);
-    one.merge(&other);
+    total.merge(&other);
     assert_eq!(
-        (one.of(CoveragePoint::Founded), one.of(CoveragePoint::Left)),
+        (
+            total.of(CoveragePoint::Founded),
+            total.of(CoveragePoint::Left)
+        ),
         (2, 1)
     );
-    assert!(one.never().all(|point| one.of(point) == 0));
-    assert_eq!(one.never().count() + 2, CoveragePoint::ALL.len());
+    assert!(total.never().all(|point| total.of(point) == 0));
+    assert_eq!(total.never().count() + 2, CoveragePoint::ALL.len());
 }
 
 /// Feeds a scripted history to a tracker.
@@ -99,13 +105,13 @@ fn job_outlives_only_a_split() {
         history.creates_job(&server(2, 1), "a", "j");
         history.moves_job(1, "a", "j", JobState::Running);
         history.begins(4, 1);
-        let mut listed: Vec<_> = (1..=3).map(|number| server(number, 1)).collect();
+        let mut members: Vec<_> = (1..=3).map(|number| server(number, 1)).collect();
         if leaves_out {
-            listed.pop();
+            members.pop();
         } else {
-            listed.push(server(4, 1));
+            members.push(server(4, 1));
         }
-        history.rosters(&server(1, 1), 4, listed);
+        history.rosters(&server(1, 1), 4, members);
         history.moves_job(1, "a", "j", JobState::Finished);
         assert_eq!(counted(CoveragePoint::JobOutlivedSplit), outlived);
     }

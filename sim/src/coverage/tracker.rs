@@ -306,21 +306,19 @@ impl Tracker {
         let (Ok(new), Some(old)) = (roster, facts.roster()) else {
             return false;
         };
-        let out = |one: &&Identity| !new.lists(one) && !facts.leaves(one.incarnation);
-        let is_alive = |one: &Identity| {
+        let is_downed =
+            |member: &&Identity| !new.lists(member) && !facts.leaves(member.incarnation);
+        let is_alive = |member: &Identity| {
             facts
-                .process(one.incarnation)
+                .process(member.incarnation)
                 .is_some_and(Process::is_alive)
         };
-        old.listed.iter().filter(out).any(is_alive)
+        old.listed.iter().filter(is_downed).any(is_alive)
     }
 
     fn changed(&mut self, change: &Change, written: &Written<'_>, facts: &Facts) {
-        let epoch = facts
-            .records
-            .singleton
-            .as_ref()
-            .map_or(0, |one| one.value.epoch.0);
+        let singleton = facts.records.singleton.as_ref();
+        let epoch = singleton.map_or(0, |record| record.value.epoch.0);
         match change {
             Change::Cluster(step) => {
                 if let (Some(old), Some(new)) = (step.was(), step.now()) {
@@ -332,7 +330,7 @@ impl Tracker {
                 let holder = step.now().map(|new| new.holder.incarnation);
                 self.holders.extend(holder);
                 if let Some(old) = step.was() {
-                    self.office(old, written.by.incarnation, facts);
+                    self.singleton_moved(old, written.by.incarnation, facts);
                 }
             }
             Change::Challenge(step) => self.challenged = step.before.is_some(),
@@ -342,7 +340,7 @@ impl Tracker {
                 self.counters.note(CoveragePoint::ChallengeAnswered);
             }
             Change::Split(step) => {
-                if let Some(new) = step.now().filter(|one| is_announcement(one, facts)) {
+                if let Some(new) = step.now().filter(|split| is_announcement(split, facts)) {
                     self.counters.note(CoveragePoint::WitnessAnnounced);
                     self.announced
                         .insert(written.by.incarnation, new.generation.0);
@@ -352,28 +350,29 @@ impl Tracker {
                 self.calls.insert(id.clone(), epoch);
             }
             Change::Settled(id, step) => {
-                if let Some(CallState::Settled { outcome }) = step.now().map(|one| &one.progress) {
+                if let Some(CallState::Settled { outcome }) = step.now().map(|call| &call.progress)
+                {
                     let made = self.calls.remove(id).unwrap_or(epoch);
                     self.settled(outcome, epoch.saturating_sub(made));
                 }
             }
             Change::Owner(_, step) => {
                 let new = step.now();
-                if let Some(owner) = new.and_then(|one| one.owner.as_ref()) {
+                if let Some(owner) = new.and_then(|record| record.owner.as_ref()) {
                     self.owners.insert(owner.driver);
                 }
-                let free = step.was().is_some_and(|one| one.owner.is_none());
+                let free = step.was().is_some_and(|record| record.owner.is_none());
                 let is_relaunch = |change: &Change| {
                     matches!(change, Change::Context(_, step)
                         if step.was().is_some_and(|old| old.state == ContextState::Restarting && old.intent.is_none()))
                 };
                 let free = free && !facts.changes.iter().any(is_relaunch);
-                if free && new.is_some_and(|one| one.owner.is_none()) {
+                if free && new.is_some_and(|record| record.owner.is_none()) {
                     self.counters.note(CoveragePoint::LaunchSuperseded);
                 }
             }
             Change::Ended(_, step) => {
-                let state = step.now().map(|one| one.state);
+                let state = step.now().map(|record| record.state);
                 if matches!(state, Some(ContextState::Error | ContextState::Killed)) {
                     self.counters.note(CoveragePoint::ContextFailed);
                 }
@@ -388,14 +387,14 @@ impl Tracker {
         }
     }
 
-    fn office(&mut self, old: &SingletonRecord, by: Incarnation, facts: &Facts) {
+    fn singleton_moved(&mut self, old: &SingletonRecord, by: Incarnation, facts: &Facts) {
         if old.holder.incarnation == by {
             self.counters.note(CoveragePoint::MovedByGrant);
         }
-        let still = facts
+        let running_holder = facts
             .process(old.holder.incarnation)
             .filter(|process| process.is_alive());
-        let paused = still.is_some_and(|process| {
+        let paused = running_holder.is_some_and(|process| {
             let classes = crate::oracle::support::envelope::STOPPED;
             !facts
                 .envelope
@@ -408,28 +407,41 @@ impl Tracker {
 
     fn job(&mut self, id: &JobId, step: &Transition<JobRecord>, by: Incarnation, facts: &Facts) {
         if step.before.is_none() {
-            let generation = facts.roster().map_or(0, |one| one.generation.0);
+            let generation = facts.roster().map_or(0, |roster| roster.generation.0);
             self.takers.insert(id.clone(), (by, generation));
         }
-        if let Some(JobState::Refused { .. }) = step.now().map(|one| &one.state) {
+        if let Some(JobState::Refused { .. }) = step.now().map(|record| &record.state) {
             self.counters.note(CoveragePoint::JobRefused);
         }
     }
 
     fn roster(&mut self, old: &Roster, new: &Roster, by: Incarnation, facts: &Facts) {
-        let gone: Vec<_> = old.listed.iter().filter(|one| !new.lists(one)).collect();
-        let come: Vec<_> = new.listed.iter().filter(|one| !old.lists(one)).collect();
-        if !come.is_empty() && new.listed.len() > 1 {
+        let removed: Vec<_> = old
+            .listed
+            .iter()
+            .filter(|member| !new.lists(member))
+            .collect();
+        let added: Vec<_> = new
+            .listed
+            .iter()
+            .filter(|member| !old.lists(member))
+            .collect();
+        if !added.is_empty() && new.listed.len() > 1 {
             self.counters.note(CoveragePoint::Joined);
         }
-        if come
+        if added
             .iter()
-            .any(|one| gone.iter().any(|other| other.address == one.address))
+            .any(|member| removed.iter().any(|other| other.address == member.address))
         {
             self.counters.note(CoveragePoint::Replaced);
         }
-        let stays = |one: &&&Identity| !facts.leaves(one.incarnation);
-        if come.is_empty() && gone.iter().filter(stays).any(|one| one.incarnation != by) {
+        let stays = |member: &&&Identity| !facts.leaves(member.incarnation);
+        if added.is_empty()
+            && removed
+                .iter()
+                .filter(stays)
+                .any(|member| member.incarnation != by)
+        {
             self.split = new.generation.0;
             self.counters.note(CoveragePoint::SplitDecided);
             if self.announced.get(&by) == Some(&old.generation.0) {

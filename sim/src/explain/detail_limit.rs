@@ -10,7 +10,7 @@ const DETAIL_STEPS: [usize; 5] = [1_000, 500, 240, 80, 0];
 
 /// Shortens details until they fit.
 pub(super) fn thin_out(items: &mut [Item]) {
-    for most in DETAIL_STEPS {
+    for max in DETAIL_STEPS {
         let bytes: usize = items.iter().map(|item| item.detail.len()).sum();
         if bytes <= DETAILS_MAX {
             return;
@@ -18,8 +18,8 @@ pub(super) fn thin_out(items: &mut [Item]) {
         for item in items.iter_mut().filter(|item| !item.in_slice) {
             // Messages are the most numerous and the least informative.
             let is_message = item.kind == ItemKind::Message;
-            let most = if is_message { most / 8 } else { most };
-            item.detail = shorten(std::mem::take(&mut item.detail), most);
+            let max = if is_message { max / 8 } else { max };
+            item.detail = shorten(std::mem::take(&mut item.detail), max);
         }
     }
 }

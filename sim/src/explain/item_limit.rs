@@ -1,7 +1,7 @@
 //! Limits the items of a long run. The least important go first, and among those the farthest from
 //! the violation. Items that are near it or led to it stay.
 
-use super::picture::{Item, ItemId, ItemKind, LeftOut, Picture};
+use super::picture::{Item, ItemId, ItemKind, Omissions, Picture};
 use super::slice::is_routine;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ const NEAR: usize = 5_000;
 pub(super) struct Items {
     kept: BTreeMap<ItemId, Item>,
     next: ItemId,
-    left_out: LeftOut,
+    left_out: Omissions,
 }
 
 impl Items {
@@ -38,7 +38,7 @@ impl Items {
     }
 
     /// The items, renumbered for the picture, and the counts of those dropped.
-    pub(super) fn finish(self) -> (Vec<Item>, LeftOut) {
+    pub(super) fn finish(self) -> (Vec<Item>, Omissions) {
         (numbered(self.kept), self.left_out)
     }
 }
@@ -61,11 +61,11 @@ pub(super) fn fit(picture: &mut Picture) {
 
 fn drop_items(
     items: &mut BTreeMap<ItemId, Item>,
-    most: usize,
+    max: usize,
     around: ItemId,
-    left_out: &mut LeftOut,
+    left_out: &mut Omissions,
 ) {
-    let mut least: Vec<_> = items
+    let mut least_important: Vec<_> = items
         .iter()
         .map(|(id, item)| {
             (
@@ -78,9 +78,9 @@ fn drop_items(
         .filter(|(_, far, _, item)| far.0 > NEAR && !item.in_slice)
         .map(|(importance, far, id, _)| (importance, far, id))
         .collect();
-    least.sort_unstable();
-    least.truncate(items.len().saturating_sub(most));
-    for (importance, _, id) in least {
+    least_important.sort_unstable();
+    least_important.truncate(items.len().saturating_sub(max));
+    for (importance, _, id) in least_important {
         items.remove(&id);
         let count = match importance {
             Importance::Lowest => &mut left_out.routine,
@@ -129,7 +129,7 @@ fn numbered(items: BTreeMap<ItemId, Item>) -> Vec<Item> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explain::picture::Wrong;
+    use crate::explain::picture::ViolationMark;
 
     /// Gossip, now and then another message, and seldom a write.
     fn run(length: usize) -> Items {
@@ -155,7 +155,7 @@ mod tests {
             end: length as u64,
             items,
             left_out,
-            violation: wrong.map(|at| Wrong {
+            violation: wrong.map(|at| ViolationMark {
                 at,
                 oracle: String::new(),
                 what: String::new(),
@@ -175,7 +175,7 @@ mod tests {
     fn short_run_keeps_all_items() {
         let picture = picture(SHOWN_MAX, None);
         assert_eq!(picture.items.len(), SHOWN_MAX);
-        assert_eq!(picture.left_out, LeftOut::default());
+        assert_eq!(picture.left_out, Omissions::default());
     }
 
     /// Nothing near the run's end is dropped.
@@ -189,7 +189,7 @@ mod tests {
         let messages = 0;
         let others = 0;
         let routine = 70_000;
-        let left_out = LeftOut {
+        let left_out = Omissions {
             routine,
             messages,
             others,
@@ -212,7 +212,7 @@ mod tests {
         let last = &picture.items[SHOWN_MAX - 1];
         assert_eq!(last.at, 3 * KEPT_MAX as u64 - 1);
         assert_eq!(picture.items[last.causes[0]].at, last.at - 100);
-        let LeftOut {
+        let Omissions {
             routine,
             messages,
             others,

@@ -2,6 +2,11 @@
 
 use serde::Serialize;
 
+#[doc(hidden)]
+pub use self::{
+    IncarnationSpan as Life, Omissions as LeftOut, ViewSample as Thought, ViolationMark as Wrong,
+};
+
 /// The number of an item, its place in [`Picture::items`].
 pub type ItemId = usize;
 
@@ -29,11 +34,11 @@ pub struct Picture {
     /// Everything that happened, in order.
     pub items: Vec<Item>,
     /// How many items were dropped for the page's limit.
-    pub left_out: LeftOut,
+    pub left_out: Omissions,
     /// How many heartbeats arrived; they are not drawn one by one.
     pub beats: usize,
     /// The violation, if any.
-    pub violation: Option<Wrong>,
+    pub violation: Option<ViolationMark>,
     /// Why a run without a violation did not end as expected; otherwise empty.
     pub remark: String,
 }
@@ -50,7 +55,7 @@ pub struct Lane {
     /// When it was paused or suspended.
     pub pauses: Vec<(u64, u64)>,
     /// Its view of the cluster, each time it changed.
-    pub thoughts: Vec<Thought>,
+    pub thoughts: Vec<ViewSample>,
 }
 
 /// One incarnation of a node.
@@ -66,12 +71,9 @@ pub struct IncarnationSpan {
     pub ended: String,
 }
 
-#[doc(hidden)]
-pub use IncarnationSpan as Life;
-
 /// A process's view of itself and the cluster, from a time on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Thought {
+pub struct ViewSample {
     /// Its start.
     pub at: u64,
     /// Its own status: `Up`, …; empty when it knows none.
@@ -190,7 +192,7 @@ impl Item {
 
 /// How many items were dropped from a picture.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct LeftOut {
+pub struct Omissions {
     /// Routine messages: gossip and drivers' heartbeats.
     pub routine: usize,
     /// Other messages.
@@ -201,7 +203,7 @@ pub struct LeftOut {
 
 /// A violation, as the page shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Wrong {
+pub struct ViolationMark {
     /// When it was detected.
     pub at: u64,
     /// The oracle that found it.

@@ -24,7 +24,7 @@ pub fn mark(picture: &mut Picture) {
     let Some(wrong) = picture.violation.clone() else {
         return;
     };
-    let most = (picture.items.len() / SHARE).clamp(ITEMS_MIN, ITEMS_MAX);
+    let max = (picture.items.len() / SHARE).clamp(ITEMS_MIN, ITEMS_MAX);
     let topic = Topic::of(&wrong.what);
     let starts = starts(picture, wrong.at, &wrong.what, &topic);
     // The direct causes of the last step are marked even if they are routine.
@@ -38,19 +38,19 @@ pub fn mark(picture: &mut Picture) {
     let mut chosen: Vec<ItemId> = starts.clone();
     let mut asked: BTreeSet<ItemId> = BTreeSet::new();
     while let Some(id) = next.pop() {
-        if chosen.len() >= most {
+        if chosen.len() >= max {
             break;
         }
         let item = &picture.items[id];
         let is_start = starts.contains(&id);
-        let told = is_start || topic.includes(item) || asked.contains(&id);
-        if !is_start && told && (!is_routine(item) || last.contains(&id)) {
+        let is_relevant = is_start || topic.includes(item) || asked.contains(&id);
+        if !is_start && is_relevant && (!is_routine(item) || last.contains(&id)) {
             chosen.push(id);
         }
         for cause in item.causes.iter().filter(|cause| seen.insert(**cause)) {
             next.push(*cause);
             // A request does not have the id yet that its answer names.
-            if told && picture.items[*cause].kind == ItemKind::Call {
+            if is_relevant && picture.items[*cause].kind == ItemKind::Call {
                 asked.insert(*cause);
             }
         }
@@ -93,8 +93,8 @@ fn is_work(item: &Item) -> bool {
     match item.kind {
         ItemKind::Call | ItemKind::Answer | ItemKind::Deed => true,
         ItemKind::Accepted | ItemKind::Refused => {
-            let of_office = ["roster", "singleton", "pulse", "challenge", "split"];
-            !of_office.iter().any(|name| item.text.contains(name))
+            let of_cluster = ["roster", "singleton", "pulse", "challenge", "split"];
+            !of_cluster.iter().any(|name| item.text.contains(name))
         }
         ItemKind::Message => matches!(item.text.as_str(), "call-hint" | "job-hint"),
         ItemKind::Event | ItemKind::Lost | ItemKind::Broken => false,
@@ -125,8 +125,8 @@ fn starts(picture: &Picture, at: u64, what: &str, topic: &Topic) -> Vec<ItemId> 
         happened.filter(|(_, item)| item.at <= at && item.kind != ItemKind::Message)
     };
     let speaks = |text: &str| names.iter().any(|name| text.contains(name.as_str()));
-    let told = |item: &Item| !is_routine(item) && topic.includes(item);
-    let decisive = || before().filter(|(_, item)| told(item));
+    let is_relevant = |item: &Item| !is_routine(item) && topic.includes(item);
+    let decisive = || before().filter(|(_, item)| is_relevant(item));
     // First the item at the instant of the violation, then the latest that mention one of its names
     // in their text or their details.
     let shown = decisive().filter(|(_, item)| item.at == at);
@@ -158,7 +158,7 @@ fn names_in(text: &str) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explain::picture::{Item, Wrong};
+    use crate::explain::picture::{Item, ViolationMark};
 
     fn item(at: u64, kind: ItemKind, text: &str, causes: &[ItemId]) -> Item {
         Item {
@@ -170,7 +170,7 @@ mod tests {
     fn sliced(items: Vec<Item>, what: &str) -> Vec<ItemId> {
         let mut picture = Picture {
             items,
-            violation: Some(Wrong {
+            violation: Some(ViolationMark {
                 at: 100,
                 oracle: "no_lost_job".to_owned(),
                 what: what.to_owned(),

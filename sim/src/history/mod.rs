@@ -79,7 +79,7 @@ fn first_violation(events: &[Event], mut facts: Facts) -> Option<(Violation, Opt
     let mut oracles = Oracles::default();
     let mut oracles = oracles.of_client_history();
     for event in events {
-        let observation = event.seen();
+        let observation = event.observation();
         facts.observe(event.at, &observation);
         for oracle in &mut oracles {
             if oracle.listens() & kinds::of(&observation) != 0

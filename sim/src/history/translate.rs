@@ -36,7 +36,7 @@ enum Kind {
 }
 
 impl Event {
-    pub(super) fn seen(&self) -> Observation<'_> {
+    pub(super) fn observation(&self) -> Observation<'_> {
         let node = NODE;
         let request = RequestId(self.line);
         match &self.kind {

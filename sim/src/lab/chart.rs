@@ -11,7 +11,7 @@ use plotters::style::text_anchor::{HPos, Pos, VPos};
 use std::error::Error;
 
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
-type Drawn = Result<(), Box<dyn Error>>;
+type DrawResult = Result<(), Box<dyn Error>>;
 
 const FONT: &str = "sans-serif";
 const WIDTH: u32 = 900;
@@ -39,7 +39,7 @@ pub(crate) fn svg(comparison: &Comparison) -> anyhow::Result<String> {
     Ok(text)
 }
 
-fn draw(comparison: &Comparison, text: &mut String) -> Drawn {
+fn draw(comparison: &Comparison, text: &mut String) -> DrawResult {
     let panel_height = 50 + BAR_HEIGHT * u32::try_from(comparison.variants.len())?;
     let size = (WIDTH, CURVES_HEIGHT + 2 * panel_height);
     let root = SVGBackend::with_string(text, size).into_drawing_area();
@@ -58,7 +58,7 @@ const fn colour(variant: usize) -> RGBColor {
 }
 
 /// For each variant, the share of schedules that were without a singleton for longer than a time.
-fn curves(comparison: &Comparison, area: &Area<'_>) -> Drawn {
+fn curves(comparison: &Comparison, area: &Area<'_>) -> DrawResult {
     let variants = 0..comparison.variants.len();
     let samples: Vec<_> = variants
         .map(|variant| comparison.values(variant, &NO_SINGLETON))
@@ -114,7 +114,7 @@ fn percent_above(values: &[f64], limit: f64) -> f64 {
 }
 
 /// One bar for each variant, with the sum of a measure over all schedules.
-fn bars(comparison: &Comparison, measure: &Measure, area: &Area<'_>) -> Drawn {
+fn bars(comparison: &Comparison, measure: &Measure, area: &Area<'_>) -> DrawResult {
     const LEFT: i32 = 170;
     const LENGTH: f64 = 210.0;
     const NAME_MAX: usize = 24;

@@ -114,7 +114,7 @@ impl Variant {
     /// The schedule with this variant's settings. Its servers, requests and faults stay.
     pub(crate) fn apply(&self, base: &Schedule) -> Schedule {
         let mut schedule = base.clone();
-        schedule.forget_deeds();
+        schedule.clear_coverage();
         schedule.catches.clear();
         schedule.expect = Expect::Pass;
         if self.is_classic {

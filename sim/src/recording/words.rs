@@ -80,7 +80,10 @@ pub(super) fn input_kind(input: &Input) -> String {
             let from = describe::name(&from.address);
             format!("the message {kind} from {from}")
         }
-        Input::Beat(beat) => format!("a heartbeat from {}", describe::name(&beat.from.address)),
+        Input::Beat(heartbeat) => format!(
+            "a heartbeat from {}",
+            describe::name(&heartbeat.from.address)
+        ),
         Input::Timeout => "a timeout".to_owned(),
         Input::Read { .. } => "a read of the store".to_owned(),
         input => readable(&describe::detail(input)),

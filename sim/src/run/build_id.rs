@@ -209,10 +209,10 @@ mod tests {
         let known = &workspace["workspace"]["dependencies"];
         let madsim = &manifest["target"]["cfg(madsim)"]["dependencies"];
         let mut folders = BTreeSet::from(["sim"]);
-        for (dependencies, listed) in [(&manifest["dependencies"], DIRECT), (madsim, MADSIM)] {
+        for (dependencies, expected) in [(&manifest["dependencies"], DIRECT), (madsim, MADSIM)] {
             let names = dependencies.as_table().unwrap().keys();
             folders.extend(names.filter_map(|name| known[name].get("path")?.as_str()));
-            assert_eq!(Vec::from_iter(folders.clone()), listed);
+            assert_eq!(Vec::from_iter(folders.clone()), expected);
         }
     }
 

@@ -9,13 +9,13 @@ use doyen_core::time::Time;
 
 /// An expectation, and how it failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unmet {
+pub(crate) enum UnmetExpectation {
     Never(CoveragePoint),
     TooHigh(Measure),
     TooLow(Measure),
 }
 
-impl Unmet {
+impl UnmetExpectation {
     pub(crate) fn violation(self, at: Time, what: String) -> Violation {
         let (key, rule) = match self {
             Self::Never(point) => ("never", point.word().to_owned()),

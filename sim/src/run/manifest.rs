@@ -2,7 +2,7 @@
 //! together. It is `run` in `summary.json`.
 
 use super::build_id::BuildId;
-use super::report::{Standing, Tried};
+use super::report::{Standing, TrialRecord};
 use crate::coverage::CoveragePoint;
 use crate::coverage::checks::Checks;
 use crate::schedule::model::RULES;
@@ -101,7 +101,7 @@ pub(crate) struct Totals {
 
 impl Totals {
     /// The totals of one schedule.
-    pub(crate) fn of(tried: &Tried, standing: &Standing) -> Self {
+    pub(crate) fn of(tried: &TrialRecord, standing: &Standing) -> Self {
         let mut totals = Self {
             schedules: 1,
             ..Self::default()

@@ -1,6 +1,6 @@
 //! A trial of a schedule that is for the baseline, or that expects measures.
 
-use super::expectation::Unmet;
+use super::expectation::UnmetExpectation;
 use super::trial::{Trial, recorded};
 use crate::availability::measures::Measures;
 use crate::availability::observer::Observer;
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// A trial, and what it was judged by.
 #[derive(Debug)]
-pub(crate) struct Measured {
+pub(crate) struct MeasuredTrial {
     pub(crate) trial: Trial,
     pub(crate) timeline: Timeline,
     pub(crate) measures: Measures,
@@ -30,10 +30,10 @@ pub(crate) struct Measured {
 /// Runs a schedule on the baseline, or on Doyen with this backend. If no oracle objects, a measure
 /// that is not as expected is a violation of `measures`. `recorder` listens to a run of Doyen.
 pub(crate) fn measured(
-    engine: &dyn Backend,
+    backend: &dyn Backend,
     schedule: &Schedule,
     recorder: Option<&mut dyn Sink>,
-) -> Result<Measured, HarnessFault> {
+) -> Result<MeasuredTrial, HarnessFault> {
     let expected = schedule.expected_measures();
     let expected = expected.map_err(|wrong| HarnessFault(wrong.to_string()))?;
     let (mut trial, timeline, log) = if schedule.is_classic() {
@@ -50,8 +50,8 @@ pub(crate) fn measured(
     } else {
         let mut observer = Observer::new(schedule);
         let trial = match recorder {
-            Some(recorder) => recorded(engine, schedule, &mut Both(&mut observer, recorder))?,
-            None => recorded(engine, schedule, &mut observer)?,
+            Some(recorder) => recorded(backend, schedule, &mut Both(&mut observer, recorder))?,
+            None => recorded(backend, schedule, &mut observer)?,
         };
         (trial, observer.into_timeline(), None)
     };
@@ -64,14 +64,14 @@ pub(crate) fn measured(
         let what = format!("`{name}` is {found}, and the schedule expects {expected}");
         trial.verdict = Verdict::Violation(if expected.is_exceeded_by(found) {
             let at = exceeded_at(expected, &timeline);
-            Unmet::TooHigh(expected.measure)
+            UnmetExpectation::TooHigh(expected.measure)
                 .violation(at, what + &last_changes(&timeline, at, schedule))
         } else {
             let end = timeline.until.min(Time::ZERO.after(trial.simulated));
-            Unmet::TooLow(expected.measure).violation(end, what)
+            UnmetExpectation::TooLow(expected.measure).violation(end, what)
         });
     }
-    Ok(Measured {
+    Ok(MeasuredTrial {
         trial,
         timeline,
         measures,

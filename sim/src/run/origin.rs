@@ -2,7 +2,7 @@
 
 use super::build_id::BuildId;
 use super::measured::measured;
-use super::report::{Standing, Tried, fingerprint, standing};
+use super::report::{Standing, TrialRecord, fingerprint, standing};
 use super::trial::{Trial, alone, recorded};
 use crate::backend::Backend;
 use crate::env::process::SERVICE;
@@ -99,7 +99,7 @@ impl Origin {
 
     /// `None` unless the trial failed. The trace is that of a second run, if that ends alike, so that
     /// only failures pay for hashing.
-    pub(crate) fn of_failure(backend: &(dyn Backend + Sync), tried: &Tried) -> Option<Self> {
+    pub(crate) fn of_failure(backend: &(dyn Backend + Sync), tried: &TrialRecord) -> Option<Self> {
         let (schedule, result) = tried;
         if standing(schedule, result) == Standing::AsExpected {
             return None;

@@ -19,13 +19,16 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+#[doc(hidden)]
+pub use self::TrialRecord as Tried;
+
 /// The default folder for failing schedules.
 const FAILURES: &str = "doyen-sim-failures";
 /// Passed trials share a test case of a report, so that 100,000 seeds stay readable.
 const TRIALS_PER_CASE: u64 = 1_000;
 
 /// A schedule and its trial, or the error that kept it from running.
-pub type Tried = (Schedule, Result<Trial, String>);
+pub type TrialRecord = (Schedule, Result<Trial, String>);
 
 /// A trial's result, compared with what its schedule expects.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,7 +116,7 @@ pub fn plain(name: &str) -> String {
 fn clear(folder: &Path) -> anyhow::Result<()> {
     let mut files = vec![folder.join("junit.xml"), folder.join("summary.json")];
     let failures = fs::read_dir(folder.join("failures")).into_iter().flatten();
-    let schedules = failures.filter_map(|one| Some(one.ok()?.path()));
+    let schedules = failures.filter_map(|entry| Some(entry.ok()?.path()));
     files.extend(schedules.filter(|path| path.extension().is_some_and(|end| end == "toml")));
     for file in files {
         match fs::remove_file(&file) {
@@ -146,7 +149,7 @@ pub struct Counts {
 /// The report of a run.
 #[derive(Debug)]
 pub struct Report {
-    engine: &'static str,
+    backend: &'static str,
     folder: Option<PathBuf>,
     failures_folder: PathBuf,
     /// The names of the files there, in lower case: a report may be copied to any file system.
@@ -164,14 +167,14 @@ impl Report {
     ///
     /// # Errors
     /// The folder cannot be made.
-    pub fn new(engine: &'static str, folder: Option<PathBuf>) -> Result<Self, String> {
+    pub fn new(backend: &'static str, folder: Option<PathBuf>) -> Result<Self, String> {
         let inner = folder.as_ref().map(|folder| folder.join("failures"));
         if let Some((folder, failures)) = folder.as_ref().zip(inner.as_ref()) {
             let prepared = clear(folder).and_then(|()| make(failures));
             prepared.map_err(|error| format!("{error:#}"))?;
         }
         Ok(Self {
-            engine,
+            backend,
             folder,
             failures_folder: inner.unwrap_or_else(|| PathBuf::from(FAILURES)),
             kept: BTreeSet::new(),
@@ -199,8 +202,8 @@ impl Report {
     ///
     /// # Errors
     /// The schedule of a failure cannot be kept.
-    pub fn add(&mut self, tried: &Tried) -> Result<Option<String>, String> {
-        let origin = match self.engine {
+    pub fn add(&mut self, tried: &TrialRecord) -> Result<Option<String>, String> {
+        let origin = match self.backend {
             "direct" => Origin::of_failure(&Direct, tried),
             #[cfg(madsim)]
             "madsim" => Origin::of_failure(&crate::backend::madsim::Madsim, tried),
@@ -214,7 +217,7 @@ impl Report {
     pub(crate) fn add_to(
         &mut self,
         totals: &mut Totals,
-        tried: &Tried,
+        tried: &TrialRecord,
         origin: Option<Origin>,
         is_named: bool,
     ) -> anyhow::Result<Option<String>> {
@@ -234,7 +237,7 @@ impl Report {
             file: String::new(),
             replay: String::new(),
         };
-        let origin = origin.unwrap_or_else(|| Origin::new(self.engine, schedule, result, None));
+        let origin = origin.unwrap_or_else(|| Origin::new(self.backend, schedule, result, None));
         self.keep(failure, &failure_file::text(schedule, &origin)?)
             .map(Some)
     }
@@ -279,8 +282,8 @@ impl Report {
             Some(_) => format!("failures/{name}"),
             None => format!("{FAILURES}/{name}"),
         };
-        failure.replay = portable_command(self.engine, &failure.file);
-        let text = failure.describe(self.engine, &file);
+        failure.replay = portable_command(self.backend, &failure.file);
+        let text = failure.describe(self.backend, &file);
         self.failures.push(failure);
         Ok(text)
     }
@@ -339,7 +342,7 @@ impl Report {
         let Some(folder) = &self.folder else {
             return Ok(());
         };
-        let mut cases = TestSuite::new(format!("{suite} ({})", self.engine));
+        let mut cases = TestSuite::new(format!("{suite} ({})", self.backend));
         cases.set_time(took);
         cases.add_test_cases(self.test_cases(never));
         let mut junit = quick_junit::Report::new("doyen-sim");
@@ -370,7 +373,7 @@ pub fn summary(report: &Report, took: Duration, jobs: usize, never: &[CoveragePo
     let trials = counts.trials.to_string().parse::<f64>().unwrap_or_default();
     let per_second = trials / seconds;
     json!({
-        "engine": report.engine,
+        "engine": report.backend,
         "seeds": counts.trials,
         "violations": counts.violations,
         "undecided": counts.undecided,
@@ -381,7 +384,7 @@ pub fn summary(report: &Report, took: Duration, jobs: usize, never: &[CoveragePo
         "events": counts.events,
         "simulated_seconds": counts.simulated.as_secs(),
         "sometimes": counted(report.sometimes()),
-        "never": never.iter().map(|thing| thing.word()).collect::<Vec<_>>(),
+        "never": never.iter().map(|point| point.word()).collect::<Vec<_>>(),
         "checks": report.sometimes.checks.json(),
         "never_judged": report.never_judged,
         "failures": report.failures,
@@ -415,33 +418,33 @@ mod tests {
     fn broken(report: &mut Report, name: &str) -> String {
         let mut schedule = generate(7, &ValidProfile::default());
         name.clone_into(&mut schedule.name);
-        let told = report.add(&(schedule, Err("broken".to_owned())));
-        told.unwrap().unwrap()
+        let message = report.add(&(schedule, Err("broken".to_owned())));
+        message.unwrap().unwrap()
     }
 
     #[test]
     fn unmet_happens_or_never_fails() {
         let mut schedule = generate(7, &ValidProfile::default());
         schedule.faults.clear();
-        let stands = |schedule: &Schedule, engine| {
+        let standing_on = |schedule: &Schedule, backend| {
             let mut trial = crate::run::trial::trial(&Direct, schedule).unwrap();
-            trial.engine = engine;
+            trial.engine = backend;
             standing(schedule, &Ok(trial))
         };
         schedule.happens = vec![CoveragePoint::Founded];
         schedule.never = vec![CoveragePoint::SplitDecided];
-        assert_eq!(stands(&schedule, "direct"), Standing::AsExpected);
+        assert_eq!(standing_on(&schedule, "direct"), Standing::AsExpected);
         schedule.happens.push(CoveragePoint::LeftOut);
         let lacks = "`left-out` never happened, and should: \"A server read that it was downed, and exited.\"";
         assert_eq!(
-            stands(&schedule, "direct"),
+            standing_on(&schedule, "direct"),
             Standing::Failed(lacks.to_owned())
         );
-        assert_eq!(stands(&schedule, "madsim"), Standing::AsExpected);
+        assert_eq!(standing_on(&schedule, "madsim"), Standing::AsExpected);
         schedule.happens.clear();
         schedule.never = vec![CoveragePoint::Founded];
         let has = "`founded` happened (count: 1), and should not: \"A cluster was bootstrapped.\"";
-        let Standing::Failed(why) = stands(&schedule, "direct") else {
+        let Standing::Failed(why) = standing_on(&schedule, "direct") else {
             panic!("it does not fail");
         };
         assert!(why.starts_with("never at ") && why.ends_with(has), "{why}");
@@ -452,10 +455,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut report = Report::new("direct", Some(folder.path().to_owned())).unwrap();
         for (name, file) in [("seed-7", "seed-7.toml"), ("net/one", "net-one.toml")] {
-            let told = broken(&mut report, name);
+            let message = broken(&mut report, name);
             let file = folder.path().join("failures").join(file);
             let again = format!("replay --backend direct {}", file.display());
-            assert!(told.ends_with(&again), "{told}");
+            assert!(message.ends_with(&again), "{message}");
             // The second run passes, so its trace is not this failure's.
             let header = failure_file::read(&file).unwrap().header.unwrap().unwrap();
             assert_eq!(

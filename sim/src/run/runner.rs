@@ -66,16 +66,16 @@ mod tests {
 
     #[test]
     fn listener_can_stop_the_run() {
-        let mut heard = 0;
+        let mut received = 0;
         run_all(
             0..u64::MAX,
             2,
             |number| number,
             |_, _| {
-                heard += 1;
-                heard < 10
+                received += 1;
+                received < 10
             },
         );
-        assert_eq!(heard, 10);
+        assert_eq!(received, 10);
     }
 }

@@ -2,26 +2,34 @@
 //! killed or paused, or loses the response. Each case is one schedule.
 
 use crate::schedule::check::{NAME_MAX, check};
-use crate::schedule::crash_point::Doing;
-use crate::schedule::model::{Accident, Act, At, Fault, FaultKind, Schedule, Target};
+use crate::schedule::crash_point::CountedOperation;
+use crate::schedule::model::{At, CrashAction, Fault, FaultKind, OperationKind, Schedule, Target};
 use crate::trace::observation::{NodeId, Observation, Sink};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
 
+#[doc(hidden)]
+pub use self::NodeOperations as Acts;
+
 /// A node's operations in an undisturbed run, from the moment at which a fault can target it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Acts {
+pub struct NodeOperations {
     /// The target that names it: a server's name, or the context that a driver owns.
     pub target: Target,
     /// The time from which the target resolves to it.
     pub from: At,
     /// The times of its operations, by kind.
-    pub times: Vec<(Act, Vec<At>)>,
+    pub times: Vec<(OperationKind, Vec<At>)>,
 }
 
-impl Acts {
+impl NodeOperations {
     fn new(target: Target, from: At) -> Self {
-        let kinds = [Act::Commit, Act::Read, Act::Effect, Act::Send];
+        let kinds = [
+            OperationKind::Commit,
+            OperationKind::Read,
+            OperationKind::Effect,
+            OperationKind::Send,
+        ];
         Self {
             target,
             from,
@@ -31,7 +39,7 @@ impl Acts {
 
     /// The number of operations of this kind.
     #[must_use]
-    pub fn count(&self, act: Act) -> usize {
+    pub fn count(&self, act: OperationKind) -> usize {
         let times = self.times.iter().find(|(kind, _)| *kind == act);
         times.map_or(0, |(_, times)| times.len())
     }
@@ -41,13 +49,13 @@ impl Acts {
 #[derive(Clone, Debug, Default)]
 pub struct Counter {
     began: Option<Time>,
-    nodes: BTreeMap<NodeId, Acts>,
+    nodes: BTreeMap<NodeId, NodeOperations>,
 }
 
 impl Counter {
     /// The operations of each node.
     #[must_use]
-    pub fn acts(self) -> Vec<Acts> {
+    pub fn acts(self) -> Vec<NodeOperations> {
         self.nodes.into_values().collect()
     }
 
@@ -66,12 +74,14 @@ impl Sink for Counter {
                 let name = name.split('#').next().unwrap_or_default().to_owned();
                 if let Ok(target) = Target::try_from(name) {
                     // A fault hits only a process that has started.
-                    let acts = || Acts::new(target, At(at.0.saturating_add(1)));
+                    let acts = || NodeOperations::new(target, At(at.0.saturating_add(1)));
                     self.nodes.entry(*node).or_insert_with(acts);
                 }
             }
             Observation::Output { node, output } => {
-                if let (Some(acts), Some(doing)) = (self.nodes.get_mut(node), Doing::of(output)) {
+                if let (Some(acts), Some(doing)) =
+                    (self.nodes.get_mut(node), CountedOperation::of(output))
+                {
                     let times = acts.times.iter_mut();
                     let times = times.into_iter().find(|(kind, _)| *kind == doing.act());
                     if let Some((_, times)) = times {
@@ -92,7 +102,7 @@ impl Sink for Counter {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// The actions for each kind of operation.
-    pub accidents: Vec<(Act, Vec<Accident>)>,
+    pub accidents: Vec<(OperationKind, Vec<CrashAction>)>,
     /// How long a killed process stays down.
     pub dead: At,
     /// The durations of a pause or a delay: one schedule for each.
@@ -103,7 +113,7 @@ pub struct Plan {
 
 impl Default for Plan {
     fn default() -> Self {
-        use Accident::{
+        use CrashAction::{
             ActLate, CommitsFail, KillAfter, KillBefore, LoseAnswer, Never, PauseAfter,
             PauseBefore, StampLeaps, StoreLost,
         };
@@ -121,12 +131,12 @@ impl Default for Plan {
         ];
         Self {
             accidents: vec![
-                (Act::Commit, all),
+                (OperationKind::Commit, all),
                 (
-                    Act::Effect,
+                    OperationKind::Effect,
                     vec![KillBefore, KillAfter, PauseBefore, PauseAfter, LoseAnswer],
                 ),
-                (Act::Read, vec![KillAfter, PauseAfter, LoseAnswer]),
+                (OperationKind::Read, vec![KillAfter, PauseAfter, LoseAnswer]),
             ],
             dead: At::from_secs(2),
             // Longer than a take-over takes, and long enough for a split to be decided by default.
@@ -139,11 +149,11 @@ impl Default for Plan {
 /// One point of a sweep.
 #[derive(Clone, Copy, Debug)]
 struct Point<'a> {
-    acts: &'a Acts,
-    act: Act,
+    acts: &'a NodeOperations,
+    act: OperationKind,
     nth: u32,
     at: At,
-    what: Accident,
+    what: CrashAction,
     lasts: At,
 }
 
@@ -151,7 +161,7 @@ struct Point<'a> {
 /// has no target, and gets none.
 pub fn sweep<'a>(
     base: &'a Schedule,
-    acts: &'a [Acts],
+    acts: &'a [NodeOperations],
     plan: &'a Plan,
 ) -> impl Iterator<Item = Schedule> + 'a {
     acts.iter()
@@ -161,7 +171,7 @@ pub fn sweep<'a>(
         .filter(|schedule| check(schedule).is_ok())
 }
 
-fn points<'a>(acts: &'a Acts, plan: &'a Plan) -> impl Iterator<Item = Point<'a>> {
+fn points<'a>(acts: &'a NodeOperations, plan: &'a Plan) -> impl Iterator<Item = Point<'a>> {
     plan.accidents.iter().flat_map(move |(act, accidents)| {
         let of_kind = acts.times.iter().filter(move |(kind, _)| kind == act);
         let times = of_kind.flat_map(|(_, times)| times).take(plan.acts_max);
@@ -180,24 +190,24 @@ fn points<'a>(acts: &'a Acts, plan: &'a Plan) -> impl Iterator<Item = Point<'a>>
     })
 }
 
-fn spans(what: Accident, plan: &Plan) -> &[At] {
+fn spans(what: CrashAction, plan: &Plan) -> &[At] {
     match what {
-        Accident::KillBefore
-        | Accident::KillAfter
-        | Accident::LoseAnswer
-        | Accident::Never
-        | Accident::StampLeaps => std::slice::from_ref(&plan.dead),
-        Accident::PauseBefore
-        | Accident::PauseAfter
-        | Accident::ActLate
-        | Accident::StoreLost
-        | Accident::CommitsFail => &plan.pauses,
+        CrashAction::KillBefore
+        | CrashAction::KillAfter
+        | CrashAction::LoseAnswer
+        | CrashAction::Never
+        | CrashAction::StampLeaps => std::slice::from_ref(&plan.dead),
+        CrashAction::PauseBefore
+        | CrashAction::PauseAfter
+        | CrashAction::ActLate
+        | CrashAction::StoreLost
+        | CrashAction::CommitsFail => &plan.pauses,
     }
 }
 
 fn with(base: &Schedule, point: Point<'_>) -> Schedule {
     let mut schedule = base.clone();
-    schedule.forget_deeds();
+    schedule.clear_coverage();
     let end = At(point.at.0.saturating_add(point.lasts.0));
     let kind = FaultKind::AtAct {
         target: point.acts.target.clone(),
@@ -251,7 +261,7 @@ mod tests {
     }
 
     /// A server that commits twice and reads once, and a driver that commits twice.
-    fn counted() -> Vec<Acts> {
+    fn counted() -> Vec<NodeOperations> {
         let mut counter = Counter::default();
         let server = identity("s1");
         let driver = identity("driver");
@@ -317,9 +327,18 @@ mod tests {
             panic!("{acts:?}");
         };
         assert_eq!(server.target, Target::Named("s1".to_owned()));
-        assert_eq!((server.count(Act::Commit), server.count(Act::Read)), (2, 1));
+        assert_eq!(
+            (
+                server.count(OperationKind::Commit),
+                server.count(OperationKind::Read)
+            ),
+            (2, 1)
+        );
         assert_eq!(driver.target, Target::DriverOf("c1".to_owned()));
-        assert_eq!((driver.from, driver.count(Act::Commit)), (At(900_001), 2));
+        assert_eq!(
+            (driver.from, driver.count(OperationKind::Commit)),
+            (At(900_001), 2)
+        );
     }
 
     #[test]

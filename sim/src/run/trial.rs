@@ -1,6 +1,6 @@
 //! One schedule, run by one backend and checked by the oracles.
 
-use super::expectation::{Unmet, happened};
+use super::expectation::{UnmetExpectation, happened};
 use super::measured::measured;
 use crate::backend::direct::Direct;
 use crate::backend::{Backend, HarnessFault};
@@ -36,19 +36,19 @@ pub struct Trial {
 ///
 /// # Errors
 /// The schedule cannot be run.
-pub fn trial(engine: &dyn Backend, schedule: &Schedule) -> Result<Trial, HarnessFault> {
+pub fn trial(backend: &dyn Backend, schedule: &Schedule) -> Result<Trial, HarnessFault> {
     if schedule.is_measured() {
-        return measured(engine, schedule, None).map(|run| run.trial);
+        return measured(backend, schedule, None).map(|run| run.trial);
     }
-    judged(engine, schedule, None, None)
+    judged(backend, schedule, None, None)
 }
 
 /// The same, on a thread of its own if the backend needs one.
 ///
 /// # Errors
 /// The schedule cannot be run.
-pub fn tried(engine: &(dyn Backend + Sync), schedule: &Schedule) -> Result<Trial, String> {
-    alone(engine, || trial(engine, schedule)).map_err(|fault| fault.0)
+pub fn tried(backend: &(dyn Backend + Sync), schedule: &Schedule) -> Result<Trial, String> {
+    alone(backend, || trial(backend, schedule)).map_err(|fault| fault.0)
 }
 
 /// Runs Doyen and judges it by the oracles and its `never`, while `recorder` listens to the run.
@@ -56,35 +56,35 @@ pub fn tried(engine: &(dyn Backend + Sync), schedule: &Schedule) -> Result<Trial
 /// # Errors
 /// The schedule cannot be run.
 pub fn recorded(
-    engine: &dyn Backend,
+    backend: &dyn Backend,
     schedule: &Schedule,
     recorder: &mut dyn Sink,
 ) -> Result<Trial, HarnessFault> {
-    judged(engine, schedule, None, Some(recorder))
+    judged(backend, schedule, None, Some(recorder))
 }
 
 /// The same, also by the oracles of a user's service if the backend runs one.
 pub(crate) fn judged(
-    engine: &dyn Backend,
+    backend: &dyn Backend,
     schedule: &Schedule,
     service: Option<&dyn ServiceChecks>,
     recorder: Option<&mut dyn Sink>,
 ) -> Result<Trial, HarnessFault> {
-    let (trial, checks) = counting(|| run(engine, schedule, service, recorder));
+    let (trial, checks) = counting(|| run(backend, schedule, service, recorder));
     let mut trial = trial?;
     trial.sometimes.checks = checks;
     Ok(trial)
 }
 
 fn run(
-    engine: &dyn Backend,
+    backend: &dyn Backend,
     schedule: &Schedule,
     service: Option<&dyn ServiceChecks>,
     recorder: Option<&mut dyn Sink>,
 ) -> Result<Trial, HarnessFault> {
     let config = common_config(schedule)?;
     let mut judge = Judge::new(schedule, &config);
-    if engine.has_real_hosts() {
+    if backend.has_real_hosts() {
         judge = judge.of_real_hosts();
     }
     if let Some(service) = service {
@@ -93,9 +93,11 @@ fn run(
     if let Some(recorder) = recorder {
         judge = judge.recorded_by(recorder);
     }
-    let ended = caught(|| engine.run(schedule, &mut judge));
+    let ended = caught(|| backend.run(schedule, &mut judge));
     // Other backends have other latencies, so a fault meets another moment there.
-    let forbidden = judge.forbidden().filter(|_| engine.name() == Direct.name());
+    let forbidden = judge
+        .forbidden()
+        .filter(|_| backend.name() == Direct.name());
     let (mut judged, events, simulated) = match ended {
         Ok(ran) => {
             let ran = ran?;
@@ -115,10 +117,10 @@ fn run(
     };
     if let Some((point, at)) = forbidden.filter(|_| has_no_other_failure) {
         let what = happened(point, judged.counters.of(point));
-        judged.verdict = Verdict::Violation(Unmet::Never(point).violation(at, what));
+        judged.verdict = Verdict::Violation(UnmetExpectation::Never(point).violation(at, what));
     }
     Ok(Trial {
-        engine: engine.name(),
+        engine: backend.name(),
         verdict: judged.verdict,
         sometimes: judged.counters,
         events,
@@ -141,8 +143,8 @@ fn common_config(schedule: &Schedule) -> Result<Config, HarnessFault> {
 }
 
 /// Runs `work`, on a thread of its own if the backend needs one.
-pub fn alone<T: Send>(engine: &dyn Backend, work: impl FnOnce() -> T + Send) -> T {
-    if !engine.needs_thread() {
+pub fn alone<T: Send>(backend: &dyn Backend, work: impl FnOnce() -> T + Send) -> T {
+    if !backend.needs_thread() {
         return work();
     }
     std::thread::scope(|scope| match scope.spawn(work).join() {

@@ -2,7 +2,8 @@
 
 use super::coverage_point::CoveragePoint;
 use super::model::{
-    Act, Ask, At, FORMAT, Family, Fault, FaultKind, Request, Schedule, Target, Topology,
+    At, FORMAT, Family, Fault, FaultKind, OperationKind, Request, Schedule, ScheduledRequest,
+    Target, Topology,
 };
 pub use super::path::{Path, Step};
 use super::properties::Tag;
@@ -11,6 +12,9 @@ use doyen_core::config::Limits;
 use doyen_core::records::spare::is_slot_name;
 use std::collections::BTreeSet;
 use std::fmt;
+
+#[doc(hidden)]
+pub use self::InvalidValue as Wrong;
 
 /// The maximum number of servers.
 pub const SERVERS_MAX: usize = doyen_core::gossip::MEMBERS_MAX;
@@ -42,17 +46,17 @@ pub const SEED_MAX: u64 = i64::MAX as u64;
 /// An invalid value in a schedule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {what}")]
-pub struct Wrong {
+pub struct InvalidValue {
     /// The path of the value.
     pub path: Path,
     /// What is wrong with it, and what was expected.
     pub what: String,
 }
 
-type Checked = Result<(), Wrong>;
+type CheckResult = Result<(), InvalidValue>;
 
-pub(super) fn wrong(path: Path, what: impl Into<String>) -> Checked {
-    Err(Wrong {
+pub(super) fn wrong(path: Path, what: impl Into<String>) -> CheckResult {
+    Err(InvalidValue {
         path,
         what: what.into(),
     })
@@ -62,7 +66,7 @@ pub(super) fn wrong(path: Path, what: impl Into<String>) -> Checked {
 ///
 /// # Errors
 /// The first invalid value, with its path.
-pub fn check(schedule: &Schedule) -> Checked {
+pub fn check(schedule: &Schedule) -> CheckResult {
     head(schedule)?;
     super::measures::check(schedule)?;
     schedule.quotas()?;
@@ -76,7 +80,7 @@ pub fn check(schedule: &Schedule) -> Checked {
     faults(schedule, &names)
 }
 
-fn head(schedule: &Schedule) -> Checked {
+fn head(schedule: &Schedule) -> CheckResult {
     if schedule.format != FORMAT {
         let what = format!("`{}`: this release writes format {FORMAT}", schedule.format);
         return wrong(Path::key("format"), what);
@@ -93,15 +97,15 @@ fn head(schedule: &Schedule) -> Checked {
             return wrong(Path::key(key), format!("`{seed}`: the limit is {SEED_MAX}"));
         }
     }
-    let both = |thing: &&CoveragePoint| schedule.happens.contains(thing);
-    if let Some(thing) = schedule.never.iter().find(both) {
-        let what = format!("`{}` is in `happens` too", thing.word());
+    let both = |point: &&CoveragePoint| schedule.happens.contains(point);
+    if let Some(point) = schedule.never.iter().find(both) {
+        let what = format!("`{}` is in `happens` too", point.word());
         return wrong(Path::key("never"), what);
     }
     Ok(())
 }
 
-fn size(schedule: &Schedule) -> Checked {
+fn size(schedule: &Schedule) -> CheckResult {
     let count = schedule.servers.len();
     if count == 0 || count > SERVERS_MAX {
         let what = format!("{count} servers: expected 1 to {SERVERS_MAX}");
@@ -117,7 +121,7 @@ fn size(schedule: &Schedule) -> Checked {
     Ok(())
 }
 
-fn servers(schedule: &Schedule) -> Checked {
+fn servers(schedule: &Schedule) -> CheckResult {
     let mut names = BTreeSet::new();
     for (index, server) in schedule.servers.iter().enumerate() {
         let at = |key: &str| Path::element("servers", index, key);
@@ -146,7 +150,7 @@ fn servers(schedule: &Schedule) -> Checked {
     }
     for (index, server) in schedule.servers.iter().enumerate() {
         let at = |key: &str| Path::element("servers", index, key);
-        let mut listed = BTreeSet::new();
+        let mut seeds = BTreeSet::new();
         for seed in &server.seed_list {
             if !names.contains(seed.as_str()) {
                 return wrong(
@@ -154,7 +158,7 @@ fn servers(schedule: &Schedule) -> Checked {
                     format!("`{seed}` is not a server of this schedule"),
                 );
             }
-            if !listed.insert(seed) {
+            if !seeds.insert(seed) {
                 return wrong(at("seed-list"), format!("`{seed}` appears twice"));
             }
         }
@@ -175,7 +179,7 @@ fn servers(schedule: &Schedule) -> Checked {
     Ok(())
 }
 
-fn phases(schedule: &Schedule) -> Checked {
+fn phases(schedule: &Schedule) -> CheckResult {
     let phases = &schedule.phases;
     let path = |key: &str| Path(vec![Step::Key("phases".into()), Step::Key(key.into())]);
     time(path("heal"), phases.heal)?;
@@ -190,14 +194,19 @@ fn phases(schedule: &Schedule) -> Checked {
     Ok(())
 }
 
-fn time(path: Path, at: At) -> Checked {
+fn time(path: Path, at: At) -> CheckResult {
     if at > TIME_MAX {
         return wrong(path, format!("`{at}`: the limit is {TIME_MAX}"));
     }
     Ok(())
 }
 
-fn between<T: Copy + PartialOrd + fmt::Display>(path: Path, value: T, low: T, high: T) -> Checked {
+fn between<T: Copy + PartialOrd + fmt::Display>(
+    path: Path,
+    value: T,
+    low: T,
+    high: T,
+) -> CheckResult {
     if value < low || value > high {
         return wrong(path, format!("`{value}`: expected {low} to {high}"));
     }
@@ -219,8 +228,8 @@ impl<'a> Names<'a> {
             jobs: BTreeSet::new(),
             binaries: BTreeSet::new(),
         };
-        for ask in &schedule.workload {
-            match &ask.what {
+        for request in &schedule.workload {
+            match &request.what {
                 Request::CreateContext { context } => {
                     names.contexts.insert(context);
                 }
@@ -236,7 +245,7 @@ impl<'a> Names<'a> {
         names
     }
 
-    fn target(&self, path: Path, target: &Target, store: bool) -> Checked {
+    fn target(&self, path: Path, target: &Target, store: bool) -> CheckResult {
         match target {
             Target::Named(name) if !self.servers.contains(name.as_str()) => {
                 let known: Vec<_> = self.servers.iter().copied().collect();
@@ -267,7 +276,7 @@ impl<'a> Names<'a> {
     }
 }
 
-fn in_order(list: &str, index: usize, at: At, before: &mut At) -> Checked {
+fn in_order(list: &str, index: usize, at: At, before: &mut At) -> CheckResult {
     if at < *before {
         let what =
             format!("`{at}` is earlier than the entry before, `{before}`: sort the list by time");
@@ -277,7 +286,7 @@ fn in_order(list: &str, index: usize, at: At, before: &mut At) -> Checked {
     Ok(())
 }
 
-fn workload(schedule: &Schedule, names: &Names<'_>) -> Checked {
+fn workload(schedule: &Schedule, names: &Names<'_>) -> CheckResult {
     if schedule.workload.len() > WORKLOAD_MAX {
         return wrong(
             Path::key("workload"),
@@ -285,19 +294,24 @@ fn workload(schedule: &Schedule, names: &Names<'_>) -> Checked {
         );
     }
     let mut before = At(0);
-    for (index, ask) in schedule.workload.iter().enumerate() {
-        in_order("workload", index, ask.at, &mut before)?;
-        one_ask(index, ask, schedule.phases.end, names)?;
+    for (index, request) in schedule.workload.iter().enumerate() {
+        in_order("workload", index, request.at, &mut before)?;
+        scheduled_request(index, request, schedule.phases.end, names)?;
     }
     Ok(())
 }
 
-fn one_ask(index: usize, ask: &Ask, end: At, names: &Names<'_>) -> Checked {
+fn scheduled_request(
+    index: usize,
+    scheduled: &ScheduledRequest,
+    end: At,
+    names: &Names<'_>,
+) -> CheckResult {
     let at = |key: &str| Path::element("workload", index, key);
-    if let Err((option, expected)) = ask.check_options() {
+    if let Err((option, expected)) = scheduled.check_options() {
         return wrong(at(option), expected);
     }
-    if let Some(binary) = ask.options().binary
+    if let Some(binary) = scheduled.options().binary
         && !names.binaries.contains(binary.as_str())
     {
         return wrong(
@@ -305,27 +319,27 @@ fn one_ask(index: usize, ask: &Ask, end: At, names: &Names<'_>) -> Checked {
             format!("`{binary}`: nothing in the workload uploads it"),
         );
     }
-    if ask.at > end {
+    if scheduled.at > end {
         return wrong(
             at("at"),
-            format!("`{}` is after phases.end, `{end}`", ask.at),
+            format!("`{}` is after phases.end, `{end}`", scheduled.at),
         );
     }
-    if matches!(ask.of, Target::Store | Target::DriverOf(_)) {
-        return wrong(at("of"), format!("`{}` is not a server", ask.of));
+    if matches!(scheduled.of, Target::Store | Target::DriverOf(_)) {
+        return wrong(at("of"), format!("`{}` is not a server", scheduled.of));
     }
-    names.target(at("of"), &ask.of, false)?;
-    if ask
+    names.target(at("of"), &scheduled.of, false)?;
+    if scheduled
         .key
         .as_ref()
         .is_some_and(|key| key.is_empty() || key.len() > NAME_MAX)
     {
         return wrong(at("key"), format!("expected 1 to {NAME_MAX} bytes"));
     }
-    request(index, &ask.what, names)
+    request(index, &scheduled.what, names)
 }
 
-fn request(index: usize, what: &Request, names: &Names<'_>) -> Checked {
+fn request(index: usize, what: &Request, names: &Names<'_>) -> CheckResult {
     let at = |key: &str| Path::element("workload", index, key);
     match what {
         Request::CreateContext { context }
@@ -382,7 +396,7 @@ fn request(index: usize, what: &Request, names: &Names<'_>) -> Checked {
     }
 }
 
-fn name(path: Path, text: &str) -> Checked {
+fn name(path: Path, text: &str) -> CheckResult {
     let is_word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if text.is_empty() || text.len() > NAME_MAX || !text.chars().all(is_word) {
         let what =
@@ -392,7 +406,7 @@ fn name(path: Path, text: &str) -> Checked {
     Ok(())
 }
 
-fn faults(schedule: &Schedule, names: &Names<'_>) -> Checked {
+fn faults(schedule: &Schedule, names: &Names<'_>) -> CheckResult {
     if schedule.faults.len() > FAULTS_MAX {
         return wrong(
             Path::key("faults"),
@@ -422,7 +436,7 @@ fn faults(schedule: &Schedule, names: &Names<'_>) -> Checked {
         for (key, target) in fault.kind.properties().targets.by_key() {
             names.target(at(key), target, key == "topology")?;
         }
-        bounds(fault, &at)?;
+        limits(fault, &at)?;
         let mut earlier = schedule.faults.iter().take(index);
         if fault.kind.is(Tag::Damage) && earlier.any(|other| other.kind.is(Tag::Damage)) {
             let what = "a schedule has at most one `store-rollback` or `record-lost`";
@@ -435,7 +449,7 @@ fn faults(schedule: &Schedule, names: &Names<'_>) -> Checked {
     Ok(())
 }
 
-fn bounds(fault: &Fault, at: &impl Fn(&str) -> Path) -> Checked {
+fn limits(fault: &Fault, at: &impl Fn(&str) -> Path) -> CheckResult {
     match &fault.kind {
         FaultKind::Cut { topology, .. } => sides(at("topology"), topology),
         FaultKind::Flap {
@@ -473,7 +487,7 @@ fn bounds(fault: &Fault, at: &impl Fn(&str) -> Path) -> Checked {
             act,
             writes: Some(_),
             ..
-        } if *act != Act::Commit => {
+        } if *act != OperationKind::Commit => {
             let what = "only commits write records: it needs `operation = \"commit\"`";
             wrong(at("writes"), what)
         }
@@ -508,14 +522,14 @@ fn bounds(fault: &Fault, at: &impl Fn(&str) -> Path) -> Checked {
     }
 }
 
-fn not_empty(path: Path, targets: &[Target]) -> Checked {
+fn not_empty(path: Path, targets: &[Target]) -> CheckResult {
     if targets.is_empty() {
         return wrong(path, "is empty: expected at least one target");
     }
     Ok(())
 }
 
-fn cluster_record(path: Path, record: Family) -> Checked {
+fn cluster_record(path: Path, record: Family) -> CheckResult {
     if !Family::OF_CLUSTER.contains(&record) {
         let what = "expected `cluster`, `singleton`, `pulse`, `challenge` or `split`";
         return wrong(path, what);
@@ -523,7 +537,7 @@ fn cluster_record(path: Path, record: Family) -> Checked {
     Ok(())
 }
 
-fn sides(path: Path, topology: &Topology) -> Checked {
+fn sides(path: Path, topology: &Topology) -> CheckResult {
     if let Topology::Isolate(alone) = topology {
         not_empty(path.clone(), alone)?;
     }

@@ -6,10 +6,13 @@ use doyen_core::store::transaction::{Operation, Transaction};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+#[doc(hidden)]
+pub use self::{CountedOperation as Doing, CrashAction as Accident, OperationKind as Act};
+
 /// A kind of operation that a crash point counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Act {
+pub enum OperationKind {
     /// A commit sent to the store.
     Commit,
     /// A read sent to the store.
@@ -24,7 +27,7 @@ pub enum Act {
 /// What happens at a crash point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Accident {
+pub enum CrashAction {
     /// The process is killed before the operation.
     KillBefore,
     /// The process is killed after the operation, before its response.
@@ -49,7 +52,7 @@ pub enum Accident {
     StampLeaps,
 }
 
-/// How far the store's clock is ahead under [`Accident::StampLeaps`].
+/// How far the store's clock is ahead under [`CrashAction::StampLeaps`].
 pub const LEAP: Duration = Duration::from_secs(3_600);
 
 /// A kind of record, named by a part of its key (`core/src/records/layout.rs`).
@@ -164,7 +167,7 @@ impl Family {
 
 /// An operation that a process is about to carry out.
 #[derive(Clone, Copy, Debug)]
-pub enum Doing<'a> {
+pub enum CountedOperation<'a> {
     /// It commits this transaction.
     Commit(&'a Transaction),
     /// It reads from the store.
@@ -175,7 +178,7 @@ pub enum Doing<'a> {
     Send,
 }
 
-impl<'a> Doing<'a> {
+impl<'a> CountedOperation<'a> {
     /// The operation that an output asks for, if a crash point can count it.
     #[must_use]
     pub const fn of(output: &'a Output) -> Option<Self> {
@@ -195,18 +198,18 @@ impl<'a> Doing<'a> {
 
     /// The kind of the operation.
     #[must_use]
-    pub const fn act(self) -> Act {
+    pub const fn act(self) -> OperationKind {
         match self {
-            Self::Commit(_) => Act::Commit,
-            Self::Read => Act::Read,
-            Self::Effect => Act::Effect,
-            Self::Send => Act::Send,
+            Self::Commit(_) => OperationKind::Commit,
+            Self::Read => OperationKind::Read,
+            Self::Effect => OperationKind::Effect,
+            Self::Send => OperationKind::Send,
         }
     }
 
     /// Whether a crash point with this `act` and `writes` counts the operation.
     #[must_use]
-    pub fn counts(self, act: Act, writes: Option<Family>) -> bool {
+    pub fn counts(self, act: OperationKind, writes: Option<Family>) -> bool {
         self.act() == act
             && writes.is_none_or(|family| match self {
                 Self::Commit(transaction) => family.is_written_by(transaction),
@@ -231,7 +234,7 @@ mod tests {
             .check(layout.singleton(), Version(1))
             .create(layout.job(&context, &job), String::new().into())
             .put(cluster_key(), String::new().into(), Version(1));
-        let commit = Doing::Commit(&transaction);
+        let commit = CountedOperation::Commit(&transaction);
         for (writes, counts) in [
             (None, true),
             (Some(Family::Job), true),
@@ -239,9 +242,13 @@ mod tests {
             (Some(Family::Singleton), false),
             (Some(Family::Context), false),
         ] {
-            assert_eq!(commit.counts(Act::Commit, writes), counts, "{writes:?}");
-            assert!(!commit.counts(Act::Read, writes));
+            assert_eq!(
+                commit.counts(OperationKind::Commit, writes),
+                counts,
+                "{writes:?}"
+            );
+            assert!(!commit.counts(OperationKind::Read, writes));
         }
-        assert!(Doing::Read.counts(Act::Read, None));
+        assert!(CountedOperation::Read.counts(OperationKind::Read, None));
     }
 }

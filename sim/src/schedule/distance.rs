@@ -1,7 +1,7 @@
 //! How far away a schedule's store is. Distance delays every operation, and uses no capacity. It is
 //! kept in [`Schedule::rest`].
 
-use super::check::{Wrong, wrong};
+use super::check::{InvalidValue, wrong};
 use super::model::{At, Schedule};
 use super::path::Path;
 use super::settings::config_of;
@@ -91,7 +91,7 @@ pub(crate) fn promised_rate(round_trip: Duration) -> u64 {
     rate_through(SEATS, round_trip)
 }
 
-pub(super) fn check(schedule: &Schedule) -> Result<(), Wrong> {
+pub(super) fn check(schedule: &Schedule) -> Result<(), InvalidValue> {
     let distances: Vec<Distance> = schedule.section(DISTANCE)?.unwrap_or_default();
     let mut previous = None;
     for (index, distance) in distances.iter().enumerate() {

@@ -16,7 +16,7 @@ pub(crate) const FIRST_CLEANUP: Duration = Duration::from_secs(120);
 
 /// How long the deletion of the history takes if the store's clock jumps by more than a day. The
 /// holder scans one hour of history in a second or two.
-pub(crate) fn cleanup_bound<'a>(faults: impl Iterator<Item = &'a FaultKind>) -> Option<Duration> {
+pub(crate) fn cleanup_time<'a>(faults: impl Iterator<Item = &'a FaultKind>) -> Option<Duration> {
     let hours = faults.map(|fault| match fault {
         FaultKind::StampStep { millis } => u64::try_from(*millis / 3_600_000).unwrap_or_default(),
         _ => 0,
@@ -39,7 +39,7 @@ pub struct Term {
 pub fn terms(schedule: &Schedule) -> Vec<Term> {
     let t = slowest(schedule);
     let servers = u32::try_from(schedule.servers.len()).unwrap_or(u32::MAX);
-    let turns = if stays_away(schedule) {
+    let turns = if stays_down(schedule) {
         servers.saturating_sub(1)
     } else {
         0
@@ -50,7 +50,7 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
         .saturating_add(t.challenge_timeout())
         .saturating_add(t.candidate_delay().saturating_mul(servers));
     let all = [
-        ("last request", last_ask(schedule)),
+        ("last request", last_request(schedule)),
         ("unreachable-after", t.unreachable_after()),
         ("stable-after", t.stable_after),
         ("downing-delay", t.downing_delay()),
@@ -61,7 +61,10 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
             "bootstrap-delay × turns",
             t.bootstrap_delay().saturating_mul(turns),
         ),
-        ("hung-after + challenge-after + challenge-timeout + turns", claim),
+        (
+            "hung-after + challenge-after + challenge-timeout + turns",
+            claim,
+        ),
         (
             "drain-delay + shutdown-timeout",
             t.drain_delay.saturating_add(t.shutdown_timeout()),
@@ -79,8 +82,8 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
     let policies = schedule
         .workload
         .iter()
-        .filter_map(|ask| ask.options().restart_policy());
-    let lease = policies.map(|one| one.lease()).max();
+        .filter_map(|request| request.options().restart_policy());
+    let lease = policies.map(|policy| policy.lease()).max();
     let lease = lease.map(|lease| ("lease + margin", lease.saturating_add(Lease::MARGIN)));
     let is_repaired = schedule
         .faults
@@ -89,7 +92,7 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
     let repair = lease
         .filter(|_| is_repaired)
         .map(|(_, lasts)| ("repair", lasts));
-    let cleanup = cleanup_bound(schedule.faults.iter().map(|fault| &fault.kind));
+    let cleanup = cleanup_time(schedule.faults.iter().map(|fault| &fault.kind));
     // A shorter jump expires records too, and they wait for the holder's first clean-up.
     let expires = |kind: &FaultKind| matches!(kind, FaultKind::StampStep { millis } if u128::try_from(*millis).is_ok_and(|jump| jump > t.cleanup_after.as_millis()));
     let has_expired = schedule.faults.iter().any(|fault| expires(&fault.kind));
@@ -115,18 +118,18 @@ pub fn end(schedule: &Schedule) -> At {
 }
 
 /// Whether a server stays down, so that its turn to bootstrap passes unused.
-fn stays_away(schedule: &Schedule) -> bool {
+fn stays_down(schedule: &Schedule) -> bool {
     schedule
         .faults
         .iter()
         .any(|fault| fault.until.is_none() && fault.kind.properties().timing == Timing::Exit)
 }
 
-fn last_ask(schedule: &Schedule) -> Duration {
+fn last_request(schedule: &Schedule) -> Duration {
     let last = schedule
         .workload
         .iter()
-        .map(|ask| ask.at)
+        .map(|request| request.at)
         .max()
         .unwrap_or_default();
     At(last.0.saturating_sub(schedule.phases.heal.0)).duration()
@@ -138,8 +141,8 @@ fn jobs(schedule: &Schedule) -> Duration {
     let mut lasts: Vec<_> = schedule
         .workload
         .iter()
-        .filter_map(|ask| match &ask.what {
-            Request::Submit { lasts, .. } => Some(match ask.options().supervision() {
+        .filter_map(|request| match &request.what {
+            Request::Submit { lasts, .. } => Some(match request.options().supervision() {
                 Some(policy) => {
                     let restarts = policy.max_restarts.unwrap_or_default();
                     // The maximum back-off leaves time for the launch of a driver.
@@ -163,15 +166,18 @@ fn jobs(schedule: &Schedule) -> Duration {
     lasts.sort_unstable();
     let sum = lasts
         .iter()
-        .fold(Duration::ZERO, |sum, one| sum.saturating_add(*one));
+        .fold(Duration::ZERO, |sum, job| sum.saturating_add(*job));
     let longest = lasts.last().copied().unwrap_or_default();
     // The statements of a session run one after the other.
-    let of_livy = schedule.workload.iter().filter_map(|ask| match &ask.what {
-        Request::CreateBatch { lasts, .. } | Request::PostStatement { lasts, .. } => {
-            Some(lasts.duration())
-        }
-        _ => None,
-    });
+    let of_livy = schedule
+        .workload
+        .iter()
+        .filter_map(|request| match &request.what {
+            Request::CreateBatch { lasts, .. } | Request::PostStatement { lasts, .. } => {
+                Some(lasts.duration())
+            }
+            _ => None,
+        });
     let jobs = longest.saturating_add(sum.checked_div(slots).unwrap_or(sum));
     of_livy.fold(jobs, Duration::saturating_add)
 }

@@ -1,6 +1,6 @@
 //! The faults of a schedule.
 
-use super::crash_point::{Accident, Act, Family};
+use super::crash_point::{CrashAction, Family, OperationKind};
 use super::model::Rest;
 use super::properties::Timing;
 use super::tagged;
@@ -69,7 +69,7 @@ impl<'de> Deserialize<'de> for Fault {
     }
 }
 
-fn read(mut table: Rest) -> Result<Fault, tagged::Wrong> {
+fn read(mut table: Rest) -> Result<Fault, tagged::TableError> {
     let at = tagged::need("at", &mut table)?;
     let until = tagged::take("until", &mut table)?;
     let (kind, rest) = tagged::read("kind", table)?;
@@ -189,11 +189,11 @@ pub enum FaultKind {
         /// The process whose operations are counted, from `at` on.
         target: Target,
         /// The kind of operation to count.
-        act: Act,
+        act: OperationKind,
         /// Which occurrence triggers it, counted from 1.
         nth: u32,
         /// What happens then.
-        what: Accident,
+        what: CrashAction,
         /// Count only commits that write this kind of record.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         writes: Option<Family>,
@@ -407,7 +407,7 @@ impl Topology {
             Self::Sides(sides) => sides.iter().flatten().collect(),
             Self::Isolate(alone) => alone.iter().collect(),
             Self::OneWay(from, to) => from.iter().chain(to).collect(),
-            Self::Bridge(one, middle, other) => one.iter().chain([middle]).chain(other).collect(),
+            Self::Bridge(left, middle, right) => left.iter().chain([middle]).chain(right).collect(),
             Self::MajoritiesRing => Vec::new(),
         }
     }
@@ -420,7 +420,9 @@ impl FaultKind {
             Self::Cut { topology, .. } | Self::Flap { topology, .. } => match topology {
                 Topology::Sides(sides) => sides.iter_mut().collect(),
                 Topology::Isolate(alone) => vec![alone],
-                Topology::OneWay(one, other) | Topology::Bridge(one, _, other) => vec![one, other],
+                Topology::OneWay(left, right) | Topology::Bridge(left, _, right) => {
+                    vec![left, right]
+                }
                 Topology::MajoritiesRing => Vec::new(),
             },
             Self::Link { from, to, .. } => vec![from, to],

@@ -1,7 +1,7 @@
 //! The capacity of a schedule's store, and the clients that keep sending. They are kept in
 //! [`Schedule::rest`].
 
-use super::check::{Wrong, wrong};
+use super::check::{InvalidValue, wrong};
 use super::model::{At, Request, Schedule};
 use super::path::Path;
 use super::tagged::is_default;
@@ -103,16 +103,19 @@ impl Schedule {
         self.section(LOAD).ok().flatten().unwrap_or_default()
     }
 
-    pub(super) fn section<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Wrong> {
+    pub(super) fn section<T: DeserializeOwned>(
+        &self,
+        key: &str,
+    ) -> Result<Option<T>, InvalidValue> {
         let value = self.rest.get(key).cloned().map(toml::Value::try_into);
-        value.transpose().map_err(|error| Wrong {
+        value.transpose().map_err(|error| InvalidValue {
             path: Path::key(key),
             what: error.message().to_owned(),
         })
     }
 }
 
-pub(super) fn check(schedule: &Schedule) -> Result<(), Wrong> {
+pub(super) fn check(schedule: &Schedule) -> Result<(), InvalidValue> {
     let capacity: Option<Capacity> = schedule.section(CAPACITY)?;
     if capacity.is_some_and(|cost| cost.request.max(cost.record) > At::from_secs(1)) {
         return wrong(Path::key(CAPACITY), "expected times of at most 1s");

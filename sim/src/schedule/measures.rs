@@ -1,7 +1,7 @@
 //! The keys `baseline` and `measures`: whether a schedule runs on the baseline `classic`, and which
 //! measures its run must have. They are kept in [`Schedule::rest`].
 
-use super::check::{Path, Step, Wrong};
+use super::check::{InvalidValue, Path, Step};
 use super::model::{At, Expect, Schedule};
 use std::fmt;
 use toml::Value;
@@ -52,7 +52,7 @@ impl Measure {
         }
     }
 
-    fn amount(self, value: &Value) -> Result<Amount, Wrong> {
+    fn amount(self, value: &Value) -> Result<Amount, InvalidValue> {
         let (amount, expected) = match self {
             Self::Downed | Self::DownedNeedlessly | Self::ClustersLost => {
                 let count = value.as_integer().and_then(|count| count.try_into().ok());
@@ -95,7 +95,7 @@ pub(crate) struct Expected {
 }
 
 impl Expected {
-    fn read(name: &str, value: &Value) -> Result<Self, Wrong> {
+    fn read(name: &str, value: &Value) -> Result<Self, InvalidValue> {
         let mut all = Measure::ALL.into_iter();
         let measure = all.find(|measure| measure.name() == name).ok_or_else(|| {
             let names = Measure::ALL.map(Measure::name).join("`, `");
@@ -151,7 +151,7 @@ impl Schedule {
     /// Converts it to a schedule for the baseline, and removes its expectations of Doyen.
     pub(crate) fn set_classic(&mut self) {
         if !self.is_classic() {
-            self.forget_deeds();
+            self.clear_coverage();
             self.catches.clear();
             self.expect = Expect::Pass;
             self.rest.insert(BASELINE.to_owned(), CLASSIC.into());
@@ -164,11 +164,11 @@ impl Schedule {
     }
 
     /// The measures that its run must have.
-    pub(crate) fn expected_measures(&self) -> Result<Vec<Expected>, Wrong> {
+    pub(crate) fn expected_measures(&self) -> Result<Vec<Expected>, InvalidValue> {
         let Some(measures) = self.rest.get(MEASURES) else {
             return Ok(Vec::new());
         };
-        let measures = measures.as_table().ok_or_else(|| Wrong {
+        let measures = measures.as_table().ok_or_else(|| InvalidValue {
             path: Path::key(MEASURES),
             what: "expected measures by name, like `measures.clusters-lost = 0`".to_owned(),
         })?;
@@ -177,21 +177,21 @@ impl Schedule {
     }
 }
 
-fn wrong_measure(name: &str, what: String) -> Wrong {
-    Wrong {
+fn wrong_measure(name: &str, what: String) -> InvalidValue {
+    InvalidValue {
         path: Path(vec![Step::Key(MEASURES.into()), Step::Key(name.to_owned())]),
         what,
     }
 }
 
 /// Checks both keys, and that a schedule for the baseline expects nothing that only Doyen has.
-pub(super) fn check(schedule: &Schedule) -> Result<(), Wrong> {
+pub(super) fn check(schedule: &Schedule) -> Result<(), InvalidValue> {
     schedule.expected_measures()?;
     let Some(baseline) = schedule.rest.get(BASELINE) else {
         return Ok(());
     };
     if !schedule.is_classic() {
-        return Err(Wrong {
+        return Err(InvalidValue {
             path: Path::key(BASELINE),
             what: format!("`{baseline}`: expected `\"{CLASSIC}\"`; remove the key to run Doyen"),
         });
@@ -203,7 +203,7 @@ pub(super) fn check(schedule: &Schedule) -> Result<(), Wrong> {
         ("never", !schedule.never.is_empty()),
     ];
     match only_of_doyen.into_iter().find(|(_, is_set)| *is_set) {
-        Some((key, _)) => Err(Wrong {
+        Some((key, _)) => Err(InvalidValue {
             path: Path::key(key),
             what: format!("the baseline has no oracles, bugs or counters: use `{MEASURES}`"),
         }),

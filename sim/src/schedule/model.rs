@@ -5,10 +5,13 @@ use super::{measures, names, tagged};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 
-pub use super::crash_point::{Accident, Act, Family};
+pub use super::crash_point::{CrashAction, Family, OperationKind};
 pub use super::fault::{Fault, FaultKind, LaunchFault, ManagerFault, Topology};
 pub use super::users::ObjectKind;
 pub use super::words::{At, AtError, Target, TargetError};
+
+#[doc(hidden)]
+pub use self::{CrashAction as Accident, OperationKind as Act, ScheduledRequest as Ask};
 
 /// The version of the format that this release writes.
 pub const FORMAT: u32 = 1;
@@ -72,7 +75,7 @@ pub struct Schedule {
     pub phases: Phases,
     /// The client requests, sorted by time.
     #[serde(default, skip_serializing_if = "tagged::is_default")]
-    pub workload: Vec<Ask>,
+    pub workload: Vec<ScheduledRequest>,
     /// The faults, sorted by time.
     #[serde(default, skip_serializing_if = "tagged::is_default")]
     pub faults: Vec<Fault>,
@@ -90,7 +93,7 @@ impl Schedule {
 
     /// Removes `happens`, `never`, `measures` and `baseline`, which need not hold for a changed
     /// schedule.
-    pub(crate) fn forget_deeds(&mut self) {
+    pub(crate) fn clear_coverage(&mut self) {
         self.happens.clear();
         self.never.clear();
         self.rest.remove(measures::MEASURES);
@@ -186,7 +189,7 @@ impl Default for Phases {
 
 /// A client's request to a server.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Ask {
+pub struct ScheduledRequest {
     /// When the request is sent.
     pub at: At,
     /// The server that gets it, by name or role. A dead server refuses the connection.
@@ -199,7 +202,7 @@ pub struct Ask {
     pub rest: Rest,
 }
 
-impl Ask {
+impl ScheduledRequest {
     /// A request without an idempotency key.
     #[must_use]
     pub fn new(at: At, of: Target, what: Request) -> Self {
@@ -213,7 +216,7 @@ impl Ask {
     }
 }
 
-impl Serialize for Ask {
+impl Serialize for ScheduledRequest {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let mut table = self.rest.clone();
         tagged::write("ask", &self.what, &mut table).map_err(serde::ser::Error::custom)?;
@@ -226,18 +229,18 @@ impl Serialize for Ask {
     }
 }
 
-impl<'de> Deserialize<'de> for Ask {
+impl<'de> Deserialize<'de> for ScheduledRequest {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        tagged::with(from, read_ask)
+        tagged::with(from, read_request)
     }
 }
 
-fn read_ask(mut table: Rest) -> Result<Ask, tagged::Wrong> {
+fn read_request(mut table: Rest) -> Result<ScheduledRequest, tagged::TableError> {
     let at = tagged::need("at", &mut table)?;
     let of = tagged::need("of", &mut table)?;
     let key = tagged::take("key", &mut table)?;
     let (what, rest) = tagged::read("ask", table)?;
-    Ok(Ask {
+    Ok(ScheduledRequest {
         at,
         of,
         what,

@@ -1,6 +1,6 @@
 //! What the simulator knows about each kind of fault, in one table: [`FaultKind::properties`].
 
-use super::model::{Accident, FaultKind, Target, Topology};
+use super::model::{CrashAction, FaultKind, Target, Topology};
 
 /// What a disruption affects, as a bit set.
 pub type Classes = u8;
@@ -224,14 +224,14 @@ impl<'a> Targets<'a> {
 }
 
 /// The classes and tags of a crash point with this action.
-const fn of_action(action: Accident) -> (Classes, &'static [Tag]) {
+const fn of_action(action: CrashAction) -> (Classes, &'static [Tag]) {
     match action {
-        Accident::KillBefore | Accident::KillAfter => (DEATH, &[]),
-        Accident::PauseBefore | Accident::PauseAfter => (STOPPED, &[]),
+        CrashAction::KillBefore | CrashAction::KillAfter => (DEATH, &[]),
+        CrashAction::PauseBefore | CrashAction::PauseAfter => (STOPPED, &[]),
         // The operation may also be a message.
-        Accident::LoseAnswer | Accident::ActLate => (STORE | NET | LAUNCH, &[]),
-        Accident::Never | Accident::CommitsFail => (STORE, &[]),
-        Accident::StoreLost => (STORE, &[Tag::Outage]),
-        Accident::StampLeaps => (STORE, &[Tag::Outage, Tag::StoreClock]),
+        CrashAction::LoseAnswer | CrashAction::ActLate => (STORE | NET | LAUNCH, &[]),
+        CrashAction::Never | CrashAction::CommitsFail => (STORE, &[]),
+        CrashAction::StoreLost => (STORE, &[Tag::Outage]),
+        CrashAction::StampLeaps => (STORE, &[Tag::Outage, Tag::StoreClock]),
     }
 }

@@ -1,6 +1,6 @@
 //! The quotas of a schedule, which every server has. They are kept in [`Schedule::rest`].
 
-use super::check::{Path, Wrong};
+use super::check::{InvalidValue, Path};
 use super::model::Schedule;
 use doyen_core::records::quota::{Account, Limits, Quota, Resource, Subject};
 use serde::{Deserialize, Serialize};
@@ -38,11 +38,11 @@ impl ScheduledQuota {
 impl Schedule {
     /// # Errors
     /// The value of `quotas` is invalid.
-    pub(crate) fn quotas(&self) -> Result<Vec<ScheduledQuota>, Wrong> {
+    pub(crate) fn quotas(&self) -> Result<Vec<ScheduledQuota>, InvalidValue> {
         let Some(quotas) = self.rest.get(QUOTAS).cloned() else {
             return Ok(Vec::new());
         };
-        let wrong = |what: &str| Wrong {
+        let wrong = |what: &str| InvalidValue {
             path: Path::key(QUOTAS),
             what: what.to_owned(),
         };

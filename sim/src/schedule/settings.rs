@@ -286,7 +286,7 @@ pub fn names() -> Vec<&'static str> {
 mod tests {
     use super::*;
 
-    fn one(name: &str, setting: Setting) -> BTreeMap<String, Setting> {
+    fn only_setting(name: &str, setting: Setting) -> BTreeMap<String, Setting> {
         BTreeMap::from([(name.to_owned(), setting)])
     }
 
@@ -302,7 +302,7 @@ mod tests {
                 name if TIMES.contains(&name) => Setting::Time(At::from_millis(123)),
                 _ => Setting::Number(7),
             };
-            apply(&mut config, &one(name, setting)).unwrap();
+            apply(&mut config, &only_setting(name, setting)).unwrap();
             assert_ne!(config, plain, "{name}");
         }
     }
@@ -325,7 +325,7 @@ mod tests {
             ),
             ("down-if-alone", Setting::Number(1), "`true` or `false`"),
         ] {
-            let error = apply(&mut config, &one(name, setting)).unwrap_err();
+            let error = apply(&mut config, &only_setting(name, setting)).unwrap_err();
             assert!(error.to_string().contains(words), "{error}");
             assert_eq!(error.name(), Some(name));
         }

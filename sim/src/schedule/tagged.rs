@@ -19,9 +19,9 @@ use std::fmt;
 /// Why a table cannot be read. The text names the key and what was expected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Wrong(String);
+pub(super) struct TableError(String);
 
-impl serde::de::Error for Wrong {
+impl serde::de::Error for TableError {
     fn custom<T: fmt::Display>(text: T) -> Self {
         Self(text.to_string())
     }
@@ -41,7 +41,10 @@ fn key_in<'a>(table: &Rest, released: &'a str) -> &'a str {
 }
 
 /// Removes a field from a table and parses it.
-pub(super) fn take<T: DeserializeOwned>(key: &str, table: &mut Rest) -> Result<Option<T>, Wrong> {
+pub(super) fn take<T: DeserializeOwned>(
+    key: &str,
+    table: &mut Rest,
+) -> Result<Option<T>, TableError> {
     let key = key_in(table, key);
     let value = table.remove(key);
     value
@@ -50,15 +53,18 @@ pub(super) fn take<T: DeserializeOwned>(key: &str, table: &mut Rest) -> Result<O
 }
 
 /// The same for a required field.
-pub(super) fn need<T: DeserializeOwned>(key: &'static str, table: &mut Rest) -> Result<T, Wrong> {
-    take(key, table)?.ok_or_else(|| Wrong::missing_field(key))
+pub(super) fn need<T: DeserializeOwned>(
+    key: &'static str,
+    table: &mut Rest,
+) -> Result<T, TableError> {
+    take(key, table)?.ok_or_else(|| TableError::missing_field(key))
 }
 
 /// Reads the kind that `tag` names, with its fields. Also returns the remaining keys.
 pub(super) fn read<T: DeserializeOwned>(
     tag: &'static str,
     table: Rest,
-) -> Result<(T, Rest), Wrong> {
+) -> Result<(T, Rest), TableError> {
     let mut rest = Rest::new();
     let kind = T::deserialize(Tagged {
         tag,
@@ -98,9 +104,9 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// table's position.
 pub(super) fn with<'de, T, D: Deserializer<'de>>(
     from: D,
-    read: fn(Rest) -> Result<T, Wrong>,
+    read: fn(Rest) -> Result<T, TableError>,
 ) -> Result<T, D::Error> {
-    struct Whole<T>(fn(Rest) -> Result<T, Wrong>);
+    struct Whole<T>(fn(Rest) -> Result<T, TableError>);
 
     impl<'de, T> Visitor<'de> for Whole<T> {
         type Value = T;
@@ -118,8 +124,8 @@ pub(super) fn with<'de, T, D: Deserializer<'de>>(
     from.deserialize_map(Whole(read))
 }
 
-fn at_key(key: &str, error: &toml::de::Error) -> Wrong {
-    Wrong(format!("`{key}`: {}", error.message()))
+fn at_key(key: &str, error: &toml::de::Error) -> TableError {
+    TableError(format!("`{key}`: {}", error.message()))
 }
 
 struct Tagged<'a> {
@@ -129,10 +135,10 @@ struct Tagged<'a> {
 }
 
 impl<'de> Deserializer<'de> for Tagged<'_> {
-    type Error = Wrong;
+    type Error = TableError;
 
-    fn deserialize_any<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value, Wrong> {
-        Err(Wrong::custom("a kind is an enum"))
+    fn deserialize_any<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value, TableError> {
+        Err(TableError::custom("a kind is an enum"))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -140,15 +146,15 @@ impl<'de> Deserializer<'de> for Tagged<'_> {
         _name: &'static str,
         variants: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Wrong> {
+    ) -> Result<V::Value, TableError> {
         let tag = key_in(&self.table, self.tag);
         let one_of = FAULTS.list(variants);
-        let missing = || Wrong(format!("`{tag}` is missing: expected one of {one_of}"));
+        let missing = || TableError(format!("`{tag}` is missing: expected one of {one_of}"));
         let written: String = take(self.tag, &mut self.table)?.ok_or_else(missing)?;
         let name = FAULTS.released(&written).to_owned();
         if !variants.contains(&name.as_str()) {
             let text = format!("`{tag}`: `{written}` is not known: expected one of {one_of}");
-            return Err(Wrong(text));
+            return Err(TableError(text));
         }
         visitor.visit_enum(Variant {
             name,
@@ -171,36 +177,46 @@ struct Variant<'a> {
 }
 
 impl<'de> EnumAccess<'de> for Variant<'_> {
-    type Error = Wrong;
+    type Error = TableError;
     type Variant = Self;
 
-    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), Wrong> {
-        let name: StrDeserializer<'_, Wrong> = self.name.as_str().into_deserializer();
+    fn variant_seed<V: DeserializeSeed<'de>>(
+        self,
+        seed: V,
+    ) -> Result<(V::Value, Self), TableError> {
+        let name: StrDeserializer<'_, TableError> = self.name.as_str().into_deserializer();
         Ok((seed.deserialize(name)?, self))
     }
 }
 
 impl<'de> VariantAccess<'de> for Variant<'_> {
-    type Error = Wrong;
+    type Error = TableError;
 
-    fn unit_variant(self) -> Result<(), Wrong> {
+    fn unit_variant(self) -> Result<(), TableError> {
         *self.rest = self.table;
         Ok(())
     }
 
-    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, _seed: T) -> Result<T::Value, Wrong> {
-        Err(Wrong::custom("a kind has named fields"))
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(
+        self,
+        _seed: T,
+    ) -> Result<T::Value, TableError> {
+        Err(TableError::custom("a kind has named fields"))
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, _len: usize, _visitor: V) -> Result<V::Value, Wrong> {
-        Err(Wrong::custom("a kind has named fields"))
+    fn tuple_variant<V: Visitor<'de>>(
+        self,
+        _len: usize,
+        _visitor: V,
+    ) -> Result<V::Value, TableError> {
+        Err(TableError::custom("a kind has named fields"))
     }
 
     fn struct_variant<V: Visitor<'de>>(
         self,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Wrong> {
+    ) -> Result<V::Value, TableError> {
         let mut table = self.table;
         let mut known = Vec::new();
         for field in fields {
@@ -227,23 +243,26 @@ struct Fields {
 }
 
 impl<'de> MapAccess<'de> for Fields {
-    type Error = Wrong;
+    type Error = TableError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
         &mut self,
         seed: K,
-    ) -> Result<Option<K::Value>, Wrong> {
+    ) -> Result<Option<K::Value>, TableError> {
         self.next = self.left.next();
         let Some((key, _)) = &self.next else {
             return Ok(None);
         };
-        let key: StrDeserializer<'_, Wrong> = KEYS.released(key).into_deserializer();
+        let key: StrDeserializer<'_, TableError> = KEYS.released(key).into_deserializer();
         seed.deserialize(key).map(Some)
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Wrong> {
+    fn next_value_seed<V: DeserializeSeed<'de>>(
+        &mut self,
+        seed: V,
+    ) -> Result<V::Value, TableError> {
         let Some((key, value)) = self.next.take() else {
-            return Err(Wrong::custom("a value without a key"));
+            return Err(TableError::custom("a value without a key"));
         };
         seed.deserialize(value).map_err(|error| at_key(key, &error))
     }

@@ -168,9 +168,9 @@ impl fmt::Display for At {
             micros if micros >= 1_000 => ("ms", 3),
             _ => ("us", 0),
         };
-        let one = 10_u64.pow(digits);
-        let whole = self.0 / one;
-        let part = self.0 % one;
+        let scale = 10_u64.pow(digits);
+        let whole = self.0 / scale;
+        let part = self.0 % scale;
         if part == 0 {
             return write!(f, "{whole}{unit}");
         }

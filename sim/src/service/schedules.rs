@@ -7,21 +7,23 @@ use crate::schedule::check::check;
 use crate::schedule::fairness;
 use crate::schedule::generate::generate;
 use crate::schedule::generate::profile::ValidProfile;
-use crate::schedule::model::{Accident, Act, At, Family, Fault, FaultKind, Schedule, Target};
+use crate::schedule::model::{
+    At, CrashAction, Family, Fault, FaultKind, OperationKind, Schedule, Target,
+};
 use crate::schedule::properties::Needs;
 use crate::schedule::settings::STRATEGY;
 use doyen_core::splitmix::mix;
 
 /// What happens at a commit of the holder. Other faults seldom make a write late.
-const ACCIDENTS: [Accident; 8] = [
-    Accident::ActLate,
-    Accident::ActLate,
-    Accident::LoseAnswer,
-    Accident::Never,
-    Accident::PauseBefore,
-    Accident::PauseAfter,
-    Accident::KillBefore,
-    Accident::KillAfter,
+const ACTIONS: [CrashAction; 8] = [
+    CrashAction::ActLate,
+    CrashAction::ActLate,
+    CrashAction::LoseAnswer,
+    CrashAction::Never,
+    CrashAction::PauseBefore,
+    CrashAction::PauseAfter,
+    CrashAction::KillBefore,
+    CrashAction::KillAfter,
 ];
 
 impl<S> Simulation<S> {
@@ -79,7 +81,7 @@ fn aim_crash_points(schedule: &mut Schedule) {
         if needs_job_server(&fault.kind)
             && let FaultKind::AtAct { act, writes, .. } = &mut fault.kind
         {
-            *act = Act::Commit;
+            *act = OperationKind::Commit;
             *writes = None;
         }
     }
@@ -92,9 +94,9 @@ fn aim_crash_points(schedule: &mut Schedule) {
     let index = pick(schedule.faults.len());
     let kind = FaultKind::AtAct {
         target: Target::SingletonHost,
-        act: Act::Commit,
+        act: OperationKind::Commit,
         nth: [1, 2, 3][pick(3)],
-        what: ACCIDENTS[pick(ACCIDENTS.len())],
+        what: ACTIONS[pick(ACTIONS.len())],
         writes: None,
     };
     let mut fault = Fault::new(schedule.faults[index].at, kind);
@@ -133,7 +135,7 @@ fn unusable(schedule: &Schedule) -> Option<String> {
 fn needs_job_server(fault: &FaultKind) -> bool {
     if let FaultKind::AtAct { act, writes, .. } = fault {
         let is_of_jobs = |family| !Family::OF_CLUSTER.contains(&family);
-        return *act == Act::Effect || writes.is_some_and(is_of_jobs);
+        return *act == OperationKind::Effect || writes.is_some_and(is_of_jobs);
     }
     fault.properties().needs == Needs::JobServer
 }

@@ -9,12 +9,15 @@ use crate::schedule::check::check;
 use crate::schedule::model::{At, Expect, Schedule};
 use ddmin::fewest;
 
+#[doc(hidden)]
+pub use self::ShrinkResult as Shrunk;
+
 /// The maximum number of passes. One may enable the next, but rarely does.
 const PASSES_MAX: u32 = 4;
 
 /// The result of shrinking.
 #[derive(Clone, Debug)]
-pub struct Shrunk {
+pub struct ShrinkResult {
     /// The smallest schedule found.
     pub schedule: Schedule,
     /// How many runs it took.
@@ -37,7 +40,7 @@ pub fn shrink(
     schedule: &Schedule,
     runs_max: u32,
     fails: &mut dyn FnMut(&Schedule) -> bool,
-) -> Shrunk {
+) -> ShrinkResult {
     let mut search = Search {
         fails,
         best: schedule.clone(),
@@ -45,11 +48,11 @@ pub fn shrink(
         runs_max,
     };
     search.best.expect = Expect::Pass;
-    search.best.forget_deeds();
+    search.best.clear_coverage();
     for _ in 0..PASSES_MAX {
         let before = search.best.clone();
         search.faults();
-        search.asks();
+        search.requests();
         search.servers();
         search.one_by_one();
         search.end();
@@ -57,7 +60,7 @@ pub fn shrink(
             break;
         }
     }
-    Shrunk {
+    ShrinkResult {
         ended_early: search.is_spent(),
         schedule: search.best,
         runs: search.runs,
@@ -99,13 +102,13 @@ impl Search<'_> {
         self.best = with(&kept);
     }
 
-    fn asks(&mut self) {
+    fn requests(&mut self) {
         let base = self.best.clone();
         let with = |workload: &[_]| Schedule {
             workload: workload.to_vec(),
             ..base.clone()
         };
-        let kept = fewest(&base.workload, |asks| self.holds(&with(asks)));
+        let kept = fewest(&base.workload, |requests| self.holds(&with(requests)));
         self.best = with(&kept);
     }
 
@@ -133,10 +136,10 @@ impl Search<'_> {
         }
         for index in 0..self.best.workload.len() {
             self.simplify(|schedule| {
-                let simpler = simpler::asks(&schedule.workload[index]).into_iter();
-                let with = simpler.map(|ask| {
+                let simpler = simpler::requests(&schedule.workload[index]).into_iter();
+                let with = simpler.map(|request| {
                     let mut changed = schedule.clone();
-                    changed.workload[index] = ask;
+                    changed.workload[index] = request;
                     changed
                 });
                 with.collect()

@@ -1,6 +1,8 @@
 //! Simpler forms of the parts of a schedule, the simplest first.
 
-use crate::schedule::model::{Ask, At, Fault, FaultKind, Request, Schedule, StoreProfile, Target};
+use crate::schedule::model::{
+    At, Fault, FaultKind, Request, Schedule, ScheduledRequest, StoreProfile, Target,
+};
 use std::collections::BTreeMap;
 
 /// Simpler forms of a fault: without an end, at a rounder time, shorter, milder, with fewer
@@ -63,8 +65,12 @@ pub(super) fn without_server(schedule: &Schedule, index: usize) -> Option<Schedu
         server.seed_list.retain(|seed| *seed != name);
     }
     let gone = Target::Named(name);
-    for ask in form.workload.iter_mut().filter(|ask| ask.of == gone) {
-        ask.of = first.clone();
+    for request in form
+        .workload
+        .iter_mut()
+        .filter(|request| request.of == gone)
+    {
+        request.of = first.clone();
     }
     let faults = form.faults.iter_mut();
     let lists = faults.flat_map(|fault| fault.kind.lists_mut());
@@ -90,7 +96,7 @@ fn milder(kind: &FaultKind) -> Vec<FaultKind> {
         FaultKind::Flap {
             topology, refuses, ..
         } => push(FaultKind::Cut { topology, refuses }),
-        FaultKind::Link { .. } => calmer(kind).into_iter().for_each(&mut push),
+        FaultKind::Link { .. } => milder_links(kind).into_iter().for_each(&mut push),
         FaultKind::CrashLoop { target, .. } => push(FaultKind::Crash { target }),
         FaultKind::AtAct { nth, .. } => {
             for earlier in [1, nth / 2, nth.saturating_sub(1)] {
@@ -108,7 +114,7 @@ fn milder(kind: &FaultKind) -> Vec<FaultKind> {
 }
 
 /// A link with one defect less.
-fn calmer(kind: &FaultKind) -> Vec<FaultKind> {
+fn milder_links(kind: &FaultKind) -> Vec<FaultKind> {
     let FaultKind::Link {
         from,
         to,
@@ -122,7 +128,7 @@ fn calmer(kind: &FaultKind) -> Vec<FaultKind> {
     else {
         return Vec::new();
     };
-    let calm = [
+    let milder = [
         (At(0), jitter, loss, burst, duplicate, reorder),
         (latency, At(0), loss, burst, duplicate, reorder),
         (latency, jitter, 0, 0, duplicate, reorder),
@@ -140,18 +146,24 @@ fn calmer(kind: &FaultKind) -> Vec<FaultKind> {
         duplicate,
         reorder,
     };
-    calm.into_iter().map(link).collect()
+    milder.into_iter().map(link).collect()
 }
 
 /// Simpler forms of a request: without a key, at a rounder time, a shorter job that succeeds.
-pub(super) fn asks(ask: &Ask) -> Vec<Ask> {
+pub(super) fn requests(request: &ScheduledRequest) -> Vec<ScheduledRequest> {
     let mut forms = Vec::new();
-    if ask.key.is_some() {
+    if request.key.is_some() {
         let key = None;
-        forms.push(Ask { key, ..ask.clone() });
+        forms.push(ScheduledRequest {
+            key,
+            ..request.clone()
+        });
     }
-    for at in rounder(ask.at) {
-        forms.push(Ask { at, ..ask.clone() });
+    for at in rounder(request.at) {
+        forms.push(ScheduledRequest {
+            at,
+            ..request.clone()
+        });
     }
     if let Request::Submit {
         context,
@@ -161,9 +173,9 @@ pub(super) fn asks(ask: &Ask) -> Vec<Ask> {
         fails,
         invalid,
         adhoc,
-    } = &ask.what
+    } = &request.what
     {
-        let form = |lasts, sync, fails, invalid| Ask {
+        let form = |lasts, sync, fails, invalid| ScheduledRequest {
             what: Request::Submit {
                 context: context.clone(),
                 job: job.clone(),
@@ -173,7 +185,7 @@ pub(super) fn asks(ask: &Ask) -> Vec<Ask> {
                 invalid,
                 adhoc: *adhoc,
             },
-            ..ask.clone()
+            ..request.clone()
         };
         if *sync || *fails {
             forms.push(form(*lasts, false, false, *invalid));

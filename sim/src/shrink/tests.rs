@@ -54,7 +54,11 @@ fn drops_needless_targets() {
     let schedule = crate::schedule::format::read("named", text).unwrap();
     let needs = |schedule: &Schedule| !schedule.faults.is_empty() && !schedule.workload.is_empty();
     let mut shrunk = shrink(&schedule, 10_000, &mut |schedule| needs(schedule)).schedule;
-    let names: Vec<_> = shrunk.servers.iter().map(|one| one.name.as_str()).collect();
+    let names: Vec<_> = shrunk
+        .servers
+        .iter()
+        .map(|server| server.name.as_str())
+        .collect();
     assert!(names.len() <= 2, "{names:?}");
     let sides = shrunk.faults[0].kind.lists_mut();
     assert!(sides.iter().all(|side| side.len() == 1), "{sides:?}");

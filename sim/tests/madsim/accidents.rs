@@ -1,25 +1,25 @@
 //! Crash points and a server's own settings, on the real runtime.
 
 use crate::watcher::{Watcher, at, play, schedule, with};
-use doyen_sim::schedule::crash_point::{Accident, Act};
-use doyen_sim::schedule::model::{Ask, Fault, FaultKind, Request, Schedule, Target};
+use doyen_sim::schedule::crash_point::{CrashAction, OperationKind};
+use doyen_sim::schedule::model::{Fault, FaultKind, Request, Schedule, ScheduledRequest, Target};
 
 /// A context is created at second 5; this happens at the launch of its driver, until second 12.
-fn at_the_launch(what: Accident) -> Watcher {
+fn at_the_launch(what: CrashAction) -> Watcher {
     let context = "etl".to_owned();
-    let create = Ask::new(
+    let create = ScheduledRequest::new(
         at(5_000),
         Target::SingletonHost,
         Request::CreateContext { context },
     );
-    let accident = FaultKind::AtAct {
+    let action = FaultKind::AtAct {
         target: Target::SingletonHost,
-        act: Act::Effect,
+        act: OperationKind::Effect,
         nth: 1,
         what,
         writes: None,
     };
-    let fault = Fault::new(at(4_000), accident).until(at(12_000));
+    let fault = Fault::new(at(4_000), action).until(at(12_000));
     play(&with(schedule(1, 1, 40), vec![fault], vec![create])).0
 }
 
@@ -34,16 +34,16 @@ fn first(watcher: &Watcher, what: &str) -> Option<u64> {
 fn lost_launch_response() {
     let reported = "EffectReport(Launched";
     // Only a store operation can be lost on its way.
-    let calm = at_the_launch(Accident::Never);
-    assert!(first(&calm, reported).is_some_and(|at| at < 6_000));
-    let lost = at_the_launch(Accident::LoseAnswer);
+    let unaffected = at_the_launch(CrashAction::Never);
+    assert!(first(&unaffected, reported).is_some_and(|at| at < 6_000));
+    let lost = at_the_launch(CrashAction::LoseAnswer);
     assert_eq!(first(&lost, reported), None, "{}", lost.story());
     assert!(first(&lost, "DriverStarted").is_some_and(|at| at < 6_000));
 }
 
 #[test]
 fn delayed_launch() {
-    let late = at_the_launch(Accident::ActLate);
+    let late = at_the_launch(CrashAction::ActLate);
     let started = first(&late, "DriverStarted");
     assert!(
         started.is_some_and(|at| (12_000..13_000).contains(&at)),

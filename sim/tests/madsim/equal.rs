@@ -20,9 +20,9 @@ use doyen_sim::schedule::settings::config_of;
 use doyen_sim::trace::observation::{Observation, Sink};
 
 /// The run goes on to its last second.
-struct Patient;
+struct NullSink;
 
-impl Sink for Patient {
+impl Sink for NullSink {
     fn seen(&mut self, _: Time, _: &Observation<'_>) {}
 
     fn is_settled(&self) -> bool {
@@ -30,19 +30,19 @@ impl Sink for Patient {
     }
 }
 
-fn end_of(engine: impl Backend + Send + 'static, schedule: &Schedule) -> StoreModel {
+fn end_of(backend: impl Backend + Send + 'static, schedule: &Schedule) -> StoreModel {
     let schedule = schedule.clone();
-    let run = move || engine.run(&schedule, &mut Patient).unwrap().store;
+    let run = move || backend.run(&schedule, &mut NullSink).unwrap().store;
     std::thread::spawn(run).join().unwrap()
 }
 
 /// The store as soon as the run has converged.
-fn rest_of(engine: impl Backend + Send + 'static, schedule: &Schedule) -> StoreModel {
+fn rest_of(backend: impl Backend + Send + 'static, schedule: &Schedule) -> StoreModel {
     let schedule = schedule.clone();
     let run = move || {
         let config = config_of(&schedule, schedule.servers.first()).unwrap();
         let mut judge = Judge::new(&schedule, config.get());
-        let ran = engine.run(&schedule, &mut judge).unwrap();
+        let ran = backend.run(&schedule, &mut judge).unwrap();
         assert_eq!(judge.judge(&ran).verdict, Verdict::Pass);
         ran.store
     };
@@ -57,8 +57,8 @@ fn record<T: Record>(store: &StoreModel, key: &Key) -> T {
 /// The members' addresses, sorted: the order of age depends on timing.
 fn members(store: &StoreModel) -> Vec<String> {
     let cluster: ClusterRecord = record(store, &cluster_key());
-    let listed = cluster.roster.listed.iter();
-    let mut members: Vec<_> = listed.map(|one| one.address.to_string()).collect();
+    let roster = cluster.roster.listed.iter();
+    let mut members: Vec<_> = roster.map(|member| member.address.to_string()).collect();
     members.sort_unstable();
     members
 }

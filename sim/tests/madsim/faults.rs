@@ -86,14 +86,18 @@ fn seed_determines_the_run() {
         Fault::new(at(8_000), FaultKind::Crash { target }).until(at(12_000))
     };
     let run = |seed| play(&with(schedule(3, seed, 40), vec![crash()], vec![])).0;
-    let one = run(7);
+    let first = run(7);
     let again = run(7);
     let other = run(8);
-    let differ = one.lines.iter().zip(&again.lines).position(|(a, b)| a != b);
+    let differ = first
+        .lines
+        .iter()
+        .zip(&again.lines)
+        .position(|(a, b)| a != b);
     if let Some(at) = differ {
-        panic!("{at}: {}\nand {}", one.lines[at], again.lines[at]);
+        panic!("{at}: {}\nand {}", first.lines[at], again.lines[at]);
     }
-    assert_eq!(one.digest, again.digest);
-    assert_ne!(one.digest, other.digest);
-    assert_eq!(one.lines.len(), again.lines.len());
+    assert_eq!(first.digest, again.digest);
+    assert_ne!(first.digest, other.digest);
+    assert_eq!(first.lines.len(), again.lines.len());
 }

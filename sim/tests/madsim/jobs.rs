@@ -4,14 +4,14 @@ use crate::watcher::{Watcher, at, named, play, schedule, with};
 use doyen_core::output::Answer;
 use doyen_core::records::call::CallOutcome;
 use doyen_core::records::job::{JobRefusal, JobState};
-use doyen_sim::schedule::model::{Ask, Fault, FaultKind, Request, Target};
+use doyen_sim::schedule::model::{Fault, FaultKind, Request, ScheduledRequest, Target};
 
-fn create(millis: u64, of: &str) -> Ask {
+fn create(millis: u64, of: &str) -> ScheduledRequest {
     let context = "etl".to_owned();
-    Ask::new(at(millis), named(of), Request::CreateContext { context })
+    ScheduledRequest::new(at(millis), named(of), Request::CreateContext { context })
 }
 
-fn submit(millis: u64, of: &str, job: &str, lasts: u64) -> Ask {
+fn submit(millis: u64, of: &str, job: &str, lasts: u64) -> ScheduledRequest {
     let what = Request::Submit {
         context: "etl".to_owned(),
         job: job.to_owned(),
@@ -21,12 +21,12 @@ fn submit(millis: u64, of: &str, job: &str, lasts: u64) -> Ask {
         invalid: false,
         adhoc: false,
     };
-    Ask::new(at(millis), named(of), what)
+    ScheduledRequest::new(at(millis), named(of), what)
 }
 
-fn delete(millis: u64, of: &str) -> Ask {
+fn delete(millis: u64, of: &str) -> ScheduledRequest {
     let context = "etl".to_owned();
-    Ask::new(at(millis), named(of), Request::DeleteContext { context })
+    ScheduledRequest::new(at(millis), named(of), Request::DeleteContext { context })
 }
 
 /// The answers, in the order of their requests.
@@ -73,12 +73,12 @@ fn jobs_and_results_at_every_server() {
     let (watcher, _, conformance) = play(&with(schedule(3, 4, 30), vec![], asks));
     let story = watcher.story();
     match &answers(&watcher)[..] {
-        [Some(created), Some(one), Some(two), Some(stopped)] => {
+        [Some(created), Some(first), Some(second), Some(stopped)] => {
             assert!(
                 matches!(created, Answer::Call(CallOutcome::ContextCreated { .. })),
                 "{created:?} {story}"
             );
-            for job in [one, two] {
+            for job in [first, second] {
                 let Answer::JobDone(job) = job else {
                     panic!("{job:?} {story}")
                 };

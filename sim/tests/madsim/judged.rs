@@ -25,8 +25,8 @@ fn judged(schedule: &Schedule) -> Result<(Judgement, Conformance), String> {
 
 /// `MADSIM_SEEDS=200..300` runs others than the first few.
 fn seeds() -> std::ops::Range<u64> {
-    let given = std::env::var("MADSIM_SEEDS").ok();
-    let range = given.as_deref().and_then(|text| {
+    let variable = std::env::var("MADSIM_SEEDS").ok();
+    let range = variable.as_deref().and_then(|text| {
         let (first, end) = text.split_once("..")?;
         Some(first.parse().ok()?..end.parse().ok()?)
     });

@@ -7,7 +7,7 @@ use doyen_core::process::ClusterView;
 use doyen_core::time::Time;
 use doyen_sim::backend::Ran;
 use doyen_sim::backend::madsim::{Conformance, Madsim};
-use doyen_sim::schedule::model::{Ask, At, Fault, Schedule, Target};
+use doyen_sim::schedule::model::{At, Fault, Schedule, ScheduledRequest, Target};
 use doyen_sim::trace::observation::{Ended, NodeId, Observation, Sink};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -126,8 +126,12 @@ pub(crate) fn play(schedule: &Schedule) -> (Watcher, Ran, Conformance) {
     thread.join().unwrap()
 }
 
-pub(crate) fn with(mut schedule: Schedule, faults: Vec<Fault>, asks: Vec<Ask>) -> Schedule {
+pub(crate) fn with(
+    mut schedule: Schedule,
+    faults: Vec<Fault>,
+    requests: Vec<ScheduledRequest>,
+) -> Schedule {
     schedule.faults = faults;
-    schedule.workload = asks;
+    schedule.workload = requests;
     schedule
 }

@@ -40,7 +40,7 @@ fn every_weight_has_a_row() {
 #[test]
 fn names_every_setting_and_purpose() {
     let page = page("schedule.md");
-    let purposes = PURPOSES.iter().map(|one| one.name());
+    let purposes = PURPOSES.iter().map(|purpose| purpose.name());
     for name in settings::names().into_iter().chain(purposes) {
         assert!(
             page.contains(&format!("`{name}`")),
@@ -60,9 +60,9 @@ fn names_every_golden_key() {
         table.keys().chain(enum_words(table))
     });
     for key in all.keys().chain(inner) {
-        let told = page.contains(&format!("`{key}`")) || page.contains(&format!("`{key}."));
+        let is_named = page.contains(&format!("`{key}`")) || page.contains(&format!("`{key}."));
         assert!(
-            told,
+            is_named,
             "docs/src/simulation/schedule.md does not name `{key}`"
         );
     }
@@ -79,33 +79,33 @@ fn enum_words(table: &toml::Table) -> impl Iterator<Item = &String> {
 
 #[test]
 fn shown_schedules_are_valid() {
-    let mut seen = 0;
+    let mut count = 0;
     for entry in fs::read_dir(root().join("docs/src/simulation")).unwrap() {
         let path = entry.unwrap().path();
         let text = fs::read_to_string(&path).unwrap();
         for block in blocks(&text, "toml") {
             if block.starts_with("format = ") {
                 format::read(&path.display().to_string(), &block).unwrap();
-                seen += 1;
+                count += 1;
             }
         }
     }
-    assert!(seen >= 2, "{seen} schedules are shown");
+    assert!(count >= 2, "{count} schedules are shown");
 }
 
 #[test]
 fn suites_are_valid_and_example_matches() {
     let folder = root().join("sim/suites");
-    let mut seen = 0;
+    let mut count = 0;
     for entry in fs::read_dir(&folder).unwrap() {
         let file = entry.unwrap().path();
         let suite = Suite::read(&file).unwrap();
         let profile = suite.profile().unwrap();
         assert_eq!(generate(7, &profile).seed, 7, "{}", file.display());
         assert!(!Work::new(&suite, 0..1).unwrap().is_empty());
-        seen += 1;
+        count += 1;
     }
-    assert_eq!(seen, 26, "suites in {}", folder.display());
+    assert_eq!(count, 26, "suites in {}", folder.display());
     let own = fs::read_to_string(folder.join("own.toml")).unwrap();
     let shown = blocks(&page("index.md"), "toml");
     assert!(

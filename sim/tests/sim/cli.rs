@@ -40,10 +40,10 @@ fn warns_of_rules_and_unknown_keys() {
         "corpus check old.toml",
         "run --suite suite.toml",
     ] {
-        let (code, _, said) = call(folder.path(), line);
-        assert_eq!(code, 0, "{line}: {said}");
+        let (code, _, stderr) = call(folder.path(), line);
+        assert_eq!(code, 0, "{line}: {stderr}");
         for words in ["recorded under rules 1, run under", "`storry` is not known"] {
-            assert_eq!(said.matches(words).count(), 1, "{line}: {said}");
+            assert_eq!(stderr.matches(words).count(), 1, "{line}: {stderr}");
         }
     }
 }
@@ -56,8 +56,8 @@ fn suite_from_a_pipe() {
         let mut shell = Command::new("sh");
         shell.args(["-c", piped, env!("CARGO_BIN_EXE_doyen-sim"), verb]);
         let output = shell.current_dir(folder.path()).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(said.contains("\"steam\" is none"), "{verb}: {said}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert!(stderr.contains("\"steam\" is none"), "{verb}: {stderr}");
     }
 }
 
@@ -66,11 +66,11 @@ fn waiting_schedules_are_reported() {
     let waits = format!("{SMALL}expect.waiting = \"for leases\"\n");
     let suite = "corpus = [\"waits.toml\"]\nseeds = \"0..2\"\n";
     let folder = folder_of(&[("waits.toml", &waits), ("suite.toml", suite)]);
-    let (_, line, said) = call(folder.path(), "run --suite suite.toml");
-    assert!(said.contains("1 named schedules wait"), "{said}");
+    let (_, line, stderr) = call(folder.path(), "run --suite suite.toml");
+    assert!(stderr.contains("1 named schedules wait"), "{stderr}");
     assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["seeds"], 2);
-    let (_, _, said) = call(folder.path(), "replay waits.toml");
-    assert!(said.contains("it waits (for leases)"), "{said}");
+    let (_, _, stderr) = call(folder.path(), "replay waits.toml");
+    assert!(stderr.contains("it waits (for leases)"), "{stderr}");
 }
 
 #[test]
@@ -79,8 +79,8 @@ fn unmet_happens_is_reported() {
     let (code, line, _) = call(folder.path(), "replay a.toml --json");
     let line: Value = serde_json::from_str(&line).unwrap();
     assert_eq!((code, &line["as_expected"]), (1, &Value::Bool(false)));
-    let (_, _, said) = call(folder.path(), "corpus add a.toml --name a --story Alone.");
-    assert!(said.contains("`left-out` never happened"), "{said}");
+    let (_, _, stderr) = call(folder.path(), "corpus add a.toml --name a --story Alone.");
+    assert!(stderr.contains("`left-out` never happened"), "{stderr}");
 }
 
 /// The partition gets `s2` downed between 40 s and 50 s. The pause is harmless.
@@ -104,11 +104,11 @@ fn failed_expectation_is_shrunk_and_explained() {
     ] {
         let folder = folder_of(&[("a.toml", &format!("{PARTITION}{expectation}\n"))]);
         let read = |file| fs::read_to_string(folder.path().join(file)).unwrap();
-        let (code, printed, said) = call(folder.path(), "shrink a.toml --runs 12 --json");
-        assert_eq!(code, 1, "{said}");
+        let (code, printed, stderr) = call(folder.path(), "shrink a.toml --runs 12 --json");
+        assert_eq!(code, 1, "{stderr}");
         let result: Value = serde_json::from_str(printed.lines().last().unwrap()).unwrap();
         assert_eq!(result["fingerprint"], fingerprint);
-        assert_eq!(result["faults"], faults, "{said}");
+        assert_eq!(result["faults"], faults, "{stderr}");
         let shrunk = read("a-shrunk.toml");
         assert!(
             shrunk.contains(expectation) && shrunk.contains("until = \"55s\""),
@@ -129,10 +129,13 @@ fn failed_expectation_is_shrunk_and_explained() {
 #[test]
 fn replay_uses_backend_of_suite() {
     let folder = folder_of(&[("suite.toml", "engine = \"steam\"\n")]);
-    let (code, _, said) = call(folder.path(), "replay 1 --suite suite.toml");
-    assert!(code == 3 && said.contains("\"steam\" is none"), "{said}");
-    let (code, _, said) = call(folder.path(), "replay 1 --suite suite.toml --engine direct");
-    assert_eq!(code, 0, "{said}");
+    let (code, _, stderr) = call(folder.path(), "replay 1 --suite suite.toml");
+    assert!(
+        code == 3 && stderr.contains("\"steam\" is none"),
+        "{stderr}"
+    );
+    let (code, _, stderr) = call(folder.path(), "replay 1 --suite suite.toml --engine direct");
+    assert_eq!(code, 0, "{stderr}");
 }
 
 #[test]
@@ -140,9 +143,13 @@ fn undecided_runs_share_failure_limits() {
     let short = format!("{SMALL}phases = {{ heal = \"1ms\", end = \"2ms\" }}\n");
     let suite = format!("corpus = [{}]\n", ["\"short.toml\""; 300].join(", "));
     let folder = folder_of(&[("short.toml", &short), ("suite.toml", &suite)]);
-    let (code, _, said) = call(folder.path(), "run --suite suite.toml --report out");
-    assert_eq!((code, said.matches("again: ").count()), (2, 10), "{said}");
-    assert!(said.contains("stopped after 100 failures"), "{said}");
+    let (code, _, stderr) = call(folder.path(), "run --suite suite.toml --report out");
+    assert_eq!(
+        (code, stderr.matches("again: ").count()),
+        (2, 10),
+        "{stderr}"
+    );
+    assert!(stderr.contains("stopped after 100 failures"), "{stderr}");
     let kept = fs::read_dir(folder.path().join("out/failures")).unwrap();
     assert_eq!(kept.count(), 100);
 }
@@ -167,9 +174,9 @@ fn interrupted_run_still_reports() {
     let killed = Command::new("kill").args(["-INT", &id]).status().unwrap();
     assert!(killed.success());
     let output = run.wait_with_output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(said.contains("stopped by a signal"), "{said}");
-    assert!(output.status.success(), "{said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(stderr.contains("stopped by a signal"), "{stderr}");
+    assert!(output.status.success(), "{stderr}");
     let line: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert!(line["seeds"].as_u64().unwrap() > 0, "{line}");
     assert!(report.join("summary.json").exists());

@@ -62,9 +62,9 @@ pub(crate) fn cluster_with(
     }
     let all_up = |world: &World| {
         serves(world, &all)
-            && all.iter().all(|one| {
+            && all.iter().all(|server| {
                 world
-                    .view(one)
+                    .view(server)
                     .is_some_and(|view| view.members.len() == all.len() && view.converged)
             })
     };
@@ -80,8 +80,11 @@ pub(crate) fn holder(world: &World, among: &[Address]) -> Address {
     world.view(&among[0]).unwrap().holder.unwrap().address
 }
 
-pub(crate) fn others(all: &[Address], one: &Address) -> Vec<Address> {
-    all.iter().filter(|other| *other != one).cloned().collect()
+pub(crate) fn others(all: &[Address], address: &Address) -> Vec<Address> {
+    all.iter()
+        .filter(|other| *other != address)
+        .cloned()
+        .collect()
 }
 
 pub(crate) fn delete_absent(world: &mut World, at: &Address, number: u64) -> RequestId {

@@ -297,7 +297,7 @@ fn adhoc_job_unique_despite_crash() {
         let _lost = repeat_alone(&mut world, asked, 0, "sleep-50ms");
         world.run_for(Duration::from_millis(step * 8));
         world.kill(victim);
-        let live: Vec<_> = all.iter().filter(|one| *one != victim).collect();
+        let live: Vec<_> = all.iter().filter(|address| *address != victim).collect();
         let a = repeat_alone(&mut world, live[0], 1, "sleep-50ms");
         let b = repeat_alone(&mut world, live[1], 2, "sleep-50ms");
         let first = job_of(&mut world, a);

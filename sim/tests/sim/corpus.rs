@@ -43,7 +43,7 @@ fn corpus() -> Vec<(String, String, Schedule)> {
             (stem, text, schedule)
         })
         .collect();
-    all.sort_by(|(one, ..), (other, ..)| one.cmp(other));
+    all.sort_by(|(first, ..), (other, ..)| first.cmp(other));
     all
 }
 

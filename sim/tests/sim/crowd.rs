@@ -16,15 +16,15 @@ fn only_dead_server_is_removed() {
         let left = others(&all, victim);
         world.kill(victim);
         let out = world.run_until(secs(40), |world| {
-            let members = |one| world.view(one).map(|view| view.members.len());
-            left.iter().all(|one| members(one) == Some(11)) && serves(world, &left)
+            let members = |address| world.view(address).map(|view| view.members.len());
+            left.iter().all(|address| members(address) == Some(11)) && serves(world, &left)
         });
         assert!(out, "{}", world.story());
         world.start(victim);
         assert!(world.run_until(secs(30), |world| serves(world, &all)));
         assert!(world.run_until(secs(30), |world| {
             all.iter()
-                .all(|one| world.view(one).unwrap().members.len() == 12)
+                .all(|address| world.view(address).unwrap().members.len() == 12)
         }));
     }
     world.run_for(secs(40));
@@ -51,8 +51,8 @@ fn hand_over_to_next_oldest() {
         let victim = holder(&world, &rest);
         rest = others(&rest, &victim);
         let mut ages: Vec<_> = world.view(&rest[0]).unwrap().members;
-        ages.retain(|one| one.identity.address != victim);
-        ages.sort_by_key(|one| one.age);
+        ages.retain(|member| member.identity.address != victim);
+        ages.sort_by_key(|member| member.age);
         world.leave(&victim);
         assert!(
             world.run_until(secs(10), |world| serves(world, &rest)),

@@ -11,15 +11,15 @@ use std::fs;
 #[test]
 fn files_round_trip() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden");
-    let mut seen = 0;
+    let mut count = 0;
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let text = fs::read_to_string(&path).unwrap();
         let schedule = read(&path.display().to_string(), &text).unwrap();
         assert_eq!(write(&schedule).unwrap(), text, "{}", path.display());
-        seen += 1;
+        count += 1;
     }
-    assert!(seen >= 3, "golden files are missing in {folder}");
+    assert!(count >= 3, "golden files are missing in {folder}");
 }
 
 /// A replay warns if its schedule was recorded under other rules. So their version must rise with

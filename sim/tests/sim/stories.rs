@@ -17,12 +17,13 @@ use std::time::Duration;
 fn simultaneous_start_forms_one_cluster() {
     for seed in 0..30 {
         let (world, all) = cluster(3, seed);
-        let founded = |h: &Happened| matches!(h, Happened::Event(ClusterEvent::Founded { .. }));
+        let is_bootstrap =
+            |h: &Happened| matches!(h, Happened::Event(ClusterEvent::Founded { .. }));
         assert_eq!(
             world
                 .history()
                 .iter()
-                .filter(|(_, _, h)| founded(h))
+                .filter(|(_, _, h)| is_bootstrap(h))
                 .count(),
             1
         );
@@ -125,7 +126,7 @@ fn one_of_two_survives_partition() {
         world.run_for(secs(60));
         let alive: Vec<_> = all
             .iter()
-            .filter(|one| world.identity(one).is_some())
+            .filter(|address| world.identity(address).is_some())
             .collect();
         assert_eq!(alive, [&all[0]], "the side of the oldest stays");
         world.heal();
@@ -195,7 +196,7 @@ fn store_outage_suspends_decisions() {
             .map(|at| delete(&mut world, at, "absent"))
             .collect();
         world.run_for(secs(20));
-        assert!(all.iter().all(|one| world.identity(one).is_some()));
+        assert!(all.iter().all(|address| world.identity(address).is_some()));
         world.heal();
         for request in asked {
             let answer = answer(&mut world, request);

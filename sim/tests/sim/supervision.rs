@@ -11,22 +11,24 @@ use doyen_sim::schedule::model::{Request, Schedule};
 /// Supervises every job that can be, and makes most of them fail. Returns how many there are.
 fn supervise(schedule: &mut Schedule) -> usize {
     let mut count = 0;
-    for ask in &mut schedule.workload {
+    for request in &mut schedule.workload {
         if let Request::Submit {
             sync: false,
             invalid: false,
             fails,
             job,
             ..
-        } = &mut ask.what
+        } = &mut request.what
             && !["restart", "rows", "binary", "fit"]
                 .iter()
-                .any(|name| ask.rest.contains_key(*name))
+                .any(|name| request.rest.contains_key(*name))
         {
             // By its name, so that a repeated request stays the same.
             let draw: u32 = job.bytes().map(u32::from).sum();
             *fails |= !draw.is_multiple_of(3);
-            ask.rest.insert("supervise".to_owned(), (draw % 4).into());
+            request
+                .rest
+                .insert("supervise".to_owned(), (draw % 4).into());
             count += 1;
         }
     }

@@ -13,7 +13,7 @@ use doyen_sim::run::sweep::{Counter, Plan, sweep};
 use doyen_sim::run::trial::trial;
 use doyen_sim::schedule::fairness;
 use doyen_sim::schedule::format::{read, write};
-use doyen_sim::schedule::model::{Accident, Act, At, FaultKind, Setting};
+use doyen_sim::schedule::model::{At, CrashAction, FaultKind, OperationKind, Setting};
 use doyen_sim::trace::observation::{Ended, Observation, Sink};
 
 const BASE: &str = r#"
@@ -36,7 +36,7 @@ workload = [
 
 /// The visible effects of a crash point.
 #[derive(Default)]
-struct Accidents {
+struct CrashEffects {
     killed: usize,
     paused: usize,
     untold: usize,
@@ -46,7 +46,7 @@ struct Accidents {
     ahead: usize,
 }
 
-impl Sink for Accidents {
+impl Sink for CrashEffects {
     fn seen(&mut self, at: Time, observation: &Observation<'_>) {
         match observation {
             Observation::Ended {
@@ -83,7 +83,10 @@ fn every_point_is_hit() {
     let acts = counter.acts();
     let names: Vec<String> = acts.iter().map(|acts| acts.target.to_string()).collect();
     assert_eq!(names, ["s1", "s2", "driver-of(c1)"]);
-    assert!(acts.iter().all(|acts| acts.count(Act::Commit) > 0));
+    assert!(
+        acts.iter()
+            .all(|acts| acts.count(OperationKind::Commit) > 0)
+    );
     let plan = Plan {
         pauses: vec![At::from_secs(2)],
         acts_max: 2,
@@ -91,19 +94,23 @@ fn every_point_is_hit() {
     };
     let mut points = 0;
     for schedule in sweep(&base, &acts, &plan) {
-        let mut accidents = Accidents::default();
+        let mut accidents = CrashEffects::default();
         Direct.run(&schedule, &mut accidents).unwrap();
         let FaultKind::AtAct { act, what, .. } = schedule.faults[0].kind else {
             panic!("{}: no accident", schedule.name);
         };
         let seen = match (what, act) {
-            (Accident::KillBefore | Accident::KillAfter, _) => accidents.killed,
-            (Accident::PauseBefore | Accident::PauseAfter, _) => accidents.paused,
-            (Accident::LoseAnswer | Accident::ActLate, Act::Commit) => accidents.untold,
-            (Accident::Never | Accident::StoreLost | Accident::CommitsFail, _) => accidents.unsure,
-            (Accident::StampLeaps, _) => accidents.ahead,
+            (CrashAction::KillBefore | CrashAction::KillAfter, _) => accidents.killed,
+            (CrashAction::PauseBefore | CrashAction::PauseAfter, _) => accidents.paused,
+            (CrashAction::LoseAnswer | CrashAction::ActLate, OperationKind::Commit) => {
+                accidents.untold
+            }
+            (CrashAction::Never | CrashAction::StoreLost | CrashAction::CommitsFail, _) => {
+                accidents.unsure
+            }
+            (CrashAction::StampLeaps, _) => accidents.ahead,
             // Lost answers of reads are not shown.
-            (Accident::LoseAnswer | Accident::ActLate, _) => 1,
+            (CrashAction::LoseAnswer | CrashAction::ActLate, _) => 1,
         };
         assert!(seen > 0, "{}: nothing happened", schedule.name);
         points += 1;

@@ -266,7 +266,7 @@ fn schedules() {
     let none = &Names::NONE;
     let actions = &Names::of("ACTIONS");
     let requests = [
-        tagged(&item(MODEL, "struct Ask"), "what", "ask"),
+        tagged(&item(MODEL, "struct ScheduledRequest"), "what", "ask"),
         kinds("request", &item(MODEL, "enum Request")),
         options("schedule/options/request.rs"),
     ];
@@ -276,8 +276,12 @@ fn schedules() {
         options("schedule/options/mod.rs"),
     ];
     let crash_points = [
-        members("`operation`", &item(CRASH_POINT, "enum Act "), none),
-        members("`action`", &item(CRASH_POINT, "enum Accident"), actions),
+        members(
+            "`operation`",
+            &item(CRASH_POINT, "enum OperationKind"),
+            none,
+        ),
+        members("`action`", &item(CRASH_POINT, "enum CrashAction"), actions),
         members("`writes`", &item(CRASH_POINT, "enum Family"), none),
     ];
     let load = ["struct Capacity", "struct Load "].map(|head| section("schedule/load.rs", head));

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Bounds {
+pub(crate) struct Size {
     pub(crate) servers: usize,
     /// Further incarnations, at any addresses.
     pub(crate) restarts: usize,
@@ -58,7 +58,7 @@ pub(crate) enum Action {
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    pub(crate) bounds: Bounds,
+    pub(crate) size: Size,
     without: Vec<Without>,
     /// Turns off two simplifications that save states but add runs: [`State::renumber`], and that an
     /// attempt to bootstrap counts as a `Join` too.
@@ -68,9 +68,9 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(bounds: Bounds, without: &[Without]) -> Self {
+    pub(crate) fn new(size: Size, without: &[Without]) -> Self {
         Self {
-            bounds,
+            size,
             without: without.to_vec(),
             is_exact: false,
             taken: Mutex::default(),
@@ -202,9 +202,9 @@ impl Model for Cluster {
 
     /// An empty store, for each distribution of the restarts over the addresses.
     fn init_states(&self) -> Vec<State> {
-        let servers = self.bounds.servers;
+        let servers = self.size.servers;
         let mut distributions = vec![vec![1_u64; servers]];
-        for _ in 0..self.bounds.restarts {
+        for _ in 0..self.size.restarts {
             for counts in std::mem::take(&mut distributions) {
                 distributions.extend((0..servers).map(|address| {
                     let mut counts = counts.clone();
@@ -236,7 +236,7 @@ impl Model for Cluster {
         if !state.broken.is_empty() {
             return;
         }
-        let may_delay = state.delays() < self.bounds.delays;
+        let may_delay = state.delays() < self.size.delays;
         actions.extend((0..state.late.len()).map(Action::CommitLate));
         for (index, process) in state.processes.iter().enumerate() {
             if process.status == Status::Exited {

@@ -7,14 +7,14 @@ mod cluster;
 mod promises;
 mod state;
 
-use cluster::{Bounds, Cluster, Without};
+use cluster::{Cluster, Size, Without};
 use doyen_model::Record;
 use promises::Promise;
 use state::Kind;
 use stateright::{Checker, HasDiscoveries, Model};
 use std::collections::BTreeSet;
 
-const TWO: Bounds = bounds(2, 1, 1);
+const TWO: Size = size(2, 1, 1);
 /// The longest counterexample that is searched for.
 const DEPTH_MAX: usize = 11;
 
@@ -57,8 +57,8 @@ const REDUNDANT: [(Kind, Record); 2] = [
     (Kind::TakeFromSilent, Record::Singleton),
 ];
 
-const fn bounds(servers: usize, restarts: usize, delays: usize) -> Bounds {
-    Bounds {
+const fn size(servers: usize, restarts: usize, delays: usize) -> Size {
+    Size {
         servers,
         restarts,
         delays,
@@ -66,8 +66,8 @@ const fn bounds(servers: usize, restarts: usize, delays: usize) -> Bounds {
 }
 
 /// Visits every state, and returns their number.
-fn verify(bounds: Bounds, without: &[Without]) -> usize {
-    let checker = Cluster::new(bounds, without).checker();
+fn verify(size: Size, without: &[Without]) -> usize {
+    let checker = Cluster::new(size, without).checker();
     let checker = checker
         .finish_when(HasDiscoveries::AnyFailures)
         .spawn_bfs()
@@ -89,7 +89,7 @@ fn verify(bounds: Bounds, without: &[Without]) -> usize {
 
 /// Also compares the number of states with the book, so that the search cannot shrink unnoticed.
 fn verify_as_documented(servers: usize, restarts: usize, delays: usize) {
-    let states = verify(bounds(servers, restarts, delays), &[]);
+    let states = verify(size(servers, restarts, delays), &[]);
     let row = format!("| {servers} | {restarts} | {delays} | {states} |");
     let page = concat!(
         env!("CARGO_MANIFEST_DIR"),
@@ -159,7 +159,7 @@ fn other_rules_are_needed() {
 fn two_guards_are_redundant() {
     let without = REDUNDANT.map(|(kind, record)| Without::Guard(kind, record));
     verify(TWO, &without);
-    verify(bounds(3, 0, 1), &without);
+    verify(size(3, 0, 1), &without);
 }
 
 #[test]

@@ -207,7 +207,7 @@ pub(crate) fn situations() -> Vec<Property<Cluster>> {
                 let all = state.processes.iter();
                 all.filter(|it| it.history.membership == membership).count()
             };
-            has(Membership::Member) == model.bounds.servers && has(Membership::Never) == 0
+            has(Membership::Member) == model.size.servers && has(Membership::Never) == 0
         }),
         sometimes("two servers act as the holder", |_, state| {
             state

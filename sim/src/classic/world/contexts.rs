@@ -27,8 +27,8 @@ pub(super) enum Operation {
 
 impl World<'_> {
     pub(super) fn request(&mut self, index: usize) {
-        let ask = &self.schedule.workload[index];
-        let operation = match &ask.what {
+        let request = &self.schedule.workload[index];
+        let operation = match &request.what {
             Request::CreateContext { context } => Operation::Create(context.clone(), None),
             Request::DeleteContext { context } => Operation::Delete(context.clone()),
             Request::Submit {
@@ -40,7 +40,7 @@ impl World<'_> {
             } => Operation::Create(format!("{context}/{job}"), Some(lasts.duration())),
             _ => return,
         };
-        let server = self.resolve(&ask.of).and_then(Side::node);
+        let server = self.resolve(&request.of).and_then(Side::node);
         if server.is_some_and(|server| self.process(server).is_some()) {
             self.begin_operation(Duration::ZERO, operation);
         }

@@ -156,8 +156,8 @@ impl<'a> World<'a> {
                 self.plan_at(world_time(server.start), Event::Start(id));
             }
         }
-        for (index, ask) in schedule.workload.iter().enumerate() {
-            self.plan_at(world_time(ask.at), Event::Request(index));
+        for (index, request) in schedule.workload.iter().enumerate() {
+            self.plan_at(world_time(request.at), Event::Request(index));
         }
         for (index, fault) in schedule.faults.iter().enumerate() {
             self.plan_at(world_time(fault.at), Event::FaultBegins(index));

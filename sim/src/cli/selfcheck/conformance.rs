@@ -38,11 +38,11 @@ pub(super) fn check(options: &Options) -> Outcome {
     let mut mismatches = 0_u64;
     let mut unaccounted = 0_u64;
     let mut fault = None;
-    let one = |seed: u64| {
+    let run_one = |seed: u64| {
         let schedule = generate(seed, &ValidProfile::default());
         alone(&Madsim, || replayed(&schedule))
     };
-    run_all(options.seeds(), jobs, one, |seed, result| {
+    run_all(options.seeds(), jobs, run_one, |seed, result| {
         checked = checked.saturating_add(1);
         match result {
             Ok(Ok(conformance)) => inputs = inputs.saturating_add(conformance.inputs),

@@ -26,8 +26,8 @@ const PRINTED_MAX: usize = 5;
 pub(crate) struct DigestOptions {
     #[arg(long, value_parser = parse_seeds)]
     seeds: Range<u64>,
-    #[arg(long, value_enum)]
-    engine: BackendName,
+    #[arg(long, alias = "engine", value_enum)]
+    backend: BackendName,
     #[arg(long)]
     jobs: NonZeroUsize,
     /// Print every observation instead of their hash.
@@ -37,7 +37,7 @@ pub(crate) struct DigestOptions {
 
 /// Prints a line for each seed, `SEED HASH LENGTH`, or every observation of it.
 pub(crate) fn digests(options: &DigestOptions) -> Outcome {
-    let engine = backend_of(options.engine)?;
+    let backend = backend_of(options.backend)?;
     let mut fault = None;
     run_all(
         options.seeds.clone(),
@@ -46,11 +46,11 @@ pub(crate) fn digests(options: &DigestOptions) -> Outcome {
             let schedule = generate(seed, &ValidProfile::default());
             if options.events {
                 let mut scribe = Scribe::new(Window::ALL);
-                recorded(&*engine, &schedule, &mut scribe)?;
+                recorded(&*backend, &schedule, &mut scribe)?;
                 return Ok(scribe.lines.join("\n"));
             }
             let mut tracker = Tracker::default();
-            alone(&*engine, || recorded(&*engine, &schedule, &mut tracker))?;
+            alone(&*backend, || recorded(&*backend, &schedule, &mut tracker))?;
             let trail = tracker.trail();
             Ok(format!("{seed} {:016x} {}", trail.hash(), trail.length()))
         },
@@ -121,24 +121,24 @@ fn first_difference(options: &Options, seed: u64) -> Result<String> {
             "seed {seed} differed, but not when run again alone"
         ));
     };
-    let told = |line: Option<String>| line.unwrap_or_else(|| "(the run had ended)".to_owned());
+    let shown = |line: Option<String>| line.unwrap_or_else(|| "(the run had ended)".to_owned());
     Ok(format!(
         "seed {seed} differs first at observation {}:\n  {}\n  {}",
         found.number,
-        told(found.one),
-        told(found.other)
+        shown(found.one),
+        shown(found.other)
     ))
 }
 
 fn start(options: &Options, seeds: &Range<u64>, jobs: usize, events: bool) -> Result<Child> {
     let program = std::env::current_exe()?;
-    let engine = match options.engine {
+    let backend = match options.backend {
         BackendName::Direct => "direct",
         BackendName::Madsim => "madsim",
     };
     let mut command = Command::new(&program);
     command
-        .args(["digests", "--engine", engine])
+        .args(["digests", "--backend", backend])
         .args(["--seeds", &format!("{}..{}", seeds.start, seeds.end)])
         .args(["--jobs", &jobs.to_string()])
         .stdin(Stdio::null())

@@ -44,7 +44,7 @@ pub(super) struct Options {
     /// The simulator backend.
     #[arg(long = "backend", alias = "engine", value_name = "BACKEND")]
     #[arg(value_enum, default_value_t = BackendName::Direct)]
-    engine: BackendName,
+    backend: BackendName,
     /// The number of threads. Default: one for each core.
     #[arg(long, value_name = "N")]
     jobs: Option<NonZeroUsize>,

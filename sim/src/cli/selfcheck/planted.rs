@@ -49,7 +49,7 @@ const SUITES: [&str; 16] = [
 
 /// How a bug was found.
 #[derive(Clone, Debug)]
-struct Found {
+struct Finding {
     /// The number of seeds run, including the one that found it.
     seeds: u64,
     /// The CPU seconds until it was found.
@@ -58,7 +58,7 @@ struct Found {
     /// Faults of the smallest schedule.
     faults: usize,
     /// Requests of the smallest schedule.
-    asks: usize,
+    requests: usize,
     /// The smallest schedule, run once more, fails in the same way, and passes without the bug.
     reproduces: bool,
 }
@@ -72,11 +72,11 @@ pub(super) fn check(options: &Options) -> Outcome {
     let profiles = SUITES.map(profile_of).into_iter();
     let profiles = profiles.collect::<Result<Vec<_>>>()?;
     let mut rows = Vec::new();
-    let one = |number: u64| {
+    let run_one = |number: u64| {
         let bug = bugs.get(usize::try_from(number).ok()?)?;
         Some((*bug, find(*bug, &profiles, &seeds, patience)))
     };
-    run_all(0..length, jobs, one, |_, row| {
+    run_all(0..length, jobs, run_one, |_, row| {
         if let Some((bug, found)) = row {
             let how = found.as_ref().map_or("NOT FOUND", |found| found.oracle);
             note(&format!("{}: {how}", bug.name()));
@@ -85,12 +85,12 @@ pub(super) fn check(options: &Options) -> Outcome {
         true
     });
     note(&table(&rows).to_string());
-    let found: Vec<&Found> = rows
+    let found: Vec<&Finding> = rows
         .iter()
         .filter_map(|(_, found)| found.as_ref())
         .collect();
     // A bug that was not found counts as the slowest.
-    let seconds = |(_, found): &(Bug, Option<Found>)| {
+    let seconds = |(_, found): &(Bug, Option<Finding>)| {
         found
             .as_ref()
             .map_or(f64::INFINITY, |found| found.core_seconds)
@@ -142,7 +142,7 @@ pub(super) fn chosen(options: &Options) -> Result<Vec<Bug>> {
 }
 
 /// The result for each bug. An unexpected oracle is marked "other".
-fn table(rows: &[(Bug, Option<Found>)]) -> Table {
+fn table(rows: &[(Bug, Option<Finding>)]) -> Table {
     let mut table = Table::new();
     table.load_preset(comfy_table::presets::ASCII_MARKDOWN);
     table.set_header([
@@ -168,7 +168,7 @@ fn table(rows: &[(Bug, Option<Found>)]) -> Table {
             row.push(found.seeds.to_string());
             row.push(format!("{:.2}", found.core_seconds));
             row.push(found.faults.to_string());
-            row.push(found.asks.to_string());
+            row.push(found.requests.to_string());
         }
         table.add_row(row);
     }
@@ -258,7 +258,7 @@ fn find(
     profiles: &[ValidProfile],
     seeds: &Range<u64>,
     patience: Duration,
-) -> Option<Found> {
+) -> Option<Finding> {
     plant(Some(bug));
     let started = CoreTime::start();
     let mut found = None;
@@ -286,7 +286,7 @@ fn search(
     started: &CoreTime,
     until: Duration,
     tried: &mut u64,
-) -> Option<Found> {
+) -> Option<Finding> {
     for seed in seeds {
         if started.elapsed() > until {
             return None;
@@ -309,13 +309,13 @@ fn search(
         let again = fingerprint(&shrunk.schedule);
         let reproduces = again.as_deref() == Some(violation.fingerprint.as_str())
             && passes_without_it(&shrunk.schedule, bug);
-        return Some(Found {
+        return Some(Finding {
             reproduces,
             seeds: *tried,
             core_seconds,
             oracle: violation.oracle,
             faults: shrunk.schedule.faults.len(),
-            asks: shrunk.schedule.workload.len(),
+            requests: shrunk.schedule.workload.len(),
         });
     }
     None

@@ -12,7 +12,7 @@ use super::store::EPOCH_MS;
 use super::tasks::TaskEvent;
 use crate::fnv::fnv;
 use crate::schedule::model::{Ask, Request};
-use crate::schedule::options::AskOptions;
+use crate::schedule::options::RequestOptions;
 use crate::trace::observation::{LoadOutcome, NodeId, Observation, Sink};
 use doyen_core::identity::{CallId, ContextId, JobId};
 use doyen_core::input::{Command, Input, NewAdhoc, NewCall, NewJob, RequestId, RequestKey};
@@ -116,7 +116,7 @@ fn uuid_v7(millis: u64, random: &mut Random) -> String {
 }
 
 /// The context that a job of this id gets for itself (server/crates/service/src/jobs/submit.rs).
-fn own_context(job: &str, options: &AskOptions) -> NewAdhoc {
+fn own_context(job: &str, options: &RequestOptions) -> NewAdhoc {
     // As fresh as the job's id, and another one.
     let (rest, last) = job.split_at(job.len().saturating_sub(1));
     let other = if last == "0" { "1" } else { "0" };
@@ -153,7 +153,7 @@ fn key_of(key: &str, route: &str, content: &str) -> RequestKey {
 /// client begins with a read.
 pub(super) fn command(
     ask: &Ask,
-    options: &AskOptions,
+    options: &RequestOptions,
     id: &str,
     request: RequestId,
 ) -> Option<Command> {
@@ -246,7 +246,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         &mut self,
         node: NodeId,
         ask: &Ask,
-        options: &AskOptions,
+        options: &RequestOptions,
     ) -> Option<RequestId> {
         let reads = match &ask.what {
             Request::ReadJob { .. } | Request::Kill { .. } => Some(PendingRead::Job {
@@ -319,7 +319,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// The context whose owner the server checks when the request arrives.
-    fn pin(&mut self, node: NodeId, ask: &Ask, options: &AskOptions) -> Option<ContextId> {
+    fn pin(&mut self, node: NodeId, ask: &Ask, options: &RequestOptions) -> Option<ContextId> {
         let (Request::Submit { context, .. } | Request::DeleteContext { context }) = &ask.what
         else {
             return None;

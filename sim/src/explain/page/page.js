@@ -124,7 +124,7 @@
   if (recorded) $("cause-title").textContent = "What happened";
   const rows = (recorded ? d3.range(picture.items.length).filter(matters) : slice).map((id) => ({ at: picture.items[id].at, id }));
   if (wrong) for (const fault of picture.faults) if (fault.from <= wrong.at) rows.push({ at: fault.from, fault });
-  rows.sort((one, other) => one.at - other.at);
+  rows.sort((a, b) => a.at - b.at);
   for (const { id, fault, at } of rows) {
     const row = document.createElement("li");
     if (fault) { row.className = "fault"; row.textContent = `${seconds(at)} ${fault.what}`; } else { row.dataset.item = id; row.append(link(id)); }
@@ -162,24 +162,24 @@
     const top = TOP + index * LANE, y = mid(index), bar_y = top + 22;
     pen.strokeStyle = palette.rule; pen.lineWidth = 1;
     pen.beginPath(); pen.moveTo(0, top + LANE - 0.5); pen.lineTo(width - RIGHT, top + LANE - 0.5); pen.stroke();
-    for (const life of lane.lives) {
-      bar(x, life.from, life.to, bar_y, 18, palette.life);
-      const [a, b] = span(x, life.from, life.to);
+    for (const incarnation of lane.lives) {
+      bar(x, incarnation.from, incarnation.to, bar_y, 18, palette.incarnation);
+      const [a, b] = span(x, incarnation.from, incarnation.to);
       if (b > a) { pen.strokeStyle = palette.faint; pen.lineWidth = 1; pen.beginPath(); pen.moveTo(a, y); pen.lineTo(b, y); pen.stroke(); }
     }
     // Consecutive equal views are drawn as one bar, so that its label fits.
-    const alive = (at) => lane.lives.findLast((life) => life.from <= at);
+    const alive = (at) => lane.lives.findLast((incarnation) => incarnation.from <= at);
     const pieces = [];
-    lane.thoughts.forEach((thought, at) => {
-      const life = alive(thought.at), next = Math.min(lane.thoughts[at + 1]?.at ?? picture.end, life?.to ?? picture.end);
-      const age = thought.age === null ? "" : thought.age === 0 ? " · oldest" : ` · age ${thought.age}`;
-      const words = `${thought.status || "not a member"}${age}${thought.ready ? "" : " · not ready"}`;
+    lane.thoughts.forEach((sample, at) => {
+      const incarnation = alive(sample.at), next = Math.min(lane.thoughts[at + 1]?.at ?? picture.end, incarnation?.to ?? picture.end);
+      const age = sample.age === null ? "" : sample.age === 0 ? " · oldest" : ` · age ${sample.age}`;
+      const words = `${sample.status || "not a member"}${age}${sample.ready ? "" : " · not ready"}`;
       const last = pieces[pieces.length - 1];
-      if (last && last.words === words && last.holder === thought.holder && last.to === thought.at) last.to = next;
-      else pieces.push({ words, status: thought.status, holder: thought.holder, ready: thought.ready, from: thought.at, to: next });
+      if (last && last.words === words && last.holder === sample.holder && last.to === sample.at) last.to = next;
+      else pieces.push({ words, status: sample.status, holder: sample.holder, ready: sample.ready, from: sample.at, to: next });
     });
     for (const piece of pieces) {
-      bar(x, piece.from, piece.to, bar_y, 18, palette[STATUS[piece.status]] ?? palette.life);
+      bar(x, piece.from, piece.to, bar_y, 18, palette[STATUS[piece.status]] ?? palette.incarnation);
       if (piece.holder !== null) bar(x, piece.from, piece.to, bar_y + 18, 4, laneColor(piece.holder));
       const [a, b] = span(x, piece.from, piece.to);
       text(fit(piece.words, b - a - 8), a + 4, bar_y + 13, palette.ink, "left", small);
@@ -190,17 +190,17 @@
       pen.fillStyle = palette.pause; pen.globalAlpha = 0.85; pen.fillRect(a, bar_y, b - a, 18); pen.globalAlpha = 1;
       text(fit("paused", b - a - 8), a + 4, bar_y + 13, palette.paper, "left", small);
     }
-    for (const tenure of picture.tenures.filter((one) => one.lane === index)) {
+    for (const tenure of picture.tenures.filter((tenure) => tenure.lane === index)) {
       bar(x, tenure.from, tenure.to, top + 4, 15, laneColor(index));
       const [a, b] = span(x, tenure.from, tenure.to);
       text(fit(`singleton · epoch ${tenure.epoch}`, b - a - 8), a + 4, top + 15, "#111", "left", `bold ${small}`);
     }
-    lane.lives.forEach((life, one) => {
-      const at = x(life.to);
-      if (!life.ended || at < LABEL || at > width - RIGHT) return;
+    lane.lives.forEach((incarnation, position) => {
+      const at = x(incarnation.to);
+      if (!incarnation.ended || at < LABEL || at > width - RIGHT) return;
       text("✖", at, bar_y + 15, palette.bad, "center", "bold 17px sans-serif");
-      const later = lane.lives[one + 1] ? x(lane.lives[one + 1].from) : width - RIGHT;
-      const words = fit(life.ended, Math.min(260, later - at - 12));
+      const later = lane.lives[position + 1] ? x(lane.lives[position + 1].from) : width - RIGHT;
+      const words = fit(incarnation.ended, Math.min(260, later - at - 12));
       text(words, at + 8, bar_y + 13, palette.bad, "left", small);
     });
   }
@@ -292,7 +292,7 @@
     pen.restore();
   }
   function draw() {
-    for (const name of ["up", "joining", "leaving", "down", "paper", "ink", "faint", "rule", "life", "office", "pause", "cut", "fault", "bad", "accepted", "refused", "message", "event", "deed", "call", "slice"]) palette[name] = color(name);
+    for (const name of ["up", "joining", "leaving", "down", "paper", "ink", "faint", "rule", "incarnation", "singleton", "pause", "cut", "fault", "bad", "accepted", "refused", "message", "event", "deed", "call", "slice"]) palette[name] = color(name);
     const x = scale();
     pen.clearRect(0, 0, width, height);
     drawFaults(x);
@@ -356,13 +356,13 @@
     const sent = item.kind !== "message" && item.until < item.at ? ` · sent at ${seconds(item.until)}` : "";
     where.textContent = `${item.kind} · ${seconds(item.at)}${sent} · ${laneName(item.lane)}${to}`;
     box.append(where);
-    const thought = picture.lanes[item.lane]?.thoughts.findLast((one) => one.at <= item.at);
-    if (thought) {
+    const sample = picture.lanes[item.lane]?.thoughts.findLast((sample) => sample.at <= item.at);
+    if (sample) {
       const line = document.createElement("p");
       line.className = "time";
-      const holder = thought.holder === null ? "no server" : laneName(thought.holder);
-      const silent = thought.unreachable.length ? `; unreachable: ${thought.unreachable.map(laneName).join(", ")}` : "";
-      line.textContent = `Its view then: epoch ${thought.epoch} held by ${holder}, generation ${thought.generation}${silent}.`;
+      const holder = sample.holder === null ? "no server" : laneName(sample.holder);
+      const silent = sample.unreachable.length ? `; unreachable: ${sample.unreachable.map(laneName).join(", ")}` : "";
+      line.textContent = `Its view then: epoch ${sample.epoch} held by ${holder}, generation ${sample.generation}${silent}.`;
       box.append(line);
     }
     if (item.detail) {

@@ -4,7 +4,8 @@ pub(crate) mod flight;
 
 use super::item_limit::Items;
 use super::picture::{
-    FaultBand, IncarnationSpan, Item, ItemId, ItemKind, Lane, Picture, Tenure, Thought, Wrong,
+    FaultBand, IncarnationSpan, Item, ItemId, ItemKind, Lane, Picture, Tenure, ViewSample,
+    ViolationMark,
 };
 use crate::oracle::Violation;
 use crate::schedule::format;
@@ -48,7 +49,7 @@ pub struct Recorder {
     places: BTreeMap<Identity, usize>,
     states: Vec<LaneState>,
     in_flight: BTreeMap<Path, VecDeque<(ItemId, Message)>>,
-    transactions: BTreeMap<TransactionId, Sent>,
+    transactions: BTreeMap<TransactionId, PendingTransaction>,
     /// The keys of `transactions`, the oldest first.
     sent: VecDeque<TransactionId>,
     writers: BTreeMap<Key, ItemId>,
@@ -66,12 +67,12 @@ struct LaneState {
     decisive: Option<ItemId>,
     tickets: BTreeMap<Ticket, TransactionId>,
     paused: Option<u64>,
-    deed: Option<ItemId>,
+    effect: Option<ItemId>,
 }
 
 /// A transaction on its way.
 #[derive(Debug)]
-struct Sent {
+struct PendingTransaction {
     at: u64,
     causes: Vec<ItemId>,
     item: Option<ItemId>,
@@ -80,7 +81,7 @@ struct Sent {
 impl Recorder {
     /// A recorder for a run of this schedule on this backend.
     #[must_use]
-    pub fn new(schedule: &Schedule, engine: &str) -> Self {
+    pub fn new(schedule: &Schedule, backend: &str) -> Self {
         let band = |fault: &Fault| FaultBand {
             what: story::fault_text(fault),
             kind: describe::fault_kind(&fault.kind),
@@ -93,7 +94,7 @@ impl Recorder {
                 name: schedule.name.clone(),
                 story: schedule.story.clone(),
                 schedule: format::write(schedule).unwrap_or_default(),
-                engine: engine.to_owned(),
+                engine: backend.to_owned(),
                 ..Picture::default()
             },
             faults: faults.map(|fault| (band(fault), fault.lasts())).collect(),
@@ -124,7 +125,7 @@ impl Recorder {
         if let Some(tenure) = self.picture.tenures.last_mut() {
             tenure.to = end;
         }
-        self.picture.violation = violation.map(|violation| Wrong {
+        self.picture.violation = violation.map(|violation| ViolationMark {
             at: violation.at.as_nanos() / 1_000,
             oracle: violation.oracle.to_owned(),
             what: violation.what.clone(),
@@ -220,7 +221,7 @@ impl Recorder {
                     .and_then(|request| self.asked.get(&request));
                 asked.copied().into_iter().collect()
             }
-            Input::EffectReport(_) => self.states[lane].deed.into_iter().collect(),
+            Input::EffectReport(_) => self.states[lane].effect.into_iter().collect(),
             Input::Beat(_) => {
                 self.picture.beats = self.picture.beats.saturating_add(1);
                 Vec::new()
@@ -274,7 +275,7 @@ impl Recorder {
     /// A transaction is on its way to the store.
     fn commits(&mut self, lane: usize, ticket: Ticket, id: &TransactionId) {
         let state = &mut self.states[lane];
-        let sent = Sent {
+        let sent = PendingTransaction {
             at: self.now,
             causes: state.causes.clone(),
             item: None,
@@ -295,7 +296,7 @@ impl Recorder {
         let mut causes: Vec<ItemId> = keys
             .filter_map(|key| self.writers.get(key).copied())
             .collect();
-        causes.sort_unstable_by(|one, other| other.cmp(one));
+        causes.sort_unstable_by(|first, other| other.cmp(first));
         causes.dedup();
         causes.truncate(READ_CAUSES_MAX);
         causes
@@ -356,9 +357,9 @@ impl Recorder {
             let own = view
                 .members
                 .iter()
-                .find(|one| one.identity == view.identity);
+                .find(|member| member.identity == view.identity);
             let silent = view.members.iter().filter(|member| !member.reachable);
-            let thought = Thought {
+            let sample = ViewSample {
                 at: self.now,
                 status: own
                     .map(|own| format!("{:?}", own.status))
@@ -368,19 +369,21 @@ impl Recorder {
                 holder: view.holder.as_ref().and_then(|holder| self.place(holder)),
                 generation: view.generation.0,
                 ready: view.ready,
-                unreachable: silent.filter_map(|one| self.place(&one.identity)).collect(),
+                unreachable: silent
+                    .filter_map(|member| self.place(&member.identity))
+                    .collect(),
             };
             let thoughts = &mut self.picture.lanes[lane].thoughts;
             let same = thoughts.last().is_some_and(|last| {
                 let at = last.at;
                 *last
-                    == Thought {
+                    == ViewSample {
                         at,
-                        ..thought.clone()
+                        ..sample.clone()
                     }
             });
             if !same {
-                thoughts.push(thought);
+                thoughts.push(sample);
             }
         }
     }
@@ -412,7 +415,7 @@ impl Recorder {
             (sent.at, sent.causes.clone())
         });
         let operations = written.transaction.operations.iter();
-        let earlier = operations.filter_map(|one| self.writers.get(one.key()).copied());
+        let earlier = operations.filter_map(|operation| self.writers.get(operation.key()).copied());
         causes.extend(earlier.take(READ_CAUSES_MAX));
         causes.sort_unstable();
         causes.dedup();
@@ -439,7 +442,7 @@ impl Recorder {
         let Some(key) = written.changed.iter().find(|key| key.name() == "singleton") else {
             return;
         };
-        let found = written.store.records().find(|(one, _)| *one == key);
+        let found = written.store.records().find(|(other, _)| *other == key);
         let Some(record) =
             found.and_then(|(_, stored)| stored.value.read::<SingletonRecord>().ok())
         else {
@@ -466,11 +469,17 @@ impl Recorder {
                 describe::performed_effect(effect),
                 describe::detail(effect),
             );
-            self.states[lane].deed = Some(id);
+            self.states[lane].effect = Some(id);
         }
     }
 
-    fn asks(&mut self, node: NodeId, request: RequestId, what: &Request, key: Option<&str>) {
+    fn client_request(
+        &mut self,
+        node: NodeId,
+        request: RequestId,
+        what: &Request,
+        key: Option<&str>,
+    ) {
         if let Some(lane) = self.lane(node) {
             self.states[lane].causes.clear();
             let key = key
@@ -560,7 +569,7 @@ impl Sink for Recorder {
                 what,
                 key,
                 ..
-            } => self.asks(*node, *request, what, *key),
+            } => self.client_request(*node, *request, what, *key),
             Observation::Answered {
                 node,
                 request,

@@ -171,7 +171,7 @@ fn lost_message_matches_no_arrival() {
     run.begins(0, 2);
     let from = server(1, 1);
     let to = server(2, 1);
-    let told = |generation| {
+    let gossip_of = |generation| {
         let mut gossip = doyen_core::gossip::Gossip::default();
         gossip.roster.generation.0 = generation;
         Message::Gossip {
@@ -181,10 +181,10 @@ fn lost_message_matches_no_arrival() {
     };
     for second in [1, 2] {
         let to = to.clone();
-        let message = told(second);
+        let message = gossip_of(second);
         run.output(second, 1, &Output::Send { to, message });
     }
-    let message = told(2);
+    let message = gossip_of(2);
     run.input(3, 2, &Input::Message { from, message });
     let arrivals = run.picture().items;
     let arrivals: Vec<_> = arrivals.iter().map(|item| item.until).collect();

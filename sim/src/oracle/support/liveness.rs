@@ -7,7 +7,7 @@
 //! that hit nothing, do not restart it.
 
 use super::facts::Facts;
-use crate::schedule::fairness::cleanup_bound;
+use crate::schedule::fairness::cleanup_time;
 use crate::schedule::model::FaultKind;
 use crate::trace::observation::Phase;
 use doyen_core::records::context::ContextState;
@@ -140,7 +140,7 @@ pub fn records_bound(facts: &Facts) -> Duration {
         Some(policy.lease() + Lease::MARGIN + backoff)
     });
     bound = bound.saturating_add(policies.max().unwrap_or_default());
-    bound = bound.saturating_add(cleanup_bound(facts.faults.iter()).unwrap_or_default());
+    bound = bound.saturating_add(cleanup_time(facts.faults.iter()).unwrap_or_default());
     if unproved(facts) {
         bound = bound.saturating_add(times.driver_lost_after);
     }

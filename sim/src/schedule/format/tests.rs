@@ -105,7 +105,7 @@ fn unknown_fields_survive_at_every_level() {
         .faults
         .iter()
         .map(|fault| &fault.rest)
-        .chain(schedule.workload.iter().map(|ask| &ask.rest))
+        .chain(schedule.workload.iter().map(|request| &request.rest))
         .chain(schedule.servers.iter().map(|server| &server.rest))
         .chain([&schedule.rest])
     {
@@ -327,9 +327,9 @@ fn happens_and_never_take_counters() {
             format!("format = 1\nrules = 1\n{line}seed = 3\nservers = [{{ name = \"s1\" }}]\n");
         read("deeds.toml", &text)
     };
-    for thing in CoveragePoint::ALL {
-        let schedule = with(&format!("happens = [\"{}\"]\n", thing.word())).unwrap();
-        assert_eq!(schedule.happens, [*thing]);
+    for point in CoveragePoint::ALL {
+        let schedule = with(&format!("happens = [\"{}\"]\n", point.word())).unwrap();
+        assert_eq!(schedule.happens, [*point]);
     }
     let unknown = with("never = [\"left\", \"went\"]\n").unwrap_err();
     assert_eq!((unknown.line, unknown.key.as_str()), (Some(3), "never[1]"));
@@ -378,9 +378,9 @@ fn rules_mismatch_names_both_versions() {
     schedule.rules = RULES;
     assert_eq!(rules_mismatch(&schedule), None);
     schedule.rules = RULES + 1;
-    let told = rules_mismatch(&schedule).unwrap();
+    let message = rules_mismatch(&schedule).unwrap();
     assert_eq!(
-        told,
+        message,
         format!(
             "recorded under rules {}, run under rules {RULES}",
             RULES + 1

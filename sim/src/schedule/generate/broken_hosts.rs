@@ -1,6 +1,6 @@
 //! Breaks the hosts of some servers, or of all, while contexts and ad-hoc jobs are placed.
 
-use super::features::ask;
+use super::features::add_request;
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{At, Fault, FaultKind, LaunchFault, Request, Schedule, Target};
@@ -44,15 +44,15 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
                 invalid: false,
             },
         };
-        ask(schedule, at, what, stream);
-        let Some(ask) = schedule.workload.last_mut() else {
+        add_request(schedule, at, what, stream);
+        let Some(request) = schedule.workload.last_mut() else {
             continue;
         };
         let placement = ("doyen.placement".to_owned(), "spread".into());
-        ask.set_options(|options| options.settings = Some(toml::Table::from_iter([placement])));
+        request.set_options(|options| options.settings = Some(toml::Table::from_iter([placement])));
         if stream.percent(25) {
-            ask.set_options(|options| options.restart = Some(RestartWhen::OnFailure));
-            ask.set_options(|options| options.lease = Some(StatedLease::from_secs(10)));
+            request.set_options(|options| options.restart = Some(RestartWhen::OnFailure));
+            request.set_options(|options| options.lease = Some(StatedLease::from_secs(10)));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Lets days pass, so that the history expires, and disturbs its deletion.
 
-use super::features::{ask, postpone_heal};
+use super::features::{add_request, postpone_heal};
 use super::selection::{CLEANUP_FAULTS, DAYS, Selection};
 use super::stream::Stream;
 use crate::schedule::fairness::FIRST_CLEANUP;
@@ -58,5 +58,5 @@ fn disturb(schedule: &mut Schedule, jump: At, stream: &mut Stream) {
         invalid: false,
         adhoc: true,
     };
-    ask(schedule, At(jump.0.saturating_sub(1_000_000)), job, stream);
+    add_request(schedule, At(jump.0.saturating_sub(1_000_000)), job, stream);
 }

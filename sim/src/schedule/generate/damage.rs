@@ -6,7 +6,8 @@ use super::stream::Stream;
 use super::task_crash_points::ACTIONS;
 use super::warm_up::FORMED;
 use crate::schedule::model::{
-    Accident, Act, Ask, At, Family, Fault, FaultKind, Request, Schedule, Target,
+    At, CrashAction, Family, Fault, FaultKind, OperationKind, Request, Schedule, ScheduledRequest,
+    Target,
 };
 use std::time::Duration;
 
@@ -61,9 +62,10 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
         invalid: false,
         adhoc: true,
     };
-    let submission = Ask::new(heal.after(Duration::from_secs(10)), Target::FirstSeed, job);
+    let submission =
+        ScheduledRequest::new(heal.after(Duration::from_secs(10)), Target::FirstSeed, job);
     schedule.workload.push(submission);
-    schedule.workload.sort_by_key(|ask| ask.at);
+    schedule.workload.sort_by_key(|request| request.at);
 }
 
 /// Aims a crash point at any step of the repair, in each server that may carry it out.
@@ -74,11 +76,11 @@ fn interrupt_repair(schedule: &mut Schedule, at: At, stream: &mut Stream) {
         }
         let kind = FaultKind::AtAct {
             target: Target::Named(server.name.clone()),
-            act: Act::Commit,
+            act: OperationKind::Commit,
             nth: stream.between_u32(1, REPAIR_COMMITS_MAX),
             what: stream
                 .weighted(&ACTIONS[..9])
-                .unwrap_or(Accident::KillAfter),
+                .unwrap_or(CrashAction::KillAfter),
             writes: None,
         };
         let mut fault = Fault::new(at, kind).until(schedule.phases.heal);
@@ -89,10 +91,13 @@ fn interrupt_repair(schedule: &mut Schedule, at: At, stream: &mut Stream) {
 
 /// A fault that keeps processes from seeing the damage when it happens.
 fn hindrance(schedule: &Schedule, stream: &mut Stream) -> FaultKind {
-    let drivers = schedule.workload.iter().filter_map(|ask| match &ask.what {
-        Request::CreateContext { context } => Some(Target::DriverOf(context.clone())),
-        _ => None,
-    });
+    let drivers = schedule
+        .workload
+        .iter()
+        .filter_map(|request| match &request.what {
+            Request::CreateContext { context } => Some(Target::DriverOf(context.clone())),
+            _ => None,
+        });
     let servers = [Target::SingletonHost, Target::Oldest, Target::Youngest];
     let targets: Vec<_> = drivers.take(2).chain(servers).collect();
     let target = targets[stream.index(targets.len())].clone();
@@ -106,9 +111,9 @@ fn hindrance(schedule: &Schedule, stream: &mut Stream) -> FaultKind {
         },
         _ => FaultKind::AtAct {
             target,
-            act: Act::Commit,
+            act: OperationKind::Commit,
             nth: 1,
-            what: Accident::PauseBefore,
+            what: CrashAction::PauseBefore,
             writes: None,
         },
     }

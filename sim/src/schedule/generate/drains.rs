@@ -1,7 +1,7 @@
 //! Adds drains to a run, around its faults and requests. One server is never drained, so that all
 //! work can end.
 
-use super::features::{around, ask};
+use super::features::{add_request, around};
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{At, Request, Schedule};
@@ -12,7 +12,7 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
     names.retain(|name| Some(name) != spared.as_ref());
     let faults = schedule.faults.iter().map(|fault| fault.at);
     let moments: Vec<At> = faults
-        .chain(schedule.workload.iter().map(|ask| ask.at))
+        .chain(schedule.workload.iter().map(|request| request.at))
         .collect();
     for _ in 0..stream.between(2, 6) {
         let Some(server) = stream.pick(&names).cloned() else {
@@ -23,10 +23,10 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
         if stream.percent(30) {
             let later = At(at.0 + stream.time(At(0), At::from_millis(2_000)).0);
             let server = server.clone();
-            ask(schedule, later, Request::UndoDrain { server }, stream);
+            add_request(schedule, later, Request::UndoDrain { server }, stream);
         }
         let millis = stream.pick(&[None, Some(0), Some(1_000), Some(10_000)]);
         let timeout = millis.copied().flatten().map(At::from_millis);
-        ask(schedule, at, Request::Drain { server, timeout }, stream);
+        add_request(schedule, at, Request::Drain { server, timeout }, stream);
     }
 }

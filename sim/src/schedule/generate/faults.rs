@@ -4,7 +4,9 @@ use super::stream::Stream;
 use super::swarm::Swarm;
 use super::timing::Edges;
 use super::topology::{self, Cast};
-use crate::schedule::model::{Accident, Act, At, Family, Fault, FaultKind, LaunchFault, Target};
+use crate::schedule::model::{
+    At, CrashAction, Family, Fault, FaultKind, LaunchFault, OperationKind, Target,
+};
 use crate::schedule::properties::Timing;
 
 const PPM: [i32; 6] = [-100_000, -1_000, -200, 200, 1_000, 100_000];
@@ -57,50 +59,50 @@ impl Draw<'_> {
     }
 
     /// A time from `min` to `max` after `at`, but before the heal.
-    pub(super) fn near(&mut self, at: At, least: At, most: At) -> At {
-        let offset = self.stream.span(least, most);
+    pub(super) fn near(&mut self, at: At, min: At, max: At) -> At {
+        let offset = self.stream.span(min, max);
         let last = At(self.heal.0.saturating_sub(1_000));
         At(at.0.saturating_add(offset.0)).min(last)
     }
 
-    pub(super) fn act(&mut self) -> Act {
+    pub(super) fn act(&mut self) -> OperationKind {
         let acts = [
-            (Act::Commit, 12),
-            (Act::Effect, 4),
-            (Act::Read, 3),
-            (Act::Send, 3),
+            (OperationKind::Commit, 12),
+            (OperationKind::Effect, 4),
+            (OperationKind::Read, 3),
+            (OperationKind::Send, 3),
         ];
-        self.stream.weighted(&acts).unwrap_or(Act::Commit)
+        self.stream.weighted(&acts).unwrap_or(OperationKind::Commit)
     }
 
-    pub(super) fn accident(&mut self) -> Accident {
+    pub(super) fn action(&mut self) -> CrashAction {
         let all = [
-            Accident::KillBefore,
-            Accident::KillAfter,
-            Accident::PauseBefore,
-            Accident::PauseAfter,
-            Accident::LoseAnswer,
-            Accident::Never,
-            Accident::ActLate,
-            Accident::StoreLost,
-            Accident::CommitsFail,
-            Accident::StampLeaps,
+            CrashAction::KillBefore,
+            CrashAction::KillAfter,
+            CrashAction::PauseBefore,
+            CrashAction::PauseAfter,
+            CrashAction::LoseAnswer,
+            CrashAction::Never,
+            CrashAction::ActLate,
+            CrashAction::StoreLost,
+            CrashAction::CommitsFail,
+            CrashAction::StampLeaps,
         ];
         self.stream
             .pick(&all)
             .copied()
-            .unwrap_or(Accident::KillAfter)
+            .unwrap_or(CrashAction::KillAfter)
     }
 
     /// A crash point. Half of those at commits count only writes of one kind of record.
-    pub(super) fn at_act(
+    pub(super) fn crash_point(
         &mut self,
         target: Target,
-        act: Act,
+        act: OperationKind,
         nth: u32,
-        what: Accident,
+        what: CrashAction,
     ) -> FaultKind {
-        let is_commit = act == Act::Commit;
+        let is_commit = act == OperationKind::Commit;
         let writes = (is_commit && self.stream.percent(50)).then(|| {
             let written: &[Family] = if matches!(target, Target::DriverOf(_)) {
                 &WRITTEN_BY_DRIVERS
@@ -111,10 +113,10 @@ impl Draw<'_> {
         });
         let writes = writes.flatten();
         // Only store operations can be lost on their way, and only commits get a timestamp.
-        let stays = matches!(act, Act::Effect | Act::Send);
+        let stays = matches!(act, OperationKind::Effect | OperationKind::Send);
         let what = match what {
-            Accident::Never if stays => Accident::LoseAnswer,
-            Accident::StampLeaps if !is_commit => Accident::LoseAnswer,
+            CrashAction::Never if stays => CrashAction::LoseAnswer,
+            CrashAction::StampLeaps if !is_commit => CrashAction::LoseAnswer,
             what => what,
         };
         FaultKind::AtAct {
@@ -129,12 +131,12 @@ impl Draw<'_> {
 
     /// Draws the `nth` of a crash point, which is usually small.
     pub(super) fn nth(&mut self) -> u32 {
-        let most = if self.stream.percent(70) { 3 } else { 40 };
-        self.stream.between_u32(1, most)
+        let max = if self.stream.percent(70) { 3 } else { 40 };
+        self.stream.between_u32(1, max)
     }
 
     /// A fault of this kind; `None` if it has no possible target.
-    pub(super) fn one(&mut self, name: &str, at: At) -> Option<Fault> {
+    pub(super) fn single_fault(&mut self, name: &str, at: At) -> Option<Fault> {
         let until = self.until(at);
         let kind = self.kind(name)?;
         if matches!(kind, FaultKind::StampStep { .. }) && self.stream.percent(50) {
@@ -225,9 +227,9 @@ impl Draw<'_> {
                 FaultKind::Swizzle { targets, step }
             }
             "link" => {
-                let permille = |stream: &mut Stream, likely: u64, most: u32| {
+                let permille = |stream: &mut Stream, likely: u64, max: u32| {
                     if stream.percent(likely) {
-                        stream.between_u32(1, most)
+                        stream.between_u32(1, max)
                     } else {
                         0
                     }
@@ -274,8 +276,8 @@ impl Draw<'_> {
             "at-act" => {
                 let act = self.act();
                 let nth = self.nth();
-                let what = self.accident();
-                self.at_act(target, act, nth, what)
+                let what = self.action();
+                self.crash_point(target, act, nth, what)
             }
             "data-lost" => FaultKind::DataLost { target },
             _ => FaultKind::Crash { target },

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::schedule::model::ManagerFault;
 use crate::schedule::model::{
-    Ask, At, Fault, FaultKind, Request, Schedule, Setting, Target, Topology,
+    At, Fault, FaultKind, Request, Schedule, ScheduledRequest, Setting, Target, Topology,
 };
 
 const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
@@ -19,7 +19,7 @@ const FILE: &str = "f1";
 /// with a manager or containers are long, so fewer are generated.
 pub(super) fn draw(schedule: &mut Schedule, run: Selection<'_>, loses_soon: bool) {
     let stream = |purpose| Stream::of(run.seed, purpose);
-    let has_contexts = schedule.workload.iter().any(|ask| creates(ask).is_some());
+    let has_contexts = schedule.workload.iter().find_map(creates).is_some();
     if has_contexts && run.has(selection::MANAGER, if loses_soon { 40 } else { 4 }) {
         add_manager(schedule, &mut stream("manager faults"));
     }
@@ -87,14 +87,14 @@ pub(super) fn draw(schedule: &mut Schedule, run: Selection<'_>, loses_soon: bool
     if run.has_part(selection::RELAY, 18) {
         relay::add(schedule, run.has_everything(), &mut stream("driver access"));
     }
-    schedule.workload.sort_by_key(|ask| ask.at);
+    schedule.workload.sort_by_key(|request| request.at);
     schedule.faults.sort_by_key(|fault| fault.at);
 }
 
 /// The name under which a request creates a context. Options are drawn by it, so that a request that is
 /// repeated under its key stays the same.
-fn creates(ask: &Ask) -> Option<&str> {
-    match &ask.what {
+fn creates(request: &ScheduledRequest) -> Option<&str> {
+    match &request.what {
         Request::CreateContext { context: name }
         | Request::Submit {
             job: name,
@@ -118,16 +118,18 @@ fn add_manager(schedule: &mut Schedule, stream: &mut Stream) {
     let seed = schedule.seed;
     let heal = schedule.phases.heal;
     let mut launches: Vec<At> = schedule.faults.iter().map(|fault| fault.at).collect();
-    for ask in &mut schedule.workload {
-        let Some(name) = creates(ask) else { continue };
+    for request in &mut schedule.workload {
+        let Some(name) = creates(request) else {
+            continue;
+        };
         let is_cluster_mode = Stream::of(seed, &format!("mode {name}")).percent(75);
-        let mut settings = ask.options().settings.unwrap_or_default();
+        let mut settings = request.options().settings.unwrap_or_default();
         settings.insert("spark.master".to_owned(), "spark://master".into());
         if is_cluster_mode {
             settings.insert("spark.submit.deployMode".to_owned(), "cluster".into());
         }
-        ask.set_options(|options| options.settings = Some(settings));
-        launches.push(ask.at);
+        request.set_options(|options| options.settings = Some(settings));
+        launches.push(request.at);
     }
     for _ in 0..stream.between(0, 3) {
         let near = stream.pick(&launches).copied().unwrap_or(FORMED);
@@ -152,10 +154,13 @@ fn add_manager(schedule: &mut Schedule, stream: &mut Stream) {
 }
 
 fn some_driver(schedule: &Schedule, stream: &mut Stream) -> Option<Target> {
-    let drivers = schedule.workload.iter().filter_map(|ask| match &ask.what {
-        Request::CreateContext { context } => Some(Target::DriverOf(context.clone())),
-        _ => None,
-    });
+    let drivers = schedule
+        .workload
+        .iter()
+        .filter_map(|request| match &request.what {
+            Request::CreateContext { context } => Some(Target::DriverOf(context.clone())),
+            _ => None,
+        });
     stream.pick(&drivers.collect::<Vec<_>>()).cloned()
 }
 
@@ -189,16 +194,16 @@ fn add_storage(schedule: &mut Schedule, stream: &mut Stream) {
     let seed = schedule.seed;
     let heal = schedule.phases.heal;
     let mut uses: Vec<(At, &str)> = Vec::new();
-    for ask in &mut schedule.workload {
+    for request in &mut schedule.workload {
         let (Request::Submit { job: name, .. } | Request::CreateContext { context: name }) =
-            &ask.what
+            &request.what
         else {
             continue;
         };
         let mut stream = Stream::of(seed, &format!("binary {name}"));
         if let Some(binary) = stream.pick(&BINARIES).filter(|_| stream.percent(80)) {
-            ask.set_options(|options| options.binary = Some((*binary).to_owned()));
-            uses.push((ask.at, binary));
+            request.set_options(|options| options.binary = Some((*binary).to_owned()));
+            uses.push((request.at, binary));
         }
     }
     uses.extend(schedule.faults.iter().map(|fault| (fault.at, BINARIES[0])));
@@ -210,7 +215,7 @@ fn add_storage(schedule: &mut Schedule, stream: &mut Stream) {
         let mut at = around(At(near.0 + 300_000), At::from_millis(300), heal, stream);
         let is_data = stream.percent(30);
         for _ in 0..stream.between(1, 4) {
-            ask(schedule, at, change(binary, is_data, stream), stream);
+            add_request(schedule, at, change(binary, is_data, stream), stream);
             let gap = if stream.percent(60) {
                 At::from_millis(2)
             } else {
@@ -230,20 +235,22 @@ fn add_storage(schedule: &mut Schedule, stream: &mut Stream) {
     }
 }
 
-pub(super) fn ask(schedule: &mut Schedule, at: At, what: Request, stream: &mut Stream) {
+pub(super) fn add_request(schedule: &mut Schedule, at: At, what: Request, stream: &mut Stream) {
     let server = stream.pick(&schedule.servers);
     let of = server.map_or(Target::FirstSeed, |server| {
         Target::Named(server.name.clone())
     });
-    schedule
-        .workload
-        .push(Ask::new(at.min(schedule.phases.heal), of, what));
+    schedule.workload.push(ScheduledRequest::new(
+        at.min(schedule.phases.heal),
+        of,
+        what,
+    ));
 }
 
 fn upload_early(schedule: &mut Schedule, binary: &str, content: u32, stream: &mut Stream) {
     let at = stream.time(At::from_millis(500), FORMED);
     let binary = binary.to_owned();
-    ask(
+    add_request(
         schedule,
         at,
         Request::UploadBinary { binary, content },
@@ -253,21 +260,24 @@ fn upload_early(schedule: &mut Schedule, binary: &str, content: u32, stream: &mu
 
 /// The longest job gets a binary of its own, which is deleted while the job is being submitted.
 fn delete_under_a_long_job(schedule: &mut Schedule, stream: &mut Stream) {
-    let jobs = schedule.workload.iter().filter_map(|ask| match &ask.what {
-        Request::Submit { job, lasts, .. } => Some((*lasts, ask.at, job.clone())),
-        _ => None,
-    });
+    let jobs = schedule
+        .workload
+        .iter()
+        .filter_map(|request| match &request.what {
+            Request::Submit { job, lasts, .. } => Some((*lasts, request.at, job.clone())),
+            _ => None,
+        });
     let Some((_, at, name)) = jobs.max() else {
         return;
     };
-    for ask in &mut schedule.workload {
-        if matches!(&ask.what, Request::Submit { job, .. } if *job == name) {
-            ask.set_options(|options| options.binary = Some(OWN_BINARY.to_owned()));
+    for request in &mut schedule.workload {
+        if matches!(&request.what, Request::Submit { job, .. } if *job == name) {
+            request.set_options(|options| options.binary = Some(OWN_BINARY.to_owned()));
         }
     }
     upload_early(schedule, OWN_BINARY, 9, stream);
     let binary = OWN_BINARY.to_owned();
-    ask(
+    add_request(
         schedule,
         At(at.0 + 1),
         Request::DeleteBinary { binary },
@@ -286,8 +296,8 @@ pub(super) fn lose_responses(schedule: &mut Schedule, from: At, stream: &mut Str
     for _ in 0..2 {
         let at = stream.time(from, until);
         let file = || FILE.to_owned();
-        ask(schedule, at, Request::UploadData { file: file() }, stream);
-        ask(
+        add_request(schedule, at, Request::UploadData { file: file() }, stream);
+        add_request(
             schedule,
             At(at.0 + 100_000),
             Request::DeleteData { file: file() },
@@ -312,15 +322,18 @@ fn change(binary: &str, is_data: bool, stream: &mut Stream) -> Request {
 
 /// An engine dies while it validates or runs a job. At a random time, most engines are idle.
 fn interrupt_a_job(schedule: &mut Schedule, stream: &mut Stream) {
-    let jobs = schedule.workload.iter().filter_map(|ask| match &ask.what {
-        Request::Submit {
-            context,
-            lasts,
-            adhoc: false,
-            ..
-        } => Some((ask.at, *lasts, context)),
-        _ => None,
-    });
+    let jobs = schedule
+        .workload
+        .iter()
+        .filter_map(|request| match &request.what {
+            Request::Submit {
+                context,
+                lasts,
+                adhoc: false,
+                ..
+            } => Some((request.at, *lasts, context)),
+            _ => None,
+        });
     if let Some(&(at, lasts, context)) = stream.pick(&jobs.collect::<Vec<_>>()) {
         let target = Target::DriverOf(context.clone());
         let at = stream.time(at, At(at.0 + lasts.0 + 30_000));
@@ -328,7 +341,7 @@ fn interrupt_a_job(schedule: &mut Schedule, stream: &mut Stream) {
             && schedule
                 .workload
                 .iter()
-                .any(|ask| creates(ask) == Some(context))
+                .any(|request| creates(request) == Some(context))
         {
             schedule
                 .faults
@@ -347,11 +360,11 @@ fn add_budget(schedule: &mut Schedule, stream: &mut Stream) {
 
 /// Half of the jobs become SQL queries.
 fn add_queries(schedule: &mut Schedule) {
-    for ask in &mut schedule.workload {
-        if let Request::Submit { job, .. } = &ask.what {
+    for request in &mut schedule.workload {
+        if let Request::Submit { job, .. } = &request.what {
             let mut stream = Stream::of(schedule.seed, &format!("rows {job}"));
             if stream.percent(50) {
-                ask.set_options(|options| options.rows = stream.pick(&[0, 1, 2]).copied());
+                request.set_options(|options| options.rows = stream.pick(&[0, 1, 2]).copied());
             }
         }
     }

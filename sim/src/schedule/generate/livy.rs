@@ -1,6 +1,6 @@
 //! Adds Livy's batches and sessions to a run: around its faults, and with some faults of their own.
 
-use super::features::{around, ask};
+use super::features::{add_request, around};
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{At, Fault, FaultKind, Request, Schedule, Target};
@@ -70,11 +70,11 @@ fn add_batch(schedule: &mut Schedule, at: At, batch: &str, stream: &mut Stream) 
         lasts: stream.span(millis(5), millis(3_000)),
         fails: stream.percent(20),
     };
-    ask(schedule, at, create, stream);
+    add_request(schedule, at, create, stream);
     let object = || batch.to_owned();
     if stream.percent(50) {
         let later = plus(at, stream.span(millis(5), millis(4_000)));
-        ask(
+        add_request(
             schedule,
             later,
             Request::ReadLivy { object: object() },
@@ -83,7 +83,7 @@ fn add_batch(schedule: &mut Schedule, at: At, batch: &str, stream: &mut Stream) 
     }
     if stream.percent(45) {
         let later = plus(at, stream.span(millis(5), millis(3_000)));
-        ask(
+        add_request(
             schedule,
             later,
             Request::DeleteLivy { object: object() },
@@ -94,10 +94,15 @@ fn add_batch(schedule: &mut Schedule, at: At, batch: &str, stream: &mut Stream) 
 
 /// Returns the time at which the session is created.
 fn add_session(schedule: &mut Schedule, at: At, session: &str, stream: &mut Stream) -> At {
-    let contexts = schedule.workload.iter().filter_map(|ask| match &ask.what {
-        Request::CreateContext { context } => Some((plus(ask.at, millis(500)), context.clone())),
-        _ => None,
-    });
+    let contexts = schedule
+        .workload
+        .iter()
+        .filter_map(|request| match &request.what {
+            Request::CreateContext { context } => {
+                Some((plus(request.at, millis(500)), context.clone()))
+            }
+            _ => None,
+        });
     let attached = stream.pick(&contexts.collect::<Vec<_>>()).cloned();
     let (exists, context) = attached.filter(|_| stream.percent(50)).unwrap_or_default();
     // A session would never expire in a run whose clock steps back far enough.
@@ -118,7 +123,7 @@ fn add_session(schedule: &mut Schedule, at: At, session: &str, stream: &mut Stre
         heartbeat_timeout,
         idle_timeout,
     };
-    ask(schedule, at.max(exists), create, stream);
+    add_request(schedule, at.max(exists), create, stream);
     at.max(exists)
 }
 
@@ -132,18 +137,18 @@ fn add_statements(schedule: &mut Schedule, mut at: At, session: &str, stream: &m
             statement: statement(),
             lasts: stream.span(millis(2), millis(4_000)),
         };
-        ask(schedule, at, post, stream);
+        add_request(schedule, at, post, stream);
         let later = plus(at, stream.span(millis(5), millis(1_000)));
         let session = session();
         let statement = statement();
         match stream.below(4) {
-            0 => ask(
+            0 => add_request(
                 schedule,
                 later,
                 Request::CancelStatement { session, statement },
                 stream,
             ),
-            1 => ask(
+            1 => add_request(
                 schedule,
                 later,
                 Request::ReadLivy { object: session },
@@ -156,7 +161,7 @@ fn add_statements(schedule: &mut Schedule, mut at: At, session: &str, stream: &m
     }
     if stream.percent(50) {
         let later = plus(at, stream.span(millis(5), millis(4_000)));
-        ask(
+        add_request(
             schedule,
             later,
             Request::DeleteLivy { object: session() },

@@ -1,11 +1,11 @@
 //! Lets the servers of a run search their hosts for lost drivers, and loses one: it is paused until
 //! its lease expires or its context is deleted by force, often while its server is down.
 
-use super::features::ask;
+use super::features::add_request;
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{At, Fault, FaultKind, Request, Schedule, Target};
-use crate::schedule::options::{AskOptions, StatedLease};
+use crate::schedule::options::{RequestOptions, StatedLease};
 use doyen_core::records::restart::RestartWhen;
 
 const CONTEXT: &str = "lost";
@@ -33,7 +33,7 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
         return;
     }
     let context = || CONTEXT.to_owned();
-    ask(
+    add_request(
         schedule,
         FORMED,
         Request::CreateContext { context: context() },
@@ -45,7 +45,7 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
             options.lease = Some(StatedLease::from_secs(10));
         });
     } else {
-        ask(
+        add_request(
             schedule,
             lost,
             Request::DeleteContext { context: context() },
@@ -68,8 +68,8 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
 }
 
 /// Sets options of the request that was added last.
-fn set_options(schedule: &mut Schedule, set: impl FnOnce(&mut AskOptions)) {
-    if let Some(ask) = schedule.workload.last_mut() {
-        ask.set_options(set);
+fn set_options(schedule: &mut Schedule, set: impl FnOnce(&mut RequestOptions)) {
+    if let Some(request) = schedule.workload.last_mut() {
+        request.set_options(set);
     }
 }

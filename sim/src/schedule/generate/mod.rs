@@ -42,8 +42,8 @@ mod workload;
 
 use super::fairness;
 use super::model::{
-    Accident, At, Expect, FORMAT, Fault, FaultKind, Phases, RULES, Rest, Schedule, Server, Setting,
-    StoreProfile, Target,
+    At, CrashAction, Expect, FORMAT, Fault, FaultKind, Phases, RULES, Rest, Schedule, Server,
+    Setting, StoreProfile, Target,
 };
 use super::settings;
 use doyen_core::config::{Config, Times};
@@ -93,8 +93,8 @@ pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
     let store = profile.store.unwrap_or_else(|| store(&mut stream));
     let heal = profile.heal.unwrap_or_else(|| heal(&common, &mut stream));
     let mut stream = Stream::of(seed, "workload");
-    let asks = stream.between(u64::from(profile.asks.least), u64::from(profile.asks.most));
-    let mut workload = workload::draw(&cast, &contexts, asks, heal, stream);
+    let requests = stream.between(u64::from(profile.asks.least), u64::from(profile.asks.most));
+    let mut workload = workload::draw(&cast, &contexts, requests, heal, stream);
     workload::spoil(&mut workload, seed);
     options::draw(&mut workload, run);
     let cast = known(cast, &workload);
@@ -166,10 +166,10 @@ fn store(stream: &mut Stream) -> StoreProfile {
 }
 
 /// Removes the drivers of contexts that the workload never creates.
-fn known(mut cast: Cast, workload: &[super::model::Ask]) -> Cast {
+fn known(mut cast: Cast, workload: &[super::model::ScheduledRequest]) -> Cast {
     let created = |context: &str| {
-        workload.iter().any(|ask| {
-            matches!(&ask.what, super::model::Request::CreateContext { context: c } if c == context)
+        workload.iter().any(|request| {
+            matches!(&request.what, super::model::Request::CreateContext { context: c } if c == context)
         })
     };
     cast.drivers.retain(|driver| match driver {
@@ -181,7 +181,7 @@ fn known(mut cast: Cast, workload: &[super::model::Ask]) -> Cast {
 
 fn count(range: Between, likely: &[(u32, u32)], stream: &mut Stream) -> u32 {
     let weighed = |count| {
-        let known = likely.iter().find(|(one, _)| *one == count);
+        let known = likely.iter().find(|(size, _)| *size == count);
         known.copied().unwrap_or((count, MORE))
     };
     let within: Vec<_> = (range.least..=range.most).map(weighed).collect();
@@ -261,7 +261,7 @@ fn heal(common: &BTreeMap<String, Setting>, stream: &mut Stream) -> At {
 /// A random time, or one at which a request is being handled.
 fn moment(stream: &mut Stream, draw: &Draw<'_>, last: At) -> At {
     let asked = if stream.percent(25) {
-        draw.edges.ask(last, stream)
+        draw.edges.request(last, stream)
     } else {
         None
     };
@@ -287,12 +287,12 @@ fn faults(
         edges,
         stream: Stream::of(seed, "faults"),
     };
-    let most = if stream.percent(60) {
+    let max = if stream.percent(60) {
         profile.faults.most.min(profile.faults.least.max(4))
     } else {
         profile.faults.most
     };
-    let count = stream.between_u32(profile.faults.least, most);
+    let count = stream.between_u32(profile.faults.least, max);
     // In some runs all faults begin close together.
     let last = At(heal.0.saturating_sub(500_000));
     let clustered = stream.percent(30);
@@ -308,7 +308,7 @@ fn faults(
             moment(&mut stream, &draw, last)
         };
         let drawn = if swarm::KINDS.iter().any(|(kind, _)| *kind == name) {
-            draw.one(name, at).into_iter().collect()
+            draw.single_fault(name, at).into_iter().collect()
         } else {
             draw.combo(name, at)
         };
@@ -327,6 +327,6 @@ fn faults(
 /// Whether the profile excludes this fault. A clock jump at one commit counts as a step of the
 /// store's clock too.
 fn is_unwanted(kind: &FaultKind, profile: &Profile) -> bool {
-    let leaps = matches!(kind, FaultKind::AtAct { what, .. } if *what == Accident::StampLeaps);
+    let leaps = matches!(kind, FaultKind::AtAct { what, .. } if *what == CrashAction::StampLeaps);
     profile.excludes(kind.name()) || (leaps && profile.excludes("stamp-step"))
 }

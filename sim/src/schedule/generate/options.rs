@@ -3,13 +3,13 @@
 use super::combinations::RESTARTS;
 use super::selection::{CALLBACKS, Selection};
 use super::stream::Stream;
-use crate::schedule::model::{Ask, Request};
+use crate::schedule::model::{Request, ScheduledRequest};
 use crate::schedule::options::{CALLBACK_ATTEMPTS, StatedLease};
 use doyen_core::records::restart::RestartWhen;
 
 /// In two runs of five, gives most contexts a policy and forces some deletions. It draws by name, so
 /// that a request that is repeated under its key stays the same.
-pub(super) fn draw(workload: &mut [Ask], run: Selection<'_>) {
+pub(super) fn draw(workload: &mut [ScheduledRequest], run: Selection<'_>) {
     let Selection { seed, profile } = run;
     draw_settings(workload, seed);
     draw_pins(workload, seed);
@@ -20,9 +20,9 @@ pub(super) fn draw(workload: &mut [Ask], run: Selection<'_>) {
     if !is_wanted && !Stream::of(seed, "options").percent(40) {
         return;
     }
-    for ask in workload {
+    for request in workload {
         let stream = |kind: &str, name: &str| Stream::of(seed, &format!("{kind} {name}"));
-        match &ask.what {
+        match &request.what {
             Request::CreateContext { context: name }
             | Request::Submit {
                 job: name,
@@ -31,11 +31,11 @@ pub(super) fn draw(workload: &mut [Ask], run: Selection<'_>) {
             } => {
                 let mut stream = stream("policy", name);
                 if stream.percent(80) {
-                    give_policy(ask, &mut stream);
+                    give_policy(request, &mut stream);
                 }
             }
             Request::DeleteContext { context } if stream("force", context).percent(40) => {
-                ask.set_options(|options| options.force = Some(true));
+                request.set_options(|options| options.force = Some(true));
             }
             _ => {}
         }
@@ -43,9 +43,9 @@ pub(super) fn draw(workload: &mut [Ask], run: Selection<'_>) {
 }
 
 /// Most jobs have a callback, and some receivers fail.
-fn draw_callbacks(workload: &mut [Ask], seed: u64) {
-    for ask in workload {
-        let Request::Submit { job, .. } = &ask.what else {
+fn draw_callbacks(workload: &mut [ScheduledRequest], seed: u64) {
+    for request in workload {
+        let Request::Submit { job, .. } = &request.what else {
             continue;
         };
         let choices = [
@@ -56,34 +56,34 @@ fn draw_callbacks(workload: &mut [Ask], seed: u64) {
         ];
         let errors = Stream::of(seed, &format!("callback {job}")).weighted(&choices);
         if let Some(errors) = errors.flatten() {
-            ask.set_options(|options| options.callback = Some(errors));
+            request.set_options(|options| options.callback = Some(errors));
         }
     }
 }
 
 /// In half of the runs, servers check owners.
-fn draw_pins(workload: &mut [Ask], seed: u64) {
+fn draw_pins(workload: &mut [ScheduledRequest], seed: u64) {
     if !Stream::of(seed, "owners").percent(50) {
         return;
     }
-    for ask in workload {
-        ask.set_options(|options| options.pinned = Some(true));
+    for request in workload {
+        request.set_options(|options| options.pinned = Some(true));
     }
 }
 
 /// In half of the runs, drivers get a placement, and some contexts get a time limit or end with a
 /// job's error. The other runs send no settings, like gateways of release 0.1.
-fn draw_settings(workload: &mut [Ask], seed: u64) {
+fn draw_settings(workload: &mut [ScheduledRequest], seed: u64) {
     if !Stream::of(seed, "placement").percent(50) {
         return;
     }
-    for ask in workload {
+    for request in workload {
         let (Request::CreateContext { context: name }
         | Request::Submit {
             job: name,
             adhoc: true,
             ..
-        }) = &ask.what
+        }) = &request.what
         else {
             continue;
         };
@@ -100,23 +100,23 @@ fn draw_settings(workload: &mut [Ask], seed: u64) {
         if stream.percent(10) {
             settings.insert("stop-context-on-job-error".to_owned(), true.into());
         }
-        ask.set_options(|options| options.settings = Some(settings));
+        request.set_options(|options| options.settings = Some(settings));
     }
 }
 
-fn give_policy(ask: &mut Ask, stream: &mut Stream) {
+fn give_policy(request: &mut ScheduledRequest, stream: &mut Stream) {
     let when = if stream.percent(70) {
         RestartWhen::OnFailure
     } else {
         RestartWhen::Always
     };
-    ask.set_options(|options| options.restart = Some(when));
+    request.set_options(|options| options.restart = Some(when));
     // Most leases are short enough for the run's faults to outlast them.
     if let Some(lease) = stream.weighted(&[(10, 7), (20, 2), (60, 1)]) {
-        ask.set_options(|options| options.lease = Some(StatedLease::from_secs(lease)));
+        request.set_options(|options| options.lease = Some(StatedLease::from_secs(lease)));
     }
     if stream.percent(40) {
         let max = stream.between_u32(0, 2);
-        ask.set_options(|options| options.max_restarts = Some(max));
+        request.set_options(|options| options.max_restarts = Some(max));
     }
 }

@@ -7,7 +7,7 @@ use super::profile::Profile;
 use super::selection::{OVERLOAD, Selection};
 use super::stream::Stream;
 use crate::schedule::load::{CAPACITY, Capacity, LOAD, Load, LoadRequest};
-use crate::schedule::model::{Ask, At, Fault, FaultKind, Request, Schedule, Target};
+use crate::schedule::model::{At, Fault, FaultKind, Request, Schedule, ScheduledRequest, Target};
 use crate::schedule::settings::{QUORUM_SIZE, STRATEGY};
 use doyen_core::records::restart::RestartWhen;
 
@@ -139,8 +139,8 @@ pub(super) fn make_room(schedule: &mut Schedule, by: At) {
         server.seed_list.clear();
     }
     let later = |at: At| At(at.0 + by.0);
-    for ask in &mut schedule.workload {
-        ask.at = later(ask.at);
+    for request in &mut schedule.workload {
+        request.at = later(request.at);
     }
     for fault in &mut schedule.faults {
         fault.until = fault.until.map(later);
@@ -159,16 +159,16 @@ pub(super) fn load(
 ) -> Load {
     let context = user.to_owned();
     let creation = Request::CreateContext { context };
-    let mut creation = Ask::new(CONTEXTS_CREATED, Target::FirstSeed, creation);
+    let mut creation = ScheduledRequest::new(CONTEXTS_CREATED, Target::FirstSeed, creation);
     creation.set_options(|options| options.restart = Some(RestartWhen::Always));
     schedule.workload.push(creation);
-    let ask = stream.weighted(&REQUESTS).unwrap_or(LoadRequest::Submit);
+    let request = stream.weighted(&REQUESTS).unwrap_or(LoadRequest::Submit);
     Load {
         at: LOAD_BEGINS,
         until,
         user: user.to_owned(),
-        ask,
-        context: match ask {
+        ask: request,
+        context: match request {
             LoadRequest::DeleteContext => "missing".to_owned(),
             _ => user.to_owned(),
         },

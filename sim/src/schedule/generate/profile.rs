@@ -38,8 +38,11 @@ pub struct Between {
 impl Between {
     /// The range from a minimum to a maximum.
     #[must_use]
-    pub const fn new(least: u32, most: u32) -> Self {
-        Self { least, most }
+    pub const fn new(min: u32, max: u32) -> Self {
+        Self {
+            least: min,
+            most: max,
+        }
     }
 }
 
@@ -186,15 +189,15 @@ impl Profile {
         self = self.with_released_names()?;
         let servers_max = u32::try_from(SERVERS_MAX).unwrap_or(u32::MAX);
         let faults_max = u32::try_from(FAULTS_MAX).unwrap_or(u32::MAX) / 10;
-        for (key, range, least, most) in [
+        for (key, range, min, max) in [
             ("servers", self.servers, 1, servers_max),
             ("contexts", self.contexts, 0, DRAWN_MAX / 10),
             ("asks", self.asks, 0, DRAWN_MAX),
             ("faults", self.faults, 0, faults_max),
         ] {
-            if range.least < least || range.most > most || range.least > range.most {
+            if range.least < min || range.most > max || range.least > range.most {
                 let what = format!(
-                    "from {} to {}: expected a range within {least} to {most}",
+                    "from {} to {}: expected a range within {min} to {max}",
                     range.least, range.most
                 );
                 return Err(wrong(key, what));
@@ -214,10 +217,10 @@ impl Profile {
                 if !strategies::is_random(&self.settings) {
                     settings::strategy_of(&self.settings, None)?;
                 }
-                let most = config.limits.members_max;
-                if self.servers.most as usize > most {
+                let max = config.limits.members_max;
+                if self.servers.most as usize > max {
                     let what = format!(
-                        "members-max is {most}, and up to {} servers take part: use fewer, or \
+                        "members-max is {max}, and up to {} servers take part: use fewer, or \
                          raise `settings.members-max` in a suite",
                         self.servers.most
                     );
@@ -264,9 +267,9 @@ impl Profile {
             }
         }
         let all = self.server_names(self.servers.least);
-        let mut listed = BTreeSet::new();
+        let mut seeds = BTreeSet::new();
         for seed in &self.seed_list {
-            if !all.contains(seed) || !listed.insert(seed) {
+            if !all.contains(seed) || !seeds.insert(seed) {
                 let what = format!(
                     "`{seed}`: expected servers that take part in every run, each once: `{}`; see \
                      `servers` and `names`",

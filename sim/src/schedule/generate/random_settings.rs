@@ -35,16 +35,16 @@ pub(super) fn common(profile: &Profile, cast: &Cast, stream: &mut Stream) -> Set
         let contexts = u64::try_from(cast.drivers.len()).unwrap_or(u64::MAX);
         if contexts > 1 && stream.percent(15) {
             // Clients create more contexts than the limit allows.
-            let most = contexts.saturating_sub(1).min(3);
-            let number = Setting::Number(stream.between(1, most));
+            let max = contexts.saturating_sub(1).min(3);
+            let number = Setting::Number(stream.between(1, max));
             set(&mut drawn, "contexts-max", number);
         }
         // In a small cluster, this would leave almost no heartbeats.
         let crowd = cast.servers.len() >= 4;
         if stream.percent(if crowd { 50 } else { 5 }) {
             // Some pairs exchange no heartbeats, and learn of each other by gossip.
-            let most = if cast.servers.len() >= 5 { 3 } else { 2 };
-            let number = Setting::Number(stream.between(1, most));
+            let max = if cast.servers.len() >= 5 { 3 } else { 2 };
+            let number = Setting::Number(stream.between(1, max));
             set(&mut drawn, "monitored-by", number);
         }
         if stream.percent(15) {
@@ -165,14 +165,14 @@ fn lost_after(drawn: &mut Settings, lost: At) {
     time(drawn, "driver-lost-after", lost);
     time(drawn, "driver-stamp", At::from_millis(millis / 8));
     // More frequent heartbeats are costly to simulate and reveal nothing new.
-    let beat = (millis / 10).clamp(1_000, 3_000);
-    time(drawn, "driver-beat", At::from_millis(beat));
+    let heartbeat = (millis / 10).clamp(1_000, 3_000);
+    time(drawn, "driver-beat", At::from_millis(heartbeat));
 }
 
 fn limits(drawn: &mut Settings, stream: &mut Stream) {
     let queues = stream.percent(50);
-    let mut number = |name: &str, least, most| {
-        let number = Setting::Number(stream.between(least, most));
+    let mut number = |name: &str, min, max| {
+        let number = Setting::Number(stream.between(min, max));
         set(drawn, name, number);
     };
     number("jobs-per-context", 1, 3);
@@ -198,7 +198,7 @@ mod tests {
 
     /// The values of [`SIGNS`] in 200 runs, in milliseconds.
     fn signs(profile: &Profile) -> Vec<[u128; 3]> {
-        let one = |seed| {
+        let times_of = |seed| {
             let mut config = Config::new(Vec::new());
             let drawn = common(profile, &cast(3, 2), &mut Stream::of(seed, "settings"));
             settings::apply(&mut config, &drawn).unwrap();
@@ -210,7 +210,7 @@ mod tests {
             ];
             signs.map(|time| time.as_millis())
         };
-        (0..200).map(one).collect()
+        (0..200).map(times_of).collect()
     }
 
     /// In how many of 200 runs this setting is drawn.
@@ -239,8 +239,8 @@ mod tests {
     fn drivers_lost_within_a_minute() {
         let mut profile = Profile::default();
         let drawn = signs(&profile);
-        let soon = |[lost, _, beat]: &[u128; 3]| {
-            (8_000..=60_000).contains(lost) && (1_000..=3_000).contains(beat)
+        let soon = |[lost, _, heartbeat]: &[u128; 3]| {
+            (8_000..=60_000).contains(lost) && (1_000..=3_000).contains(heartbeat)
         };
         assert!(drawn.iter().all(soon), "{drawn:?}");
         let lost = Setting::Time(At::from_secs(300));
@@ -249,7 +249,7 @@ mod tests {
             .insert("driver-lost-after".to_owned(), lost);
         let fixed = signs(&profile);
         assert!(
-            fixed.iter().all(|one| *one == [300_000, 60_000, 1_000]),
+            fixed.iter().all(|times| *times == [300_000, 60_000, 1_000]),
             "{fixed:?}"
         );
     }

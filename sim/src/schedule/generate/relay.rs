@@ -4,7 +4,7 @@
 use super::stream::Stream;
 use crate::schedule::distance::DISTANCE;
 use crate::schedule::load::LOAD;
-use crate::schedule::model::{Ask, Request, Schedule, Target};
+use crate::schedule::model::{Request, Schedule, ScheduledRequest, Target};
 use crate::schedule::options::{Abuse, DriverAccess};
 
 /// With `is_mixed`, every second server launches direct drivers.
@@ -26,9 +26,9 @@ pub(super) fn add(schedule: &mut Schedule, is_mixed: bool, stream: &mut Stream) 
         .get_mut(LOAD)
         .and_then(toml::Value::as_array_mut)
     else {
-        for ask in &mut schedule.workload {
-            if matches!(ask.what, Request::CreateContext { .. }) && stream.percent(25) {
-                ask.set_options(|options| options.abuse = Some(Abuse::Trespass));
+        for request in &mut schedule.workload {
+            if matches!(request.what, Request::CreateContext { .. }) && stream.percent(25) {
+                request.set_options(|options| options.abuse = Some(Abuse::Trespass));
             }
         }
         return;
@@ -41,7 +41,7 @@ pub(super) fn add(schedule: &mut Schedule, is_mixed: bool, stream: &mut Stream) 
     for number in 1..=stream.between(1, 3) {
         let context = format!("noisy{number}");
         let creation = Request::CreateContext { context };
-        let mut creation = Ask::new(
+        let mut creation = ScheduledRequest::new(
             super::overload::CONTEXTS_CREATED,
             Target::FirstSeed,
             creation,

@@ -1,10 +1,10 @@
 //! Adds contexts of the configuration to a run, and resets around its faults and requests.
 
-use super::features::{around, ask};
+use super::features::{add_request, around};
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{
-    Accident, Act, At, Family, Fault, FaultKind, Request, Schedule, Target,
+    At, CrashAction, Family, Fault, FaultKind, OperationKind, Request, Schedule, Target,
 };
 use crate::schedule::users::ADMINISTRATOR;
 
@@ -23,11 +23,11 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
         }
     }
     let faults: Vec<At> = schedule.faults.iter().map(|fault| fault.at).collect();
-    let requests: Vec<At> = schedule.workload.iter().map(|ask| ask.at).collect();
+    let requests: Vec<At> = schedule.workload.iter().map(|request| request.at).collect();
     let users: Vec<String> = schedule
         .workload
         .iter()
-        .map(|ask| ask.options().user())
+        .map(|request| request.options().user())
         .collect();
     for _ in 0..stream.between(1, 2) {
         let moments = if stream.percent(70) {
@@ -43,7 +43,7 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
             _ => stream.pick(&users).cloned(),
         };
         let background = stream.percent(25);
-        ask(schedule, at, Request::ResetContexts { background }, stream);
+        add_request(schedule, at, Request::ResetContexts { background }, stream);
         if let (Some(reset), Some(user)) = (schedule.workload.last_mut(), user) {
             reset.set_options(|options| options.user = Some(user));
             if stream.percent(10) {
@@ -57,9 +57,9 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
 fn lose_operations(target: Target, at: At) -> Fault {
     let kind = FaultKind::AtAct {
         target,
-        act: Act::Commit,
+        act: OperationKind::Commit,
         nth: 1,
-        what: Accident::CommitsFail,
+        what: CrashAction::CommitsFail,
         writes: Some(Family::Call),
     };
     Fault::new(at, kind)

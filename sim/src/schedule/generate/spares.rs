@@ -1,7 +1,7 @@
 //! Adds a pool of warm spares to a run: servers that disagree on it, creations that fit it, and
 //! spares that fail around their hand-out.
 
-use super::features::{around, ask};
+use super::features::{add_request, around};
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{At, Fault, FaultKind, Request, Schedule, Target};
@@ -20,12 +20,12 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
         for number in 1..=stream.between(1, 3) {
             let context = format!("w{burst}-{number}");
             let at = At(at.0 + stream.time(At(0), At::from_millis(10)).0);
-            ask(schedule, at, Request::CreateContext { context }, stream);
+            add_request(schedule, at, Request::CreateContext { context }, stream);
         }
         disturb(schedule, at, size, stream);
     }
     let seed = schedule.seed;
-    for ask in &mut schedule.workload {
+    for request in &mut schedule.workload {
         // Drawn by name, so that a request that is repeated under its key stays the same.
         let (Request::CreateContext { context: name }
         | Request::CreateBatch { batch: name, .. }
@@ -34,13 +34,13 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
             job: name,
             adhoc: true,
             ..
-        }) = &ask.what
+        }) = &request.what
         else {
             continue;
         };
-        let has_master = ask.options().uses_manager();
+        let has_master = request.options().uses_manager();
         let fits = !has_master && Stream::of(seed, &format!("fit {name}")).percent(85);
-        ask.set_options(|options| options.fit = Some(if fits { "a" } else { "c" }.to_owned()));
+        request.set_options(|options| options.fit = Some(if fits { "a" } else { "c" }.to_owned()));
     }
 }
 

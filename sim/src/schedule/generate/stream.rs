@@ -21,27 +21,27 @@ impl Stream {
     }
 
     /// A number below `limit`; 0 if `limit` is 0.
-    pub(super) fn below(&mut self, bound: u64) -> u64 {
-        let wide = u128::from(self.next()).wrapping_mul(u128::from(bound)) >> 64;
+    pub(super) fn below(&mut self, limit: u64) -> u64 {
+        let wide = u128::from(self.next()).wrapping_mul(u128::from(limit)) >> 64;
         u64::try_from(wide).unwrap_or_default()
     }
 
     /// An index below `len`; 0 if `len` is 0.
     pub(super) fn index(&mut self, len: usize) -> usize {
-        let bound = u64::try_from(len).unwrap_or(u64::MAX);
-        usize::try_from(self.below(bound)).unwrap_or_default()
+        let limit = u64::try_from(len).unwrap_or(u64::MAX);
+        usize::try_from(self.below(limit)).unwrap_or_default()
     }
 
     /// A number from `min` to `max`, inclusive.
-    pub(super) fn between(&mut self, least: u64, most: u64) -> u64 {
-        let span = most.saturating_sub(least).saturating_add(1);
-        least.saturating_add(self.below(span))
+    pub(super) fn between(&mut self, min: u64, max: u64) -> u64 {
+        let span = max.saturating_sub(min).saturating_add(1);
+        min.saturating_add(self.below(span))
     }
 
     /// As [`Self::between`].
-    pub(super) fn between_u32(&mut self, least: u32, most: u32) -> u32 {
-        let number = self.between(u64::from(least), u64::from(most));
-        u32::try_from(number).unwrap_or(most)
+    pub(super) fn between_u32(&mut self, min: u32, max: u32) -> u32 {
+        let number = self.between(u64::from(min), u64::from(max));
+        u32::try_from(number).unwrap_or(max)
     }
 
     /// True with this probability, in percent.
@@ -59,10 +59,10 @@ impl Stream {
     pub(super) fn weighted<T: Copy>(&mut self, all: &[(T, u32)]) -> Option<T> {
         let total: u64 = all.iter().map(|(_, weight)| u64::from(*weight)).sum();
         let mut left = self.below(total);
-        for (one, weight) in all {
+        for (item, weight) in all {
             let weight = u64::from(*weight);
             if left < weight {
-                return Some(*one);
+                return Some(*item);
             }
             left = left.saturating_sub(weight);
         }
@@ -70,16 +70,16 @@ impl Stream {
     }
 
     /// A time from `min` to `max`, in whole milliseconds.
-    pub(super) fn time(&mut self, least: At, most: At) -> At {
-        let millis = self.between(least.0 / 1_000, most.0 / 1_000);
+    pub(super) fn time(&mut self, min: At, max: At) -> At {
+        let millis = self.between(min.0 / 1_000, max.0 / 1_000);
         At::from_millis(millis)
     }
 
     /// A duration from `min` to `max` with a log-uniform distribution: 100 to 200 ms is as
     /// likely as 10 to 20 s.
-    pub(super) fn span(&mut self, least: At, most: At) -> At {
-        let low = (least.0 / 1_000).max(1);
-        let high = (most.0 / 1_000).max(low);
+    pub(super) fn span(&mut self, min: At, max: At) -> At {
+        let low = (min.0 / 1_000).max(1);
+        let high = (max.0 / 1_000).max(low);
         let octaves = high.checked_div(low).unwrap_or(1).max(1).ilog2();
         let octave = self.between_u32(0, octaves);
         let base = low.saturating_mul(1_u64 << octave.min(40));

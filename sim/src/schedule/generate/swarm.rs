@@ -99,8 +99,8 @@ fn subset(
         })
         .collect();
     if chosen.iter().all(|(_, weight)| *weight == 0) {
-        let one = stream.weighted(&all);
-        chosen = one.into_iter().map(|name| (name, 1)).collect();
+        let fallback = stream.weighted(&all);
+        chosen = fallback.into_iter().map(|name| (name, 1)).collect();
     }
     chosen
 }

@@ -2,22 +2,23 @@
 
 use super::stream::Stream;
 use crate::schedule::model::{
-    Accident, Act, Ask, At, Family, Fault, FaultKind, ObjectKind, Request, Schedule, Target,
+    At, CrashAction, Family, Fault, FaultKind, ObjectKind, OperationKind, Request, Schedule,
+    ScheduledRequest, Target,
 };
 use crate::schedule::quotas::QUOTAS;
 
 /// The last three are for commits only.
-pub(super) const ACTIONS: [(Accident, u32); 10] = [
-    (Accident::KillBefore, 2),
-    (Accident::KillAfter, 4),
-    (Accident::PauseBefore, 4),
-    (Accident::PauseAfter, 2),
-    (Accident::LoseAnswer, 5),
-    (Accident::ActLate, 4),
-    (Accident::StoreLost, 1),
-    (Accident::Never, 3),
-    (Accident::CommitsFail, 1),
-    (Accident::StampLeaps, 1),
+pub(super) const ACTIONS: [(CrashAction, u32); 10] = [
+    (CrashAction::KillBefore, 2),
+    (CrashAction::KillAfter, 4),
+    (CrashAction::PauseBefore, 4),
+    (CrashAction::PauseAfter, 2),
+    (CrashAction::LoseAnswer, 5),
+    (CrashAction::ActLate, 4),
+    (CrashAction::StoreLost, 1),
+    (CrashAction::Never, 3),
+    (CrashAction::CommitsFail, 1),
+    (CrashAction::StampLeaps, 1),
 ];
 
 /// An operation that a task is likely to begin soon after a time.
@@ -31,19 +32,28 @@ struct Aim {
 
 pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
     let heal = schedule.phases.heal;
-    let aims = schedule.workload.iter().flat_map(|ask| aims(ask, schedule));
+    let aims = schedule
+        .workload
+        .iter()
+        .flat_map(|request| aims(request, schedule));
     let aims: Vec<Aim> = aims.filter(|aim| aim.at < heal).collect();
     for _ in 0..stream.between(1, 3) {
         let Some(aim) = stream.pick(&aims) else {
             return;
         };
         let (act, nth, actions) = match aim.writes {
-            _ if stream.percent(15) => (Act::Read, stream.between_u32(1, 6), &ACTIONS[..7]),
-            Some(_) => (Act::Commit, 1 + u32::from(stream.percent(25)), &ACTIONS[..]),
-            None => (Act::Effect, 1, &ACTIONS[..7]),
+            _ if stream.percent(15) => {
+                (OperationKind::Read, stream.between_u32(1, 6), &ACTIONS[..7])
+            }
+            Some(_) => (
+                OperationKind::Commit,
+                1 + u32::from(stream.percent(25)),
+                &ACTIONS[..],
+            ),
+            None => (OperationKind::Effect, 1, &ACTIONS[..7]),
         };
-        let what = stream.weighted(actions).unwrap_or(Accident::KillAfter);
-        let writes = aim.writes.filter(|_| act == Act::Commit);
+        let what = stream.weighted(actions).unwrap_or(CrashAction::KillAfter);
+        let writes = aim.writes.filter(|_| act == OperationKind::Commit);
         let until = At(aim.at.0 + stream.span(At::from_secs(1), At::from_secs(12)).0).min(heal);
         let servers = schedule
             .servers
@@ -68,22 +78,22 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
     }
 }
 
-fn aims(ask: &Ask, schedule: &Schedule) -> Vec<Aim> {
+fn aims(request: &ScheduledRequest, schedule: &Schedule) -> Vec<Aim> {
     let aim = |target: &Target, writes| Aim {
-        at: ask.at,
+        at: request.at,
         target: Some(target.clone()),
         writes,
     };
     let anywhere = |after: At, writes| Aim {
-        at: At(ask.at.0 + after.0),
+        at: At(request.at.0 + after.0),
         target: None,
         writes,
     };
-    let options = ask.options();
+    let options = request.options();
     let holder = Target::SingletonHost;
     let mut aims = Vec::new();
-    aims.extend(written_by(ask).map(|family| aim(&ask.of, Some(family))));
-    match &ask.what {
+    aims.extend(written_by(request).map(|family| aim(&request.of, Some(family))));
+    match &request.what {
         Request::Submit { context, lasts, .. } => {
             if options.callback.is_some() {
                 let delivery = [Some(Family::Callback), None, Some(Family::Done)];
@@ -92,7 +102,11 @@ fn aims(ask: &Ask, schedule: &Schedule) -> Vec<Aim> {
             let creation = Request::CreateContext {
                 context: context.clone(),
             };
-            if options.binary.is_some() && schedule.workload.iter().any(|ask| ask.what == creation)
+            if options.binary.is_some()
+                && schedule
+                    .workload
+                    .iter()
+                    .any(|request| request.what == creation)
             {
                 aims.push(aim(
                     &Target::DriverOf(context.clone()),
@@ -109,9 +123,9 @@ fn aims(ask: &Ask, schedule: &Schedule) -> Vec<Aim> {
         }
         // The sweep deletes the objects of a binary, and the request those of data files.
         Request::DeleteBinary { .. } => aims.push(aim(&holder, None)),
-        Request::DeleteData { .. } => aims.push(aim(&ask.of, None)),
+        Request::DeleteData { .. } => aims.push(aim(&request.of, None)),
         Request::UploadData { .. } if schedule.rest.contains_key(QUOTAS) => {
-            aims.push(aim(&ask.of, Some(Family::Quota)));
+            aims.push(aim(&request.of, Some(Family::Quota)));
         }
         _ => {}
     }
@@ -122,9 +136,9 @@ fn aims(ask: &Ask, schedule: &Schedule) -> Vec<Aim> {
 }
 
 /// What a task of the server that receives this request writes.
-fn written_by(ask: &Ask) -> Option<Family> {
-    Some(match &ask.what {
-        Request::Submit { .. } if ask.options().callback.is_some() => Family::Callback,
+fn written_by(request: &ScheduledRequest) -> Option<Family> {
+    Some(match &request.what {
+        Request::Submit { .. } if request.options().callback.is_some() => Family::Callback,
         Request::UploadBinary { .. } | Request::DeleteBinary { .. } => Family::Binary,
         Request::UploadData { .. }
         | Request::DeleteData { .. }

@@ -1,6 +1,6 @@
 //! Users of two teams race for one name, share and hand over their objects, and fill one context's queue.
 
-use super::features::{ask, lose_responses};
+use super::features::{add_request, lose_responses};
 use super::profile::Profile;
 use super::stream::Stream;
 use super::warm_up::FORMED;
@@ -28,7 +28,7 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
         }
     }
     let context = NAME.to_owned();
-    ask_as_user(schedule, FORMED, Request::CreateContext { context }, stream);
+    request_as_user(schedule, FORMED, Request::CreateContext { context }, stream);
     let heal = schedule.phases.heal;
     let burst = stream.time(FORMED.min(heal), heal);
     for number in 0..stream.between(4, 10) {
@@ -41,7 +41,7 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
             invalid: false,
             adhoc: false,
         };
-        ask_as_user(schedule, At(burst.0 + number * 5_000), job, stream);
+        request_as_user(schedule, At(burst.0 + number * 5_000), job, stream);
     }
     let from = stream.time(At(heal.0 / 4), At(heal.0 / 2));
     if stream.percent(70) {
@@ -49,14 +49,14 @@ pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Strea
     }
     for _ in 0..stream.between(20, 50) {
         let at = stream.time(from, At(from.0 + 6_000_000));
-        ask_as_user(schedule, at, edit(stream), stream);
+        request_as_user(schedule, at, edit(stream), stream);
     }
 }
 
-fn ask_as_user(schedule: &mut Schedule, at: At, what: Request, stream: &mut Stream) {
-    ask(schedule, at, what, stream);
-    if let (Some(ask), Some(user)) = (schedule.workload.last_mut(), stream.weighted(&USERS)) {
-        ask.set_options(|options| options.user = Some(user.to_owned()));
+fn request_as_user(schedule: &mut Schedule, at: At, what: Request, stream: &mut Stream) {
+    add_request(schedule, at, what, stream);
+    if let (Some(request), Some(user)) = (schedule.workload.last_mut(), stream.weighted(&USERS)) {
+        request.set_options(|options| options.user = Some(user.to_owned()));
     }
 }
 

@@ -7,7 +7,8 @@ use crate::fnv::fnv;
 use crate::schedule::check::check;
 use crate::schedule::format;
 use crate::schedule::model::{
-    Ask, At, FaultKind, Request, Schedule, Server, Setting, StoreProfile, Target, Topology,
+    At, FaultKind, Request, Schedule, ScheduledRequest, Server, Setting, StoreProfile, Target,
+    Topology,
 };
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -60,7 +61,7 @@ fn every_kind_and_topology_occurs() {
     let profile = ValidProfile::default();
     let mut kinds: BTreeMap<&str, u32> = BTreeMap::new();
     let mut shapes = BTreeMap::new();
-    let mut calm = 0;
+    let mut fault_free = 0;
     let mut three = 0;
     let mut two = 0;
     for seed in SEEDS {
@@ -75,13 +76,16 @@ fn every_kind_and_topology_occurs() {
                 *shapes.entry(shape(topology)).or_insert(0) += 1;
             }
         }
-        calm += u32::from(schedule.faults.is_empty());
+        fault_free += u32::from(schedule.faults.is_empty());
         three += u32::from(schedule.servers.len() == 3);
-        let creates = schedule.workload.iter().filter_map(|ask| match &ask.what {
-            // Features add contexts with other names.
-            Request::CreateContext { context } if context.starts_with('c') => Some(context),
-            _ => None,
-        });
+        let creates = schedule
+            .workload
+            .iter()
+            .filter_map(|request| match &request.what {
+                // Features add contexts with other names.
+                Request::CreateContext { context } if context.starts_with('c') => Some(context),
+                _ => None,
+            });
         two += u32::from(creates.collect::<BTreeSet<_>>().len() == 2);
     }
     assert_eq!(
@@ -92,7 +96,7 @@ fn every_kind_and_topology_occurs() {
     assert!(kinds.values().all(|count| *count >= 20), "{kinds:?}");
     assert_eq!(shapes.len(), 8, "{shapes:?}");
     assert!(shapes.values().all(|count| *count >= 5), "{shapes:?}");
-    assert!((20..=400).contains(&calm), "{calm}");
+    assert!((20..=400).contains(&fault_free), "{fault_free}");
     assert!(three > 1_000 && two > 800, "{three} {two}");
 }
 
@@ -154,17 +158,17 @@ fn every_allowed_size_occurs() {
     let text = "servers = { least = 4, most = 9 }\ncontexts = { least = 3, most = 7 }\n";
     let profile = toml::from_str::<Profile>(text).unwrap().validate().unwrap();
     let all: Vec<_> = (0..100).map(|seed| generate(seed, &profile)).collect();
-    let servers: BTreeSet<_> = all.iter().map(|one| one.servers.len()).collect();
+    let servers: BTreeSet<_> = all.iter().map(|schedule| schedule.servers.len()).collect();
     assert_eq!(servers, (4..=9).collect());
-    let mut asks = all.iter().flat_map(|one| &one.workload);
+    let mut requests = all.iter().flat_map(|schedule| &schedule.workload);
     let context = "c7".to_owned();
     let last = Request::CreateContext { context };
-    assert!(asks.any(|ask| ask.what == last));
+    assert!(requests.any(|request| request.what == last));
 }
 
 /// Whether a schedule has each of the features that `everything` combines.
 fn parts(schedule: &Schedule) -> [(&'static str, bool); 9] {
-    let asks = |is_it: fn(&Ask) -> bool| schedule.workload.iter().any(is_it);
+    let requests = |is_it: fn(&ScheduledRequest) -> bool| schedule.workload.iter().any(is_it);
     let runs = |is_it: fn(&Server) -> bool| schedule.servers.iter().any(is_it);
     let is_mixed = runs(|server| server.options().relays_drivers())
         && runs(|server| !server.options().relays_drivers());
@@ -174,11 +178,14 @@ fn parts(schedule: &Schedule) -> [(&'static str, bool); 9] {
         ("spares", runs(|server| server.options().pool().is_some())),
         (
             "grants",
-            asks(|ask| matches!(ask.what, Request::Grant { .. })),
+            requests(|request| matches!(request.what, Request::Grant { .. })),
         ),
-        ("rows", asks(|ask| ask.options().rows.is_some())),
-        ("callbacks", asks(|ask| ask.options().callback.is_some())),
-        ("livy", asks(|ask| ask.what.is_of_livy())),
+        ("rows", requests(|request| request.options().rows.is_some())),
+        (
+            "callbacks",
+            requests(|request| request.options().callback.is_some()),
+        ),
+        ("livy", requests(|request| request.what.is_of_livy())),
         ("overload", !schedule.loads().is_empty()),
         ("both kinds of driver", is_mixed),
         (
@@ -204,7 +211,7 @@ fn default_suite_has_every_feature() {
                 schedule
                     .workload
                     .iter()
-                    .any(|ask| matches!(ask.what, Request::ResetContexts { .. })),
+                    .any(|request| matches!(request.what, Request::ResetContexts { .. })),
             ),
             (
                 "lost drivers",

@@ -2,7 +2,7 @@
 
 use super::stream::Stream;
 use super::warm_up::FORMED;
-use crate::schedule::model::{Ask, At, Family, Request, Setting, Target};
+use crate::schedule::model::{At, Family, Request, ScheduledRequest, Setting, Target};
 use crate::schedule::settings;
 use doyen_core::config::Config;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ const RIVALS: At = At::from_millis(1_500);
 
 /// A write that a request causes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Due {
+pub(super) struct DueWrite {
     /// When the request was sent.
     pub(super) asked: At,
     /// When the write happens without faults.
@@ -45,18 +45,18 @@ pub(super) struct Edges {
     /// The protocol's timeouts. The last one is `driver-lost-after`.
     spans: Vec<At>,
     /// The time and the server of each request.
-    asks: Vec<(At, Target)>,
+    requests: Vec<(At, Target)>,
     /// The times of the requests that create a context, and thus a driver.
     creations: Vec<At>,
     /// The writes that the requests cause.
-    dues: Vec<Due>,
+    dues: Vec<DueWrite>,
     /// The times of context operations that another one on the same context follows closely.
     rivals: Vec<At>,
     ends: Vec<End>,
 }
 
 impl Edges {
-    pub(super) fn new(common: &BTreeMap<String, Setting>, workload: &[Ask]) -> Self {
+    pub(super) fn new(common: &BTreeMap<String, Setting>, workload: &[ScheduledRequest]) -> Self {
         let mut config = Config::new(Vec::new());
         let applied = settings::apply(&mut config, common);
         debug_assert!(applied.is_ok(), "drawn settings are valid");
@@ -82,18 +82,18 @@ impl Edges {
         ];
         Self {
             spans: spans.map(of).to_vec(),
-            asks: workload
+            requests: workload
                 .iter()
-                .map(|ask| (ask.at, ask.of.clone()))
+                .map(|request| (request.at, request.of.clone()))
                 .collect(),
             creations: workload
                 .iter()
-                .filter(|ask| creates(&ask.what))
-                .map(|ask| ask.at)
+                .filter(|request| creates(&request.what))
+                .map(|request| request.at)
                 .collect(),
             dues: workload
                 .iter()
-                .flat_map(|ask| dues(ask, of(times.operation_timeout())))
+                .flat_map(|request| dues(request, of(times.operation_timeout())))
                 .filter(|due| due.asked >= FORMED)
                 .collect(),
             rivals: rivals(workload),
@@ -103,26 +103,26 @@ impl Edges {
 
     /// The duration of a fault: random within the limits, or slightly longer than one of the
     /// protocol's timeouts.
-    pub(super) fn span(&self, least: At, most: At, stream: &mut Stream) -> At {
+    pub(super) fn span(&self, min: At, max: At, stream: &mut Stream) -> At {
         let within: Vec<At> = self
             .spans
             .iter()
             .copied()
-            .filter(|span| (least..=most).contains(span))
+            .filter(|span| (min..=max).contains(span))
             .collect();
         if !within.is_empty() && stream.percent(40) {
-            let edge = stream.pick(&within).copied().unwrap_or(least);
+            let edge = stream.pick(&within).copied().unwrap_or(min);
             let more = stream.span(At::from_millis(1), At::from_secs(3));
             return At(edge.0.saturating_add(more.0));
         }
-        stream.span(least, most)
+        stream.span(min, max)
     }
 
     /// How long a driver is unreachable: a random time, or until it fences itself or is declared
     /// lost.
-    pub(super) fn unheard(&self, least: At, most: At, stream: &mut Stream) -> At {
-        let given_up = self.spans.last().copied().filter(|span| *span <= most);
-        match given_up {
+    pub(super) fn unreachable_span(&self, min: At, max: At, stream: &mut Stream) -> At {
+        let lost_after = self.spans.last().copied().filter(|span| *span <= max);
+        match lost_after {
             Some(span) if stream.percent(60) => {
                 let span = if stream.percent(50) {
                     At(span.0 / 5 * 4)
@@ -134,7 +134,7 @@ impl Edges {
                 let more = stream.span(At::from_millis(100), longest);
                 At(span.0.saturating_add(more.0))
             }
-            Some(_) | None => self.span(least, most, stream),
+            Some(_) | None => self.span(min, max, stream),
         }
     }
 
@@ -146,8 +146,8 @@ impl Edges {
 
     /// A moment before `last` at which a random request is being handled, and that request's
     /// server.
-    pub(super) fn ask(&self, last: At, stream: &mut Stream) -> Option<(At, Target)> {
-        let (at, of) = stream.pick(&self.asks)?.clone();
+    pub(super) fn request(&self, last: At, stream: &mut Stream) -> Option<(At, Target)> {
+        let (at, of) = stream.pick(&self.requests)?.clone();
         // A fault that begins together with the request hits its first operation.
         let after = if stream.percent(50) {
             At(0)
@@ -159,10 +159,10 @@ impl Edges {
     }
 
     /// A random write of the requests before `last`.
-    pub(super) fn due(&self, last: At, stream: &mut Stream) -> Option<Due> {
-        let mut dues: Vec<&Due> = self.dues.iter().filter(|due| due.asked < last).collect();
+    pub(super) fn due(&self, last: At, stream: &mut Stream) -> Option<DueWrite> {
+        let mut dues: Vec<&DueWrite> = self.dues.iter().filter(|due| due.asked < last).collect();
         // Kills and expiries are rare and error-prone, so they are preferred.
-        let seldom: fn(&Due) -> bool = if stream.percent(50) {
+        let seldom: fn(&DueWrite) -> bool = if stream.percent(50) {
             |due| due.kills
         } else {
             |due| due.writes == Family::Settled
@@ -194,43 +194,43 @@ impl Edges {
 
 /// The writes that a request causes: first by the server that receives it, then by the holder, and
 /// at its expiry if it is still undecided.
-fn dues(ask: &Ask, hold: At) -> Vec<Due> {
-    let due = |by: &Target, writes| Due {
-        asked: ask.at,
-        at: ask.at,
+fn dues(request: &ScheduledRequest, hold: At) -> Vec<DueWrite> {
+    let due = |by: &Target, writes| DueWrite {
+        asked: request.at,
+        at: request.at,
         by: by.clone(),
         writes,
-        kills: matches!(ask.what, Request::Kill { .. }),
+        kills: matches!(request.what, Request::Kill { .. }),
     };
-    match &ask.what {
+    match &request.what {
         Request::CreateContext { .. } | Request::DeleteContext { .. } => {
             let mut all = vec![
-                due(&ask.of, Family::Call),
+                due(&request.of, Family::Call),
                 due(&Target::SingletonHost, Family::Context),
             ];
             if hold <= HELD {
-                all.push(Due {
-                    at: At(ask.at.0.saturating_add(hold.0)),
-                    ..due(&ask.of, Family::Settled)
+                all.push(DueWrite {
+                    at: At(request.at.0.saturating_add(hold.0)),
+                    ..due(&request.of, Family::Settled)
                 });
             }
             all
         }
         Request::Submit { adhoc: true, .. } => vec![
-            due(&ask.of, Family::Call),
+            due(&request.of, Family::Call),
             due(&Target::SingletonHost, Family::Context),
         ],
-        Request::Submit { .. } | Request::Kill { .. } => vec![due(&ask.of, Family::Job)],
+        Request::Submit { .. } | Request::Kill { .. } => vec![due(&request.of, Family::Job)],
         _ => Vec::new(),
     }
 }
 
 /// The times of context operations that another one on the same context follows closely. `workload`
 /// must be sorted by time.
-fn rivals(workload: &[Ask]) -> Vec<At> {
-    let call = |ask: &Ask| match &ask.what {
+fn rivals(workload: &[ScheduledRequest]) -> Vec<At> {
+    let call = |request: &ScheduledRequest| match &request.what {
         Request::CreateContext { context } | Request::DeleteContext { context } => {
-            Some((ask.at, context.clone()))
+            Some((request.at, context.clone()))
         }
         _ => None,
     };
@@ -245,7 +245,7 @@ fn rivals(workload: &[Ask]) -> Vec<At> {
 }
 
 /// The end of each job.
-fn ends(workload: &[Ask]) -> Vec<End> {
+fn ends(workload: &[ScheduledRequest]) -> Vec<End> {
     let jobs: Vec<(At, &str, At)> = workload.iter().filter_map(submitted).collect();
     let end = |(at, context, lasts): &(At, &str, At)| {
         let end = At(at.0.saturating_add(lasts.0));
@@ -262,14 +262,14 @@ fn ends(workload: &[Ask]) -> Vec<End> {
 }
 
 /// The time, context and duration of a submission to a named context.
-fn submitted(ask: &Ask) -> Option<(At, &str, At)> {
-    match &ask.what {
+fn submitted(request: &ScheduledRequest) -> Option<(At, &str, At)> {
+    match &request.what {
         Request::Submit {
             context,
             lasts,
             adhoc: false,
             ..
-        } => Some((ask.at, context.as_str(), *lasts)),
+        } => Some((request.at, context.as_str(), *lasts)),
         _ => None,
     }
 }
@@ -295,14 +295,14 @@ mod tests {
     #[test]
     fn spans_often_end_after_timeouts() {
         let edges = Edges::new(&BTreeMap::new(), &[]);
-        let least = At::from_millis(100);
-        let most = At::from_secs(40);
+        let min = At::from_millis(100);
+        let max = At::from_secs(40);
         let mut stream = Stream::of(1, "test");
         let spans: Vec<_> = (0..1_000)
-            .map(|_| edges.span(least, most, &mut stream))
+            .map(|_| edges.span(min, max, &mut stream))
             .collect();
         let room = At::from_secs(43);
-        assert!(spans.iter().all(|span| (least..=room).contains(span)));
+        assert!(spans.iter().all(|span| (min..=room).contains(span)));
         let decided = At::from_secs(27);
         let after = spans
             .iter()
@@ -311,7 +311,10 @@ mod tests {
             after.count() > 20,
             "some end while a split is being decided"
         );
-        assert!(edges.ask(most, &mut stream).is_none(), "there is no request");
+        assert!(
+            edges.request(max, &mut stream).is_none(),
+            "there is no request"
+        );
     }
 
     #[test]
@@ -319,11 +322,11 @@ mod tests {
         let delete = |millis, context: &str| {
             let context = context.to_owned();
             let what = Request::DeleteContext { context };
-            Ask::new(At::from_millis(millis), Target::Oldest, what)
+            ScheduledRequest::new(At::from_millis(millis), Target::Oldest, what)
         };
-        let asks = [(4_000, "c1"), (5_000, "c2"), (5_400, "c1"), (7_000, "c1")];
-        let asks = asks.map(|(at, context)| delete(at, context));
-        assert_eq!(rivals(&asks), [At::from_millis(4_000)]);
+        let requests = [(4_000, "c1"), (5_000, "c2"), (5_400, "c1"), (7_000, "c1")];
+        let requests = requests.map(|(at, context)| delete(at, context));
+        assert_eq!(rivals(&requests), [At::from_millis(4_000)]);
     }
 
     #[test]
@@ -338,10 +341,10 @@ mod tests {
                 invalid: false,
                 adhoc: false,
             };
-            Ask::new(At::from_secs(seconds), Target::Oldest, what)
+            ScheduledRequest::new(At::from_secs(seconds), Target::Oldest, what)
         };
-        let asks = [submit(4, "c1"), submit(8, "c2"), submit(10, "c1")];
-        let edges = Edges::new(&BTreeMap::new(), &asks);
+        let requests = [submit(4, "c1"), submit(8, "c2"), submit(10, "c1")];
+        let edges = Edges::new(&BTreeMap::new(), &requests);
         let last = At::from_secs(60);
         let mut stream = Stream::of(1, "test");
         let due = edges.due(last, &mut stream).unwrap();

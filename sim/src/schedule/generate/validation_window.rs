@@ -3,13 +3,18 @@
 
 use super::stream::Stream;
 use super::warm_up::FORMED;
-use crate::schedule::model::{Ask, At, Fault, FaultKind, Request, Target};
+use crate::schedule::model::{At, Fault, FaultKind, Request, ScheduledRequest, Target};
 
 /// The time from a job's submission to the start of its code, without faults.
 const VALIDATED: At = At::from_millis(25);
 
 /// Moves half of the engine deaths to just after a submission to that engine, before `heal`.
-pub(super) fn aim(faults: &mut [Fault], workload: &[Ask], heal: At, stream: &mut Stream) {
+pub(super) fn aim(
+    faults: &mut [Fault],
+    workload: &[ScheduledRequest],
+    heal: At,
+    stream: &mut Stream,
+) {
     for fault in faults.iter_mut().filter(|fault| fault.until.is_none()) {
         let FaultKind::EngineDeath {
             target: Target::DriverOf(name),
@@ -17,11 +22,11 @@ pub(super) fn aim(faults: &mut [Fault], workload: &[Ask], heal: At, stream: &mut
         else {
             continue;
         };
-        let is_for_it = |ask: &&Ask| {
-            let in_time = ask.at >= FORMED && ask.at.0.saturating_add(VALIDATED.0) < heal.0;
-            in_time && matches!(&ask.what, Request::Submit { context, .. } if context == name)
+        let is_for_it = |request: &&ScheduledRequest| {
+            let in_time = request.at >= FORMED && request.at.0.saturating_add(VALIDATED.0) < heal.0;
+            in_time && matches!(&request.what, Request::Submit { context, .. } if context == name)
         };
-        let jobs: Vec<&Ask> = workload.iter().filter(is_for_it).collect();
+        let jobs: Vec<&ScheduledRequest> = workload.iter().filter(is_for_it).collect();
         if let Some(job) = stream.pick(&jobs).filter(|_| stream.percent(50)) {
             let later = stream.time(At::from_millis(1), VALIDATED);
             fault.at = At(job.at.0.saturating_add(later.0));
@@ -46,7 +51,7 @@ mod tests {
                 invalid: false,
                 adhoc: false,
             };
-            Ask::new(At::from_secs(seconds), Target::FirstSeed, what)
+            ScheduledRequest::new(At::from_secs(seconds), Target::FirstSeed, what)
         };
         let workload = [submit(5, "c1"), submit(7, "c2"), submit(30, "c1")];
         let target = Target::DriverOf("c1".to_owned());

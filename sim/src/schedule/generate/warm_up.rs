@@ -30,8 +30,8 @@ pub(super) fn hasten(schedule: &mut Schedule, stream: &mut Stream) {
     for server in &mut schedule.servers {
         server.start = moved(server.start);
     }
-    for ask in &mut schedule.workload {
-        ask.at = moved(ask.at);
+    for request in &mut schedule.workload {
+        request.at = moved(request.at);
     }
     for fault in &mut schedule.faults {
         fault.at = moved(fault.at);
@@ -55,9 +55,9 @@ mod tests {
     use crate::schedule::fault::{Fault, FaultKind};
     use crate::schedule::generate::generate;
     use crate::schedule::generate::profile::ValidProfile;
-    use crate::schedule::model::{Ask, Request, Target};
+    use crate::schedule::model::{Request, ScheduledRequest, Target};
 
-    fn schedule(workload: Vec<Ask>, faults: Vec<Fault>) -> Schedule {
+    fn schedule(workload: Vec<ScheduledRequest>, faults: Vec<Fault>) -> Schedule {
         Schedule {
             workload,
             faults,
@@ -70,17 +70,17 @@ mod tests {
         Fault::new(At::from_secs(at), FaultKind::Crash { target }).until(At::from_secs(at + 5))
     }
 
-    fn ask(at: u64) -> Ask {
+    fn request(at: u64) -> ScheduledRequest {
         let context = "c1".to_owned();
         let what = Request::DeleteContext { context };
-        Ask::new(At::from_secs(at), Target::FirstSeed, what)
+        ScheduledRequest::new(At::from_secs(at), Target::FirstSeed, what)
     }
 
     /// Everything else keeps its order and distance.
     #[test]
     fn late_first_fault_moves_forward() {
-        let asks = [1, 4, 12, 21, 41].map(ask).to_vec();
-        let mut schedule = schedule(asks, [20, 25].map(crash).to_vec());
+        let requests = [1, 4, 12, 21, 41].map(request).to_vec();
+        let mut schedule = schedule(requests, [20, 25].map(crash).to_vec());
         schedule.phases.heal = At::from_secs(40);
         hasten(&mut schedule, &mut Stream::of(1, "hasten"));
         let first = schedule.faults[0].at;
@@ -89,10 +89,13 @@ mod tests {
         assert_eq!(schedule.faults[0].until, Some(behind(5)));
         assert_eq!(schedule.faults[1].at, behind(5));
         assert_eq!(schedule.phases.heal, behind(20));
-        let asks: Vec<At> = schedule.workload.iter().map(|ask| ask.at).collect();
-        assert_eq!(asks[0], At::from_secs(1));
-        assert_eq!([asks[3], asks[4]], [behind(1), behind(21)]);
-        assert!(asks[1] < asks[2] && asks[2] < first, "{asks:?}");
+        let requests: Vec<At> = schedule.workload.iter().map(|request| request.at).collect();
+        assert_eq!(requests[0], At::from_secs(1));
+        assert_eq!([requests[3], requests[4]], [behind(1), behind(21)]);
+        assert!(
+            requests[1] < requests[2] && requests[2] < first,
+            "{requests:?}"
+        );
     }
 
     #[test]

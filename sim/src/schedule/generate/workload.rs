@@ -3,7 +3,7 @@
 
 use super::stream::Stream;
 use super::topology::Cast;
-use crate::schedule::model::{Ask, At, Request, Target};
+use crate::schedule::model::{At, Request, ScheduledRequest, Target};
 use std::collections::BTreeMap;
 
 /// The time of the earliest request. Without faults, the cluster has formed by then.
@@ -17,7 +17,7 @@ struct Client<'a> {
     cast: &'a Cast,
     heal: At,
     stream: Stream,
-    asks: Vec<Ask>,
+    requests: Vec<ScheduledRequest>,
     jobs: u32,
     keys: u32,
 }
@@ -26,15 +26,15 @@ struct Client<'a> {
 pub(super) fn draw(
     cast: &Cast,
     contexts: &[String],
-    asks: u64,
+    requests: u64,
     heal: At,
     stream: Stream,
-) -> Vec<Ask> {
+) -> Vec<ScheduledRequest> {
     let mut client = Client {
         cast,
         heal,
         stream,
-        asks: Vec::new(),
+        requests: Vec::new(),
         jobs: 0,
         keys: 0,
     };
@@ -42,21 +42,21 @@ pub(super) fn draw(
         let at = client.stream.time(FIRST, At::from_secs(6));
         client.create(at, context);
     }
-    for _ in 0..asks {
+    for _ in 0..requests {
         let at = client.moment();
         if let Some(context) = client.stream.pick(contexts).cloned() {
-            client.one(at, &context);
+            client.random_request(at, &context);
         } else {
             // In a run without contexts, clients delete one that does not exist.
             let what = Request::DeleteContext {
                 context: "c1".to_owned(),
             };
-            client.ask(at, what);
+            client.send(at, what);
         }
     }
-    let mut asks = client.asks;
-    asks.sort_by_key(|ask| ask.at);
-    asks
+    let mut requests = client.requests;
+    requests.sort_by_key(|request| request.at);
+    requests
 }
 
 /// The time of the latest request.
@@ -66,12 +66,12 @@ const fn last(heal: At) -> At {
 
 /// Makes a third of the jobs invalid, in a tenth of the runs. It draws by name, so that a repeated
 /// submission stays the same.
-pub(super) fn spoil(workload: &mut [Ask], seed: u64) {
+pub(super) fn spoil(workload: &mut [ScheduledRequest], seed: u64) {
     if !Stream::of(seed, "invalid").percent(10) {
         return;
     }
-    for ask in workload {
-        if let Request::Submit { job, invalid, .. } = &mut ask.what {
+    for request in workload {
+        if let Request::Submit { job, invalid, .. } = &mut request.what {
             *invalid = Stream::of(seed, job).percent(33);
         }
     }
@@ -80,13 +80,13 @@ pub(super) fn spoil(workload: &mut [Ask], seed: u64) {
 /// Makes all work end soon after the heal. A healed cluster that waits for a late request or a long
 /// job is as costly to simulate as the rest of the run, and reveals nothing. The requests stay
 /// sorted by time.
-pub(super) fn end_soon(asks: &mut [Ask], heal: At) {
+pub(super) fn end_soon(requests: &mut [ScheduledRequest], heal: At) {
     let last = last(heal);
     let mut lengths: BTreeMap<String, At> = BTreeMap::new();
-    for ask in asks {
-        ask.at = ask.at.min(last);
-        if let Request::Submit { job, lasts, .. } = &mut ask.what {
-            let left = At(last.0.saturating_sub(ask.at.0)).max(JOB_MIN);
+    for request in requests {
+        request.at = request.at.min(last);
+        if let Request::Submit { job, lasts, .. } = &mut request.what {
+            let left = At(last.0.saturating_sub(request.at.0)).max(JOB_MIN);
             let length = (*lasts).min(left);
             // A retry with the same idempotency key must submit the same job.
             *lasts = *lengths.entry(job.clone()).or_insert(length);
@@ -112,7 +112,7 @@ impl Client<'_> {
         self.cast.server(&mut self.stream)
     }
 
-    fn ask(&mut self, at: At, what: Request) {
+    fn send(&mut self, at: At, what: Request) {
         let of = self.server();
         // Only requests that create a record have an idempotency key (C5).
         let keyed = matches!(
@@ -125,24 +125,24 @@ impl Client<'_> {
         } else {
             None
         };
-        let ask = Ask {
+        let request = ScheduledRequest {
             key,
-            ..Ask::new(at, of, what)
+            ..ScheduledRequest::new(at, of, what)
         };
         // A client without a response retries at any server, with the same key.
-        if ask.key.is_some() && self.stream.percent(50) {
+        if request.key.is_some() && self.stream.percent(50) {
             let again = self.stream.span(At::from_millis(5), At::from_secs(20));
-            let mut again = Ask {
+            let mut again = ScheduledRequest {
                 at: At(at.0.saturating_add(again.0)),
                 of: self.server(),
-                ..ask.clone()
+                ..request.clone()
             };
             if self.stream.percent(10) {
                 mistake(&mut again.what);
             }
-            self.asks.push(again);
+            self.requests.push(again);
         }
-        self.asks.push(ask);
+        self.requests.push(request);
     }
 
     fn create(&mut self, at: At, context: &str) {
@@ -152,23 +152,23 @@ impl Client<'_> {
         // Two creations compete for the name, and only one may succeed.
         if self.stream.percent(15) {
             let later = self.stream.span(At::from_millis(1), At::from_secs(2));
-            self.ask(At(at.0.saturating_add(later.0)), what.clone());
+            self.send(At(at.0.saturating_add(later.0)), what.clone());
         }
-        self.ask(at, what);
+        self.send(at, what);
     }
 
-    fn one(&mut self, at: At, context: &str) {
+    fn random_request(&mut self, at: At, context: &str) {
         let name = context.to_owned();
         match self.stream.below(100) {
             0..=7 => self.create(at, context),
             8..=19 => {
-                self.ask(at, Request::DeleteContext { context: name });
+                self.send(at, Request::DeleteContext { context: name });
                 if self.stream.percent(50) {
                     let later = self.stream.span(At::from_millis(10), At::from_secs(10));
                     self.create(At(at.0.saturating_add(later.0)), context);
                 }
             }
-            20..=29 => self.ask(at, Request::ReadContext { context: name }),
+            20..=29 => self.send(at, Request::ReadContext { context: name }),
             30..=37 => self.crowd(at, context),
             38..=45 => self.relay(at, context),
             _ => {
@@ -198,9 +198,9 @@ impl Client<'_> {
     fn submit(&mut self, at: At, context: String) -> At {
         self.jobs = self.jobs.saturating_add(1);
         let job = format!("j{}", self.jobs);
-        let asks = self.stream.below(100);
+        let roll = self.stream.below(100);
         // A job that will be killed is usually long, so that it still runs then.
-        let kills = asks < 15;
+        let kills = roll < 15;
         let longest = if !kills && self.stream.percent(75) {
             At::from_secs(1)
         } else {
@@ -216,16 +216,16 @@ impl Client<'_> {
             invalid: false,
             adhoc: self.stream.percent(8),
         };
-        self.ask(at, what);
-        let most = if kills { lasts } else { At::from_secs(8) };
-        let later = self.stream.span(At::from_millis(1), most);
+        self.send(at, what);
+        let max = if kills { lasts } else { At::from_secs(8) };
+        let later = self.stream.span(At::from_millis(1), max);
         let later = At(at.0.saturating_add(later.0));
-        match asks {
-            0..=19 => self.ask(later, Request::Kill { job }),
+        match roll {
+            0..=19 => self.send(later, Request::Kill { job }),
             20..=49 => {
                 let of = self.server();
-                self.asks
-                    .push(Ask::new(later, of, Request::ReadJob { job }));
+                self.requests
+                    .push(ScheduledRequest::new(later, of, Request::ReadJob { job }));
             }
             _ => {}
         }
@@ -260,18 +260,18 @@ mod tests {
                 invalid: false,
                 adhoc: false,
             };
-            Ask::new(At::from_secs(seconds), Target::FirstSeed, what)
+            ScheduledRequest::new(At::from_secs(seconds), Target::FirstSeed, what)
         };
-        let mut asks = [10, 20, 40].map(submit);
-        end_soon(&mut asks, At::from_secs(21));
-        let times = asks.each_ref().map(|ask| ask.at);
+        let mut requests = [10, 20, 40].map(submit);
+        end_soon(&mut requests, At::from_secs(21));
+        let times = requests.each_ref().map(|request| request.at);
         assert_eq!(times, [10, 20, 25].map(At::from_secs));
-        for ask in &asks {
+        for request in &requests {
             let is_short = matches!(
-                &ask.what,
+                &request.what,
                 Request::Submit { lasts, .. } if *lasts == At::from_secs(15)
             );
-            assert!(is_short, "{ask:?}");
+            assert!(is_short, "{request:?}");
         }
     }
 }

@@ -7,12 +7,12 @@ mod request;
 mod server;
 
 pub(crate) use request::{
-    Abuse, AskOptions, CALLBACK_ATTEMPTS, REFUSAL_PERCENT, StatedLease, compile_time,
+    Abuse, CALLBACK_ATTEMPTS, REFUSAL_PERCENT, RequestOptions, StatedLease, compile_time,
     has_executors, refusal_percent,
 };
 pub(crate) use server::{Container, DriverAccess, POOL_NAME, PoolOption, ServerOptions};
 
-use super::model::{Act, Ask, Fault, FaultKind, Request, Schedule, Server};
+use super::model::{Fault, FaultKind, OperationKind, Request, Schedule, ScheduledRequest, Server};
 use std::ops::Deref;
 
 /// An option with an invalid value, and what was expected.
@@ -89,7 +89,13 @@ impl FaultOptions {
 
 impl Fault {
     pub(crate) fn check_options(&self) -> Result<(), InvalidOption> {
-        let sends = matches!(self.kind, FaultKind::AtAct { act: Act::Send, .. });
+        let sends = matches!(
+            self.kind,
+            FaultKind::AtAct {
+                act: OperationKind::Send,
+                ..
+            }
+        );
         if self.typed_options()?.is_in_background() && sends {
             let what =
                 "tasks send no messages: it needs the operation `commit`, `read` or `effect`";
@@ -103,7 +109,7 @@ impl Fault {
 pub(crate) struct TypedSchedule {
     schedule: Schedule,
     pub(crate) server_options: Vec<ServerOptions>,
-    pub(crate) ask_options: Vec<AskOptions>,
+    pub(crate) ask_options: Vec<RequestOptions>,
     pub(crate) fault_options: Vec<FaultOptions>,
 }
 
@@ -112,7 +118,11 @@ impl TypedSchedule {
         Self {
             schedule: schedule.clone(),
             server_options: schedule.servers.iter().map(Server::options).collect(),
-            ask_options: schedule.workload.iter().map(Ask::options).collect(),
+            ask_options: schedule
+                .workload
+                .iter()
+                .map(ScheduledRequest::options)
+                .collect(),
             fault_options: schedule.faults.iter().map(Fault::options).collect(),
         }
     }
@@ -124,15 +134,16 @@ impl TypedSchedule {
 
     /// How the contexts of this name misuse their credentials.
     pub(crate) fn abuse_in(&self, name: &str) -> Option<Abuse> {
-        self.asks().find_map(|(ask, options)| match &ask.what {
-            Request::CreateContext { context } if context == name => options.abuse,
-            _ => None,
-        })
+        self.requests()
+            .find_map(|(request, options)| match &request.what {
+                Request::CreateContext { context } if context == name => options.abuse,
+                _ => None,
+            })
     }
 
     /// Whether a context needs a cluster manager.
     pub(crate) fn uses_manager(&self) -> bool {
-        self.ask_options.iter().any(AskOptions::uses_manager)
+        self.ask_options.iter().any(RequestOptions::uses_manager)
     }
 
     /// Whether a server has a budget for the metadata store.
@@ -143,18 +154,20 @@ impl TypedSchedule {
     }
 
     pub(crate) fn has_callbacks(&self) -> bool {
-        self.ask_options.iter().any(|ask| ask.callback.is_some())
+        self.ask_options
+            .iter()
+            .any(|request| request.callback.is_some())
     }
 
     /// Whether a request or a budget needs the binary store.
     pub(crate) fn uses_objects(&self) -> bool {
         self.has_budget()
-            || self.asks().any(|(ask, options)| {
-                ask.what.is_of_catalog() || options.binary.is_some() || options.rows.is_some()
+            || self.requests().any(|(request, options)| {
+                request.what.is_of_catalog() || options.binary.is_some() || options.rows.is_some()
             })
     }
 
-    fn asks(&self) -> impl Iterator<Item = (&Ask, &AskOptions)> {
+    fn requests(&self) -> impl Iterator<Item = (&ScheduledRequest, &RequestOptions)> {
         self.workload.iter().zip(&self.ask_options)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{InvalidOption, fit_digest, json_of, options};
 use crate::schedule::model::Request::{self, CreateContext, DeleteContext, Submit};
-use crate::schedule::model::{Ask, At, AtError};
+use crate::schedule::model::{At, AtError, ScheduledRequest};
 use crate::schedule::users::ANONYMOUS;
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_core::records::restart::{RestartPolicy, RestartWhen};
@@ -16,7 +16,7 @@ const UNSTATED_LEASE_MS: u64 = 60_000;
 /// The maximum number of attempts that a simulated server makes for a callback.
 pub(crate) const CALLBACK_ATTEMPTS: u32 = 3;
 
-options!(AskOptions of Ask by what {
+options!(RequestOptions of ScheduledRequest by what {
     /// Context settings. With `"spark.master" = "spark://m"` the context gets executors from a
     /// cluster manager, and with `"spark.submit.deployMode" = "cluster"` its driver runs on a
     /// worker too. With `compile-seconds = 90`, its drivers compile for that long before their
@@ -69,7 +69,7 @@ options!(AskOptions of Ask by what {
         | Request::CreateSession { .. },
 });
 
-impl AskOptions {
+impl RequestOptions {
     /// The restart policy of the context that it creates.
     pub(crate) fn restart_policy(&self) -> Option<RestartPolicy> {
         let Some(when) = self.restart else {
@@ -117,7 +117,7 @@ impl AskOptions {
     }
 }
 
-impl Ask {
+impl ScheduledRequest {
     pub(crate) fn check_options(&self) -> Result<(), InvalidOption> {
         let options = self.typed_options()?;
         let stated = options.lease.zip(options.restart_policy());

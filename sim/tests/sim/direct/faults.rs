@@ -1,12 +1,12 @@
 //! Every kind of fault hits its targets, has a visible effect, and is undone.
 
-use super::trace::{BEGINS, ENDS, Trace, calm, run, target, with_fault};
+use super::trace::{BEGINS, ENDS, Trace, base_schedule, run, target, with_fault};
 use doyen_sim::schedule::model::{At, Fault, FaultKind, LaunchFault, Request, Topology};
 
 type Shows = fn(&Trace) -> bool;
 
-fn isolate(one: &str) -> Topology {
-    Topology::Isolate(vec![target(one)])
+fn isolate(name: &str) -> Topology {
+    Topology::Isolate(vec![target(name)])
 }
 
 /// Runs the schedule with each of these; `shows` must hold, and all serve at the end.
@@ -25,7 +25,7 @@ fn each(cases: Vec<(&'static str, FaultKind, usize, Shows)>) {
 #[test]
 fn partitions() {
     let cut = |topology, refuses| FaultKind::Cut { topology, refuses };
-    let names = |all: &[&str]| all.iter().map(|one| target(one)).collect::<Vec<_>>();
+    let names = |all: &[&str]| all.iter().map(|name| target(name)).collect::<Vec<_>>();
     each(vec![
         ("cut", cut(isolate("s3"), false), 1, |trace| {
             trace.at("beat", 2) == 0 && trace.at("beat", 1) > 30 && trace.at("link-refused", 2) == 0
@@ -66,7 +66,7 @@ fn partitions() {
 #[test]
 fn faults_of_links() {
     let millis = At::from_millis;
-    let names = |all: &[&str]| all.iter().map(|one| target(one)).collect::<Vec<_>>();
+    let names = |all: &[&str]| all.iter().map(|name| target(name)).collect::<Vec<_>>();
     let bad = |loss, duplicate, reorder| FaultKind::Link {
         from: vec![target("s1")],
         to: Vec::new(),
@@ -387,12 +387,12 @@ fn ignored_sigterm_delays_engine_exit() {
             FaultKind::StampStep { millis: 1 }
         };
         let mut schedule = with_fault(kind);
-        let mut ask = schedule.workload[0].clone();
-        ask.at = At::from_millis(BEGINS + 500);
-        ask.what = Request::DeleteContext {
+        let mut request = schedule.workload[0].clone();
+        request.at = At::from_millis(BEGINS + 500);
+        request.what = Request::DeleteContext {
             context: "c1".to_owned(),
         };
-        schedule.workload.push(ask);
+        schedule.workload.push(request);
         let (trace, _) = run(&schedule);
         let soon = trace.count("engine-ended", BEGINS + 500, BEGINS + 2_500);
         let late = trace.count("engine-ended", BEGINS + 2_500, ENDS);
@@ -423,12 +423,12 @@ fn launches_misbehave() {
                 *word == "engine-ended" && killed.is_some_and(|(killed, ..)| at > killed)
             });
             let killed = killed.unwrap().0;
-            let gone = gone.map(|one| one.0).next().unwrap();
+            let gone = gone.map(|event| event.0).next().unwrap();
             (3_000..5_000).contains(&(gone - killed))
         }),
     ];
     for (how, shows) in cases {
-        let mut schedule = calm();
+        let mut schedule = base_schedule();
         for server in ["s1", "s2", "s3"] {
             let kind = FaultKind::Launches {
                 target: target(server),
@@ -438,10 +438,10 @@ fn launches_misbehave() {
             schedule.faults.push(fault);
         }
         let context = "c2".to_owned();
-        let mut ask = schedule.workload[0].clone();
-        ask.at = At::from_millis(BEGINS + 100);
-        ask.what = Request::CreateContext { context };
-        schedule.workload.push(ask);
+        let mut request = schedule.workload[0].clone();
+        request.at = At::from_millis(BEGINS + 100);
+        request.what = Request::CreateContext { context };
+        schedule.workload.push(request);
         if how == LaunchFault::Orphaned {
             let kind = FaultKind::Crash {
                 target: target("driver-of(c2)"),

@@ -1,6 +1,6 @@
 //! Same schedule, same run.
 
-use super::trace::{calm, run, target, with_fault};
+use super::trace::{base_schedule, run, target, with_fault};
 use doyen_core::time::Time;
 use doyen_sim::backend::Backend;
 use doyen_sim::backend::direct::Direct;
@@ -15,7 +15,7 @@ use doyen_sim::trace::trail::Tracker;
 /// It passes every phase, and every job can be read at every server.
 #[test]
 fn fault_free_run_completes() {
-    let (trace, ran) = run(&calm());
+    let (trace, ran) = run(&base_schedule());
     assert!(trace.serves());
     assert_eq!(trace.phases, [Phase::WarmUp, Phase::Converge, Phase::Final]);
     let reads = trace.count("read", 80_000, u64::MAX);
@@ -40,10 +40,10 @@ fn same_schedule_same_run() {
             let ran = Direct.run(&schedule, &mut judge).unwrap();
             (tracker.trail(), ran.events, ran.store)
         };
-        let one = once();
-        let two = once();
-        assert_eq!(one.0, two.0, "seed {seed}");
-        assert_eq!((one.1, one.2), (two.1, two.2), "seed {seed}");
+        let first = once();
+        let second = once();
+        assert_eq!(first.0, second.0, "seed {seed}");
+        assert_eq!((first.1, first.2), (second.1, second.2), "seed {seed}");
     }
 }
 
@@ -73,19 +73,22 @@ fn time_is_monotonic_despite_pauses() {
 
 #[test]
 fn purpose_seed_changes_the_run() {
-    let mut schedule = calm();
-    let (one, _) = run(&schedule);
+    let mut schedule = base_schedule();
+    let (first, _) = run(&schedule);
     schedule.seeds.insert("latency".to_owned(), 8);
-    let (two, _) = run(&schedule);
-    assert_ne!(one.words, two.words);
+    let (second, _) = run(&schedule);
+    assert_ne!(first.words, second.words);
 }
 
 #[test]
 fn unknown_setting_is_an_error() {
-    let mut schedule = calm();
+    let mut schedule = base_schedule();
     let at = Setting::Time(At::from_secs(1));
     schedule.settings.insert("nonsense".to_owned(), at);
-    let mut judge = Judge::new(&calm(), config_of(&calm(), None).unwrap().get());
+    let mut judge = Judge::new(
+        &base_schedule(),
+        config_of(&base_schedule(), None).unwrap().get(),
+    );
     let error = Direct.run(&schedule, &mut judge).unwrap_err();
     assert!(error.0.contains("nonsense"), "{error}");
 }

@@ -8,8 +8,8 @@ use doyen_core::time::Time;
 use doyen_sim::backend::direct::Direct;
 use doyen_sim::backend::{Backend, Ran};
 use doyen_sim::schedule::model::{
-    Ask, At, Expect, FORMAT, Fault, FaultKind, Phases, RULES, Request, Rest, Schedule, Server,
-    Setting, StoreProfile, Target,
+    At, Expect, FORMAT, Fault, FaultKind, Phases, RULES, Request, Rest, Schedule, ScheduledRequest,
+    Server, Setting, StoreProfile, Target,
 };
 use doyen_sim::trace::observation::{Ended, NodeId, Observation, PerformedEffect, Phase, Sink};
 use std::collections::BTreeMap;
@@ -23,12 +23,12 @@ pub(crate) fn target(text: &str) -> Target {
     Target::try_from(text.to_owned()).unwrap()
 }
 
-fn ask(ms: u64, of: &str, what: Request) -> Ask {
-    Ask::new(At::from_millis(ms), target(of), what)
+fn request(ms: u64, of: &str, what: Request) -> ScheduledRequest {
+    ScheduledRequest::new(At::from_millis(ms), target(of), what)
 }
 
 /// Three servers, one context, a job each half second.
-pub(crate) fn calm() -> Schedule {
+pub(crate) fn base_schedule() -> Schedule {
     let server = |name: &str| Server {
         name: name.to_owned(),
         start: At(0),
@@ -37,7 +37,7 @@ pub(crate) fn calm() -> Schedule {
         rest: Rest::new(),
     };
     let context = "c1".to_owned();
-    let mut workload = vec![ask(5_000, "s2", Request::CreateContext { context })];
+    let mut workload = vec![request(5_000, "s2", Request::CreateContext { context })];
     for n in 0..16_u64 {
         let of = ["s1", "s2", "s3"][usize::try_from(n % 3).unwrap()];
         let what = Request::Submit {
@@ -49,7 +49,7 @@ pub(crate) fn calm() -> Schedule {
             invalid: false,
             adhoc: false,
         };
-        workload.push(ask(8_000 + n * 500, of, what));
+        workload.push(request(8_000 + n * 500, of, what));
     }
     Schedule {
         format: FORMAT,
@@ -79,7 +79,7 @@ pub(crate) fn calm() -> Schedule {
 
 /// The same with one fault for four seconds.
 pub(crate) fn with_fault(kind: FaultKind) -> Schedule {
-    let mut schedule = calm();
+    let mut schedule = base_schedule();
     let fault = Fault::new(At::from_millis(BEGINS), kind).until(At::from_millis(ENDS));
     schedule.faults.push(fault);
     schedule
@@ -94,7 +94,7 @@ pub(crate) struct Trace {
     clocks: BTreeMap<NodeId, (Time, Time)>,
     views: Vec<(NodeId, ClusterView)>,
     pub(crate) phases: Vec<Phase>,
-    beats: BTreeMap<(NodeId, u64), u64>,
+    heartbeats: BTreeMap<(NodeId, u64), u64>,
 }
 
 impl Trace {
@@ -103,7 +103,7 @@ impl Trace {
         let within = |at: u64| (from..to).contains(&at);
         let words = self.words.iter();
         words
-            .filter(|(at, _, one)| within(*at) && *one == word)
+            .filter(|(at, _, label)| within(*at) && *label == word)
             .count()
     }
 
@@ -111,8 +111,8 @@ impl Trace {
     pub(crate) fn at(&self, word: &str, node: u16) -> usize {
         let within = |at: u64| (BEGINS + 10..ENDS).contains(&at);
         let words = self.words.iter();
-        let here = words.filter(|(at, one, _)| within(*at) && one.0 == node);
-        here.filter(|(_, _, one)| *one == word).count()
+        let here = words.filter(|(at, id, _)| within(*at) && id.0 == node);
+        here.filter(|(_, _, label)| *label == word).count()
     }
 
     /// How often something happened from the fault on.
@@ -138,7 +138,7 @@ impl Trace {
         self.words.push((at.as_millis(), node, word));
     }
 
-    fn told(&mut self, at: Time, node: NodeId, clock: Time, input: &Input) {
+    fn input(&mut self, at: Time, node: NodeId, clock: Time, input: &Input) {
         let before = self.clocks.insert(node, (at, clock));
         if let Some((then, before)) = before {
             let world = at.since(then);
@@ -153,10 +153,10 @@ impl Trace {
         }
         let word = match input {
             Input::Message { .. } => "message",
-            Input::Beat(beat) => {
-                let key = (node, beat.from.incarnation.0);
-                let last = self.beats.insert(key, beat.sequence).unwrap_or(0);
-                match beat.sequence.cmp(&last) {
+            Input::Beat(heartbeat) => {
+                let key = (node, heartbeat.from.incarnation.0);
+                let last = self.heartbeats.insert(key, heartbeat.sequence).unwrap_or(0);
+                match heartbeat.sequence.cmp(&last) {
                     std::cmp::Ordering::Less => "beat-old",
                     std::cmp::Ordering::Equal => "beat-twice",
                     std::cmp::Ordering::Greater => "beat",
@@ -191,7 +191,7 @@ impl Sink for Trace {
     fn seen(&mut self, at: Time, observation: &Observation<'_>) {
         match observation {
             Observation::Phase(phase) => self.phases.push(*phase),
-            Observation::Input { node, clock, input } => self.told(at, *node, *clock, input),
+            Observation::Input { node, clock, input } => self.input(at, *node, *clock, input),
             Observation::Output {
                 node,
                 output: Output::Stop(_),

@@ -145,8 +145,8 @@ fn restarted_seed_finds_only_running_drivers() {
     ));
     // Here the second driver is still Joining when the server finds itself alone and restarts.
     let stuck = named("lifecycle-11-only-driver-of-the-only-server-dies");
-    let (code, printed, said) = call("replay a.toml --classic --json", &stuck);
-    assert_eq!(code, 0, "{said}");
+    let (code, printed, stderr) = call("replay a.toml --classic --json", &stuck);
+    assert_eq!(code, 0, "{stderr}");
     let result: Value = serde_json::from_str(&printed).unwrap();
     assert_eq!(result["measures"]["clusters_lost"], 1);
     assert_eq!(result["measures"]["no_singleton_s"], 0.0);
@@ -178,8 +178,8 @@ fn generated_schedules_run_and_repeat() {
 
 #[test]
 fn replay_output_matches_book() {
-    let (code, printed, said) = call("replay a.toml", &named("limit-oldest-dies-classic"));
-    assert_eq!(code, 0, "{said}");
+    let (code, printed, stderr) = call("replay a.toml", &named("limit-oldest-dies-classic"));
+    assert_eq!(code, 0, "{stderr}");
     let page = include_str!("../../../../docs/src/simulation/compare.md");
     let (_, section) = page.split_once("limit-oldest-dies-classic.toml").unwrap();
     let shown = crate::book::blocks(section, "text").remove(0);
@@ -196,8 +196,8 @@ fn replay_with_classic_flag() {
         ("replay a.toml --json", 0),
         ("replay a.toml --json --classic", 1),
     ] {
-        let (code, printed, said) = call(line, &twin);
-        assert_eq!(code, 0, "{said}");
+        let (code, printed, stderr) = call(line, &twin);
+        assert_eq!(code, 0, "{stderr}");
         let result: Value = serde_json::from_str(&printed).unwrap();
         assert_eq!(result["measures"]["clusters_lost"], lost);
     }
@@ -216,14 +216,14 @@ fn unmet_measure_fails_corpus_check() {
     ] {
         let text = text.replace("measures.downed = 0\n", "");
         for line in ["corpus check a.toml", "replay a.toml"] {
-            let (code, _, said) = call(line, &text);
-            assert!(code == 1 && said.contains(words), "{line}: {said}");
+            let (code, _, stderr) = call(line, &text);
+            assert!(code == 1 && stderr.contains(words), "{line}: {stderr}");
         }
-        let (code, _, said) = call("shrink a.toml --runs 1", &text);
+        let (code, _, stderr) = call("shrink a.toml --runs 1", &text);
         if text.contains("baseline = ") {
-            assert!(code == 3 && said.contains("doyen-sim replay"), "{said}");
+            assert!(code == 3 && stderr.contains("doyen-sim replay"), "{stderr}");
         } else {
-            assert!(code == 1 && said.contains(words), "{said}");
+            assert!(code == 1 && stderr.contains(words), "{stderr}");
         }
     }
 }
@@ -232,10 +232,10 @@ fn unmet_measure_fails_corpus_check() {
 fn unsupported_input_is_reported_or_refused() {
     let slow = r#"{ at = "20s", kind = "store-slow", latency = "1s" }"#;
     let ignored = text(2, 0, slow, "") + "settings.store-timeout = \"900ms\"\n";
-    let (code, _, said) = call("replay a.toml", &ignored);
+    let (code, _, stderr) = call("replay a.toml", &ignored);
     let words = "classic ignores: fault `store-slow`, setting `store-timeout`";
-    assert!(code == 0 && said.contains(words), "{said}");
-    assert!(!said.contains("not known"), "{said}");
+    assert!(code == 0 && stderr.contains(words), "{stderr}");
+    assert!(!stderr.contains("not known"), "{stderr}");
 
     let point = r#"{ at = "20s", kind = "crash-point", target = "s1", operation = "commit", nth = 1, action = "kill-after" }"#;
     for (line, text, words) in [
@@ -256,8 +256,8 @@ fn unsupported_input_is_reported_or_refused() {
             "remove `baseline`",
         ),
     ] {
-        let (code, _, said) = call(line, &text);
-        assert!(code == 3 && said.contains(words), "{line}: {said}");
+        let (code, _, stderr) = call(line, &text);
+        assert!(code == 3 && stderr.contains(words), "{line}: {stderr}");
     }
 }
 

@@ -6,18 +6,18 @@ use std::path::Path;
 use std::process::Command;
 
 /// What the program did.
-pub(crate) struct Called {
+pub(crate) struct Invocation {
     pub(crate) code: i32,
     pub(crate) out: String,
     pub(crate) err: String,
 }
 
 /// Calls `doyen-sim` in a folder with these words.
-pub(crate) fn call(folder: &Path, line: &str) -> Called {
+pub(crate) fn call(folder: &Path, line: &str) -> Invocation {
     let mut program = Command::new(env!("CARGO_BIN_EXE_doyen-sim"));
     program.args(line.split(' ')).current_dir(folder);
     let output = program.output().unwrap();
-    Called {
+    Invocation {
         code: output.status.code().unwrap(),
         out: String::from_utf8(output.stdout).unwrap(),
         err: String::from_utf8(output.stderr).unwrap(),
@@ -26,7 +26,7 @@ pub(crate) fn call(folder: &Path, line: &str) -> Called {
 
 /// The same for a call that must succeed.
 #[track_caller]
-pub(crate) fn succeed(folder: &Path, line: &str) -> Called {
+pub(crate) fn succeed(folder: &Path, line: &str) -> Invocation {
     let called = call(folder, line);
     assert_eq!(called.code, 0, "{line}: {}", called.err);
     called
@@ -59,7 +59,7 @@ faults = [{faults}]
 }
 
 /// A measure's total under each variant.
-fn totals(called: &Called, measure: &str) -> Vec<f64> {
+fn totals(called: &Invocation, measure: &str) -> Vec<f64> {
     let summary: Value = serde_json::from_str(&called.out).unwrap();
     let variants = summary["variants"].as_array().unwrap().iter();
     let total = |variant: &Value| variant["measures"][measure]["total"].as_f64().unwrap();

@@ -303,9 +303,12 @@ fn all_servers_in_one_picture() {
     let (_, data) = page.split_once("id=\"picture\">").unwrap();
     let picture: Value = serde_json::from_str(data.split("</script>").next().unwrap()).unwrap();
     let all = |name: &str| picture[name].as_array().unwrap().iter();
-    let lives = all("lanes").map(|lane| lane["lives"].as_array().unwrap().len());
+    let incarnations = all("lanes").map(|lane| lane["lives"].as_array().unwrap().len());
     let starts = DECISIONS.matches("starts as incarnation").count();
-    assert_eq!((lives.len(), lives.sum::<usize>()), (3, starts));
+    assert_eq!(
+        (incarnations.len(), incarnations.sum::<usize>()),
+        (3, starts)
+    );
     let holders: Vec<_> = all("tenures").map(|tenure| &tenure["lane"]).collect();
     assert!(holders[0].is_u64() && holders[1].is_u64() && holders[0] != holders[1]);
     assert!(all("items").any(|item| item["text"] == "join" && item["until"].is_u64()));

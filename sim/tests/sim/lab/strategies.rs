@@ -107,7 +107,10 @@ fn faults_are_independent_of_strategy() {
         let profile = with(&format!("settings.strategy = '{strategy}'"));
         for seed in 0..50 {
             let mut schedule = generate(seed, &profile);
-            let own = schedule.servers.iter_mut().map(|one| &mut one.settings);
+            let own = schedule
+                .servers
+                .iter_mut()
+                .map(|server| &mut server.settings);
             for settings in own.chain([&mut schedule.settings]) {
                 assert_ne!(
                     settings.remove("strategy"),

@@ -1,7 +1,7 @@
 //! Combinations at one specific commit: the one that a request causes, or a job's end.
 
 use crate::schedule::generate::faults::Draw;
-use crate::schedule::model::{Accident, Act, At, Family, Fault, FaultKind, Target};
+use crate::schedule::model::{At, CrashAction, Family, Fault, FaultKind, OperationKind, Target};
 
 const MOMENT: At = At::from_millis(1);
 const SECOND: At = At::from_secs(1);
@@ -10,14 +10,14 @@ const LONG: At = At::from_secs(40);
 
 impl Draw<'_> {
     /// A crash point at the write that a request causes.
-    pub(super) fn write_and_accident(&mut self, at: At) -> Vec<Fault> {
+    pub(super) fn crash_point_at_write(&mut self, at: At) -> Vec<Fault> {
         if self.stream.percent(20)
             && let Some(rivals) = self.edges.rivals(self.heal, &mut self.stream)
         {
             return self.leap_at_decision(rivals);
         }
         let Some(due) = self.edges.due(self.heal, &mut self.stream) else {
-            return self.request_and_accident(at);
+            return self.crash_point_in_request(at);
         };
         let mut faults = Vec::new();
         if due.writes == Family::Settled {
@@ -40,9 +40,9 @@ impl Draw<'_> {
         for target in self.cast.servers.clone() {
             let kind = FaultKind::AtAct {
                 target,
-                act: Act::Commit,
+                act: OperationKind::Commit,
                 nth: 1,
-                what: Accident::StampLeaps,
+                what: CrashAction::StampLeaps,
                 writes: Some(Family::Context),
             };
             faults.push(self.fault(at, kind, WHILE, LONG));
@@ -69,19 +69,19 @@ impl Draw<'_> {
     /// A crash point at the next write of such a record. Usually the write or its response is lost.
     fn at_write(&mut self, target: Target, writes: Family) -> FaultKind {
         let all = [
-            (Accident::CommitsFail, 6),
-            (Accident::Never, 5),
-            (Accident::LoseAnswer, 3),
-            (Accident::ActLate, 3),
-            (Accident::PauseBefore, 3),
-            (Accident::KillBefore, 1),
-            (Accident::KillAfter, 1),
+            (CrashAction::CommitsFail, 6),
+            (CrashAction::Never, 5),
+            (CrashAction::LoseAnswer, 3),
+            (CrashAction::ActLate, 3),
+            (CrashAction::PauseBefore, 3),
+            (CrashAction::KillBefore, 1),
+            (CrashAction::KillAfter, 1),
         ];
         FaultKind::AtAct {
             target,
-            act: Act::Commit,
+            act: OperationKind::Commit,
             nth: 1,
-            what: self.stream.weighted(&all).unwrap_or(Accident::Never),
+            what: self.stream.weighted(&all).unwrap_or(CrashAction::Never),
             writes: Some(writes),
         }
     }

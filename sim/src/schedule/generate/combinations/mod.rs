@@ -8,7 +8,9 @@ mod succession;
 
 use super::faults::Draw;
 use super::topology;
-use crate::schedule::model::{Accident, Act, At, Fault, FaultKind, LaunchFault, Target, Topology};
+use crate::schedule::model::{
+    At, CrashAction, Fault, FaultKind, LaunchFault, OperationKind, Target, Topology,
+};
 
 /// The combinations, with their default weights. The comments go into the book.
 pub(super) const COMBOS: [(&str, u32); 27] = [
@@ -93,25 +95,25 @@ impl Draw<'_> {
     /// The faults of this combination, beginning near `at`.
     pub(super) fn combo(&mut self, name: &str, at: At) -> Vec<Fault> {
         match name {
-            "leave-and-accident" => self.leave_and_accident(at),
+            "leave-and-accident" => self.crash_point_in_leave(at),
             "holder-paused-and-cut" => self.holder_paused_and_cut(at),
-            "take-over-and-accident" => self.take_over_and_accident(at),
+            "take-over-and-accident" => self.crash_point_in_take_over(at),
             "holder-acts-too-late" => self.holder_acts_too_late(at),
             "crash-while-leaving" => self.crash_while_leaving(at),
             "join-during-split" => self.join_during_split(at),
             "losing-side-acts-too-late" => self.losing_side_acts_too_late(at),
             "holder-loses-store" => self.holder_loses_store(at),
             "driver-acts-too-late" => self.driver_acts_too_late(at),
-            "launch-and-accident" => self.launch_and_accident(at),
-            "formation-and-accident" => self.formation_and_accident(),
-            "found-again" => self.found_again(at),
+            "launch-and-accident" => self.crash_point_in_launch(at),
+            "formation-and-accident" => self.crash_point_in_bootstrap(),
+            "found-again" => self.bootstrap_again(at),
             "two-deaths" => self.two_deaths(at),
-            "request-and-accident" => self.request_and_accident(at),
-            "driver-unheard" => self.driver_unheard(at),
+            "request-and-accident" => self.crash_point_in_request(at),
+            "driver-unheard" => self.driver_unreachable(at),
             "driver-loses-store" => self.driver_loses_store(at),
             "split-in-steps" => self.split_in_steps(at),
             "store-lost-in-turn" => self.store_lost_in_turn(at),
-            "write-and-accident" => self.write_and_accident(at),
+            "write-and-accident" => self.crash_point_at_write(at),
             "end-not-stored" => self.end_not_stored(at),
             "join-without-store" => self.join_without_store(at),
             "successor-unfit" => self.successor_unfit(at),
@@ -122,24 +124,31 @@ impl Draw<'_> {
             "hours-later" => self.hours_later(at),
             "store-lost-at-a-launch" => self.store_lost_at_a_launch(at),
             RESTARTS => self.driver_fails_repeatedly(at),
-            _ => self.deaf_or_mute(at),
+            _ => self.one_way_isolation(at),
         }
     }
 
-    pub(super) fn fault(&mut self, at: At, kind: FaultKind, least: At, most: At) -> Fault {
-        let span = self.edges.span(least, most, &mut self.stream);
+    pub(super) fn fault(&mut self, at: At, kind: FaultKind, min: At, max: At) -> Fault {
+        let span = self.edges.span(min, max, &mut self.stream);
         Fault {
             until: self.end(at, span),
             ..Fault::new(at, kind)
         }
     }
 
-    fn accident_at(&mut self, at: At, target: Target, act: Act, nth: u32, what: Accident) -> Fault {
-        let kind = self.at_act(target, act, nth, what);
+    fn crash_point_at(
+        &mut self,
+        at: At,
+        target: Target,
+        act: OperationKind,
+        nth: u32,
+        what: CrashAction,
+    ) -> Fault {
+        let kind = self.crash_point(target, act, nth, what);
         self.fault(at, kind, SHORT, LONG)
     }
 
-    fn leave_and_accident(&mut self, at: At) -> Vec<Fault> {
+    fn crash_point_in_leave(&mut self, at: At) -> Vec<Fault> {
         let target = if self.stream.percent(70) {
             Target::SingletonHost
         } else {
@@ -147,10 +156,10 @@ impl Draw<'_> {
         };
         let act = self.act();
         let nth = self.stream.between_u32(1, 5);
-        let what = self.accident();
-        let accident = self.accident_at(at, target.clone(), act, nth, what);
+        let what = self.action();
+        let action = self.crash_point_at(at, target.clone(), act, nth, what);
         let leave = self.fault(at, FaultKind::Leave { target }, WHILE, LONG);
-        vec![accident, leave]
+        vec![action, leave]
     }
 
     /// A server that resumes may mistake its own pause for the silence of the others.
@@ -182,18 +191,18 @@ impl Draw<'_> {
     }
 
     /// The holder dies, is paused or is isolated, and its possible successors hit crash points.
-    fn take_over_and_accident(&mut self, at: At) -> Vec<Fault> {
+    fn crash_point_in_take_over(&mut self, at: At) -> Vec<Fault> {
         let mut faults = Vec::new();
         for target in self.cast.servers.clone() {
             if self.stream.percent(60) {
                 let act = if self.stream.percent(75) {
-                    Act::Commit
+                    OperationKind::Commit
                 } else {
-                    Act::Read
+                    OperationKind::Read
                 };
                 let nth = self.stream.between_u32(1, 6);
-                let what = self.accident();
-                faults.push(self.accident_at(at, target, act, nth, what));
+                let what = self.action();
+                faults.push(self.crash_point_at(at, target, act, nth, what));
             }
         }
         let target = Target::SingletonHost;
@@ -214,20 +223,20 @@ impl Draw<'_> {
     fn holder_acts_too_late(&mut self, at: At) -> Vec<Fault> {
         let target = Target::SingletonHost;
         let what = if self.stream.percent(60) {
-            Accident::PauseBefore
+            CrashAction::PauseBefore
         } else {
-            Accident::ActLate
+            CrashAction::ActLate
         };
         let act = if self.stream.percent(80) {
-            Act::Commit
+            OperationKind::Commit
         } else {
-            Act::Effect
+            OperationKind::Effect
         };
         let nth = self.stream.between_u32(1, 4);
-        let kind = self.at_act(target.clone(), act, nth, what);
+        let kind = self.crash_point(target.clone(), act, nth, what);
         let late = self.fault(at, kind, At::from_millis(900), At::from_secs(15));
         let mut faults = vec![late];
-        if what == Accident::ActLate {
+        if what == CrashAction::ActLate {
             let later = self.near(at, MOMENT, WHILE);
             faults.push(self.fault(later, FaultKind::Crash { target }, SHORT, LONG));
         }
@@ -293,11 +302,11 @@ impl Draw<'_> {
                 let later = self.near(at, At::from_secs(3), At::from_secs(26));
                 let nth = self.stream.between_u32(1, 8);
                 let what = if self.stream.percent(70) {
-                    Accident::PauseBefore
+                    CrashAction::PauseBefore
                 } else {
-                    Accident::ActLate
+                    CrashAction::ActLate
                 };
-                faults.push(self.accident_at(later, target, Act::Commit, nth, what));
+                faults.push(self.crash_point_at(later, target, OperationKind::Commit, nth, what));
             }
         }
         faults
@@ -327,8 +336,8 @@ impl Draw<'_> {
         };
         let act = self.act();
         let nth = self.nth();
-        let what = self.accident();
-        let mut faults = vec![self.accident_at(at, driver.clone(), act, nth, what)];
+        let what = self.action();
+        let mut faults = vec![self.crash_point_at(at, driver.clone(), act, nth, what)];
         if self.stream.percent(60) {
             let later = self.near(at, BLINK, WHILE);
             let kind = match self.stream.below(4) {
@@ -347,7 +356,7 @@ impl Draw<'_> {
         faults
     }
 
-    fn launch_and_accident(&mut self, at: At) -> Vec<Fault> {
+    fn crash_point_in_launch(&mut self, at: At) -> Vec<Fault> {
         let created = self.edges.creation(self.heal, &mut self.stream);
         let at = created.unwrap_or(at);
         let mut faults = Vec::new();
@@ -371,9 +380,9 @@ impl Draw<'_> {
                 faults.push(self.fault(at, kind, WHILE, LONG));
             }
             if self.stream.percent(40) {
-                let what = self.accident();
+                let what = self.action();
                 let nth = self.stream.between_u32(1, 2);
-                faults.push(self.accident_at(at, target, Act::Effect, nth, what));
+                faults.push(self.crash_point_at(at, target, OperationKind::Effect, nth, what));
             }
         }
         // A driver that is being launched cannot be named yet, so this targets all processes.
@@ -406,7 +415,7 @@ impl Draw<'_> {
     }
 
     /// Crash points at the very first operations, before the cluster is bootstrapped.
-    fn formation_and_accident(&mut self) -> Vec<Fault> {
+    fn crash_point_in_bootstrap(&mut self) -> Vec<Fault> {
         let mut faults = Vec::new();
         let starts = self.starts.clone();
         for (target, start) in self.cast.servers.clone().into_iter().zip(starts) {
@@ -414,13 +423,13 @@ impl Draw<'_> {
             let at = At(start.0.saturating_add(1));
             if at < self.heal && self.stream.percent(60) {
                 let act = if self.stream.percent(70) {
-                    Act::Commit
+                    OperationKind::Commit
                 } else {
-                    Act::Read
+                    OperationKind::Read
                 };
                 let nth = self.stream.between_u32(1, 3);
-                let what = self.accident();
-                faults.push(self.accident_at(at, target, act, nth, what));
+                let what = self.action();
+                faults.push(self.crash_point_at(at, target, act, nth, what));
             }
         }
         if self.stream.percent(30) {
@@ -433,7 +442,7 @@ impl Draw<'_> {
         faults
     }
 
-    fn found_again(&mut self, at: At) -> Vec<Fault> {
+    fn bootstrap_again(&mut self, at: At) -> Vec<Fault> {
         let drivers = self.stream.percent(30);
         let all = self.fault(
             at,
@@ -447,8 +456,8 @@ impl Draw<'_> {
             if self.stream.percent(40) {
                 let later = self.near(back, MOMENT, SHORT);
                 let nth = self.stream.between_u32(1, 4);
-                let what = self.accident();
-                faults.push(self.accident_at(later, target, Act::Commit, nth, what));
+                let what = self.action();
+                faults.push(self.crash_point_at(later, target, OperationKind::Commit, nth, what));
             }
         }
         faults
@@ -470,22 +479,22 @@ impl Draw<'_> {
     }
 
     /// A server can only send, or only receive.
-    fn deaf_or_mute(&mut self, at: At) -> Vec<Fault> {
+    fn one_way_isolation(&mut self, at: At) -> Vec<Fault> {
         let mut servers = self.cast.servers.clone();
         self.stream.shuffle(&mut servers);
-        let Some(one) = servers.pop().filter(|_| !servers.is_empty()) else {
+        let Some(isolated) = servers.pop().filter(|_| !servers.is_empty()) else {
             return Vec::new();
         };
-        let one = if self.stream.percent(30) {
+        let isolated = if self.stream.percent(30) {
             Target::SingletonHost
         } else {
-            one
+            isolated
         };
         servers.extend(self.cast.drivers.iter().cloned());
         let topology = if self.stream.percent(50) {
-            Topology::OneWay(vec![one], servers)
+            Topology::OneWay(vec![isolated], servers)
         } else {
-            Topology::OneWay(servers, vec![one])
+            Topology::OneWay(servers, vec![isolated])
         };
         let kind = FaultKind::Cut {
             topology,

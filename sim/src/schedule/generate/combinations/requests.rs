@@ -1,7 +1,7 @@
 //! Combinations around requests and drivers, and outages that spread step by step.
 
 use crate::schedule::generate::faults::Draw;
-use crate::schedule::model::{Accident, Act, At, Fault, FaultKind, Target, Topology};
+use crate::schedule::model::{At, CrashAction, Fault, FaultKind, OperationKind, Target, Topology};
 
 const MOMENT: At = At::from_millis(1);
 const BLINK: At = At::from_millis(20);
@@ -16,8 +16,8 @@ const CLEANS: At = At::from_secs(120);
 
 impl Draw<'_> {
     /// A fault in the server that has just received a request, or that decides it.
-    pub(super) fn request_and_accident(&mut self, at: At) -> Vec<Fault> {
-        let asked = self.edges.ask(self.heal, &mut self.stream);
+    pub(super) fn crash_point_in_request(&mut self, at: At) -> Vec<Fault> {
+        let asked = self.edges.request(self.heal, &mut self.stream);
         let (at, of) = asked.unwrap_or((at, Target::SingletonHost));
         let target = if self.stream.percent(60) {
             of
@@ -28,13 +28,13 @@ impl Draw<'_> {
         let kind = match self.stream.below(10) {
             0..=3 => {
                 let act = if self.stream.percent(70) {
-                    Act::Commit
+                    OperationKind::Commit
                 } else {
-                    Act::Effect
+                    OperationKind::Effect
                 };
                 let nth = self.stream.between_u32(1, 4);
-                let what = self.accident();
-                self.at_act(target, act, nth, what)
+                let what = self.action();
+                self.crash_point(target, act, nth, what)
             }
             4..=6 => FaultKind::AnswersLost {
                 // A driver that is being launched cannot be named yet.
@@ -63,11 +63,11 @@ impl Draw<'_> {
 
     /// No server reaches a live driver. Perhaps the holder that times it out changes, or has a
     /// clock that runs ahead.
-    pub(super) fn driver_unheard(&mut self, at: At) -> Vec<Fault> {
+    pub(super) fn driver_unreachable(&mut self, at: At) -> Vec<Fault> {
         let Some(driver) = self.cast.driver(&mut self.stream) else {
             return Vec::new();
         };
-        let span = self.edges.unheard(WHILE, LONG, &mut self.stream);
+        let span = self.edges.unreachable_span(WHILE, LONG, &mut self.stream);
         // Begin early enough for the consequences to happen before the heal, if the run is long
         // enough.
         let latest = At(self.heal.0.saturating_sub(span.0 + 2 * SECOND.0));
@@ -141,11 +141,11 @@ impl Draw<'_> {
         let mut faults = Vec::new();
         for place in 0..servers.len().min(3) {
             let mut others = servers.clone();
-            let one = vec![others.swap_remove(place)];
+            let isolated = vec![others.swap_remove(place)];
             let topology = if keeps_store {
-                Topology::Sides(vec![one, others])
+                Topology::Sides(vec![isolated, others])
             } else {
-                Topology::Isolate(one)
+                Topology::Isolate(isolated)
             };
             let kind = FaultKind::Cut {
                 topology,
@@ -199,13 +199,13 @@ impl Draw<'_> {
         let leaves = at.min(OWNED);
         let lost = self.near(leaves, SECOND, WHILE);
         let back = self.near(lost, SHORT, WHILE);
-        let away = if self.stream.percent(40) {
+        let outage = if self.stream.percent(40) {
             // Or the leader, which must admit it, can read the store but not write.
             FaultKind::AtAct {
                 target: Target::Leader,
-                act: Act::Commit,
+                act: OperationKind::Commit,
                 nth: 1,
-                what: Accident::CommitsFail,
+                what: CrashAction::CommitsFail,
                 writes: None,
             }
         } else {
@@ -219,7 +219,7 @@ impl Draw<'_> {
                 until: Some(back),
                 ..Fault::new(leaves, FaultKind::Leave { target: joiner })
             },
-            Fault::new(lost, away),
+            Fault::new(lost, outage),
         ]
     }
 
@@ -251,7 +251,7 @@ impl Draw<'_> {
     /// A driver is paused while jobs wait for a slot, and the store's clock jumps by an hour or
     /// two. The jobs then look expired at the holder's cleanup.
     pub(super) fn hours_later(&mut self, at: At) -> Vec<Fault> {
-        let asked = self.edges.ask(CLEANS, &mut self.stream);
+        let asked = self.edges.request(CLEANS, &mut self.stream);
         let at = asked.map_or(at, |(at, _)| at);
         let millis = i64::from(self.stream.between_u32(3_600, 7_200)) * 1_000;
         let leaps = Fault::new(
@@ -283,10 +283,10 @@ impl Draw<'_> {
         let Some(driver) = self.cast.driver(&mut self.stream) else {
             return Vec::new();
         };
-        let asked = self.edges.ask(self.heal, &mut self.stream);
+        let asked = self.edges.request(self.heal, &mut self.stream);
         let at = asked.map_or(at, |(at, _)| at);
         let targets = vec![driver.clone()];
-        let away = FaultKind::StoreAway {
+        let outage = FaultKind::StoreAway {
             targets: targets.clone(),
             refuses: self.stream.percent(30),
         };
@@ -294,11 +294,16 @@ impl Draw<'_> {
             targets,
             permille: self.stream.between_u32(200, 1_000),
         };
-        let kind = if self.stream.percent(60) { away } else { lost };
+        let kind = if self.stream.percent(60) {
+            outage
+        } else {
+            lost
+        };
         let mut faults = vec![self.fault(at, kind, SHORT, LONG)];
         if self.stream.percent(30) {
             let nth = self.stream.between_u32(1, 4);
-            let kind = self.at_act(driver, Act::Commit, nth, Accident::LoseAnswer);
+            let kind =
+                self.crash_point(driver, OperationKind::Commit, nth, CrashAction::LoseAnswer);
             faults.push(self.fault(at, kind, SHORT, LONG));
         }
         faults

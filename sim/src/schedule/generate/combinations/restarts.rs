@@ -16,7 +16,7 @@ impl Draw<'_> {
         let Some(driver) = self.cast.driver(&mut self.stream) else {
             return Vec::new();
         };
-        let asked = self.edges.ask(self.heal, &mut self.stream);
+        let asked = self.edges.request(self.heal, &mut self.stream);
         let mut at = asked.map_or(at, |(at, _)| at);
         let mut faults = Vec::new();
         for _ in 0..self.stream.between(1, 3) {
@@ -29,8 +29,8 @@ impl Draw<'_> {
             };
             let act = self.act();
             let nth = self.stream.between_u32(1, 5);
-            let what = self.accident();
-            faults.push(self.accident_at(armed, target, act, nth, what));
+            let what = self.action();
+            faults.push(self.crash_point_at(armed, target, act, nth, what));
         }
         faults
     }

@@ -4,7 +4,7 @@
 use super::{BLINK, LONG, MOMENT, SHORT, WHILE};
 use crate::schedule::generate::faults::Draw;
 use crate::schedule::model::{
-    Accident, Act, At, Family, Fault, FaultKind, LaunchFault, Target, Topology,
+    At, CrashAction, Family, Fault, FaultKind, LaunchFault, OperationKind, Target, Topology,
 };
 
 const SECOND: At = At::from_secs(1);
@@ -70,7 +70,7 @@ impl Draw<'_> {
             targets: vec![target.clone()],
             permille: 1_000,
         };
-        let pause = first_write(target, Family::Cluster, Accident::PauseAfter);
+        let pause = first_write(target, Family::Cluster, CrashAction::PauseAfter);
         vec![self.fault(at, lost, WHILE, LONG), Fault::new(at, pause)]
     }
 
@@ -125,21 +125,21 @@ impl Draw<'_> {
         server.cloned().unwrap_or(Target::FirstSeed)
     }
 
-    fn unknown_outcome(&mut self) -> Accident {
+    fn unknown_outcome(&mut self) -> CrashAction {
         let all = [
-            (Accident::Never, 2),
-            (Accident::LoseAnswer, 1),
-            (Accident::ActLate, 1),
+            (CrashAction::Never, 2),
+            (CrashAction::LoseAnswer, 1),
+            (CrashAction::ActLate, 1),
         ];
-        self.stream.weighted(&all).unwrap_or(Accident::Never)
+        self.stream.weighted(&all).unwrap_or(CrashAction::Never)
     }
 }
 
 /// A crash point at the next write of such a record.
-const fn first_write(target: Target, writes: Family, what: Accident) -> FaultKind {
+const fn first_write(target: Target, writes: Family, what: CrashAction) -> FaultKind {
     FaultKind::AtAct {
         target,
-        act: Act::Commit,
+        act: OperationKind::Commit,
         nth: 1,
         what,
         writes: Some(writes),
