@@ -8,6 +8,7 @@
 //! code, as in `no_panic`, `valid_records` and most oracles of load.
 
 use crate::oracle::counts_excuses;
+use crate::schedule::names::CHECKS;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,6 +74,7 @@ impl Checks {
         for (check, judged, excused) in self.rows() {
             if all || excused > Some(0) {
                 let excused = excused.map_or_else(|| "not counted".to_owned(), |n| n.to_string());
+                let check = CHECKS.clear(check);
                 lines.push(format!("{judged:>13} {excused:>13}  {check}"));
             }
         }
@@ -84,13 +86,14 @@ impl Checks {
     pub(crate) fn never_judged(&self, required: &[String]) -> BTreeSet<String> {
         let mut missing = BTreeSet::new();
         for name in required {
-            let is_meant = |check: &&String| *check == name || oracle_of(check) == name;
-            let mut checks: Vec<_> = self.0.keys().filter(is_meant).collect();
+            let name = CHECKS.released(name);
+            let is_meant = |check: &&str| *check == name || oracle_of(check) == name;
+            let mut checks: Vec<_> = self.0.keys().map(String::as_str).filter(is_meant).collect();
             if checks.is_empty() {
                 checks.push(name);
             }
             checks.retain(|check| self.of(check).judged == 0);
-            missing.extend(checks.into_iter().cloned());
+            missing.extend(checks.into_iter().map(str::to_owned));
         }
         missing
     }
@@ -104,4 +107,28 @@ impl Checks {
 /// The oracle in `oracle` or `oracle/rule`.
 pub(crate) fn oracle_of(check: &str) -> &str {
     check.split_once('/').map_or(check, |(oracle, _)| oracle)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prints_clear_names_and_accepts_both() {
+        let released = "graceful_leave/kept the office";
+        let clear = "graceful_leave/no hand-over";
+        let mut checks = Checks::default();
+        let count = CheckCount {
+            judged: 1,
+            excused: 0,
+        };
+        checks.add(released, count);
+        assert!(checks.table(true).ends_with(clear));
+        assert_eq!(checks.json()[released]["judged"], 1);
+        assert!(
+            checks
+                .never_judged(&[released.into(), clear.into()])
+                .is_empty()
+        );
+    }
 }

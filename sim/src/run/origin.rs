@@ -8,6 +8,7 @@ use crate::backend::Backend;
 use crate::env::process::SERVICE;
 use crate::fnv::fnv;
 use crate::schedule::model::Schedule;
+use crate::schedule::names::CHECKS;
 use crate::trace::trail::Tracker;
 use serde::{Deserialize, Serialize};
 
@@ -127,7 +128,7 @@ impl Origin {
     pub(crate) fn summary(&self) -> String {
         let result = match self.result {
             RunResult::Pass => "pass",
-            RunResult::Violation => self.violation.as_deref().unwrap_or("violation"),
+            RunResult::Violation => CHECKS.clear(self.violation.as_deref().unwrap_or("violation")),
             RunResult::Undecided => "undecided",
             RunResult::Error => "error",
         };

@@ -10,6 +10,7 @@ use crate::backend::direct::Direct;
 use crate::coverage::{Counters, CoveragePoint};
 use crate::judge::Verdict;
 use crate::schedule::model::{Expect, Schedule};
+use crate::schedule::names::CHECKS;
 use anyhow::{Context as _, anyhow};
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 use serde_json::{Value, json};
@@ -269,6 +270,7 @@ impl Report {
             0 => "never reached, or misspelled".to_owned(),
             times => format!("excused {times} times"),
         };
+        let check = CHECKS.clear(check);
         format!("required check never judged: {check} ({why})")
     }
 

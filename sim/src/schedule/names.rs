@@ -70,6 +70,44 @@ pub(crate) const SETTINGS: Aliases = Aliases(&[
     ("adhoc-idle-timeout", "adhoc-idle"),
 ]);
 
+/// Checks of oracles. Text for people has the clear names; JSON and failure files, the released ones.
+#[rustfmt::skip]
+pub(crate) const CHECKS: Aliases = Aliases(&[
+    ("failure_detection/recent heartbeat", "failure_detection/heard lately"),
+    ("failure_detection/own pause", "failure_detection/own standstill"),
+    ("failure_detection/no new heartbeat", "failure_detection/no new beat"),
+    ("graceful_leave/no hand-over", "graceful_leave/kept the office"),
+    ("graceful_leave/still a member", "graceful_leave/still listed"),
+    ("guarded_writes/over the limit", "guarded_writes/over the bound"),
+    ("join_liveness/not admitted", "join_liveness/kept out"),
+    ("justified_downing/dead member stays", "justified_downing/the dead stay"),
+    ("justified_downing/just resumed", "justified_downing/just woke"),
+    ("justified_downing/downs itself", "justified_downing/leaves itself out"),
+    ("justified_downing/before downing-delay", "justified_downing/witness"),
+    ("justified_driver_loss/abandoned too soon", "justified_driver_loss/given up too soon"),
+    ("justified_driver_loss/lost without a fault", "justified_driver_loss/lost in calm"),
+    ("justified_exit/not downed", "justified_exit/left out"),
+    ("justified_takeover/bootstrapped despite a store heartbeat", "justified_takeover/founded over a pulse"),
+    ("justified_takeover/bootstrapped too soon", "justified_takeover/founded too soon"),
+    ("justified_takeover/needless hand-over", "justified_takeover/grant"),
+    ("justified_takeover/hasty take-over", "justified_takeover/hasty claim"),
+    ("justified_takeover/not a member", "justified_takeover/not listed"),
+    ("justified_takeover/taken from a live holder", "justified_takeover/taken from the living"),
+    ("no_lost_request/vague without a fault", "no_lost_request/vague in calm"),
+    ("no_resurrection/admitted again", "no_resurrection/listed again"),
+    ("no_split_brain/holder downed", "no_split_brain/holder left out"),
+    ("no_split_brain/not a member", "no_split_brain/not listed"),
+    ("policy_compliance/restarted without a fault", "policy_compliance/in calm"),
+    ("runtime_contract/missed notification", "runtime_contract/deaf watch"),
+    ("runtime_contract/old heartbeat", "runtime_contract/old beat"),
+    ("timely_failover/no store heartbeat", "timely_failover/stands still"),
+    ("timely_reactions/store heartbeat", "timely_reactions/pulse"),
+    ("timely_work/open operation", "timely_work/open call"),
+    ("timely_work/store heartbeat", "timely_work/pulse"),
+    ("truthful_silence/falsely silent", "truthful_silence/heard"),
+    ("truthful_silence/silence not reported", "truthful_silence/unlisted"),
+]);
+
 impl Aliases {
     /// The released name for a clear one; any other word stays as it is.
     pub(crate) fn released<'a>(&self, word: &'a str) -> &'a str {
