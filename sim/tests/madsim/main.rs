@@ -6,7 +6,7 @@
     reason = "each run has a thread of its own"
 )]
 
-mod accidents;
+mod crash_points;
 mod equal;
 mod faults;
 mod jobs;
