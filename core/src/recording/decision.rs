@@ -5,7 +5,11 @@ use super::inputs::{plain_beat, plain_message};
 use super::redact::Redaction::Erase;
 use super::shapes;
 use crate::output::{Answer, ClusterEvent, Effect, Output, StopReason};
+use crate::records::context::ContextRecord;
 use crate::records::drain::is_drains;
+use crate::records::fields::Table;
+use crate::records::fields::tables::{CALL_OUTCOME, JOB_REFUSAL};
+use crate::records::job::JobRecord;
 use crate::store::content::Content;
 use crate::store::key::Key;
 use crate::store::transaction::{Operation, Query};
@@ -122,7 +126,7 @@ fn of_event(event: &ClusterEvent) -> Value {
 fn of_effect(effect: &Effect) -> Value {
     match effect {
         Effect::Launch { context, intent } => {
-            json!(["launch", Erase.of(shapes::CONTEXT, context), intent])
+            json!(["launch", Erase.of(ContextRecord::SHAPE, context), intent])
         }
         Effect::Verify { context, owner } => json!(["verify", context, owner]),
         Effect::Kill {
@@ -143,7 +147,7 @@ fn of_effect(effect: &Effect) -> Value {
 
 fn of_answer(answer: &Answer) -> Value {
     match answer {
-        Answer::Call(outcome) => json!(["call", Erase.of(shapes::CALL_OUTCOME, outcome)]),
+        Answer::Call(outcome) => json!(["call", Erase.of(CALL_OUTCOME, outcome)]),
         Answer::CallInProgress { context } => json!(["call-in-progress", context]),
         Answer::Unknown => json!("unknown"),
         Answer::TooMany { .. } => json!("too-many"),
@@ -152,9 +156,9 @@ fn of_answer(answer: &Answer) -> Value {
         Answer::KeyMismatch => json!("key-mismatch"),
         Answer::ContextNotFound => json!("context-not-found"),
         Answer::JobNotFound => json!("job-not-found"),
-        Answer::JobAccepted(job) => json!(["job-accepted", Erase.of(shapes::JOB, job)]),
-        Answer::JobDone(job) => json!(["job-done", Erase.of(shapes::JOB, job)]),
-        Answer::JobRefused(refusal) => json!(["job-refused", Erase.of(shapes::REFUSAL, refusal)]),
+        Answer::JobAccepted(job) => json!(["job-accepted", Erase.of(JobRecord::SHAPE, job)]),
+        Answer::JobDone(job) => json!(["job-done", Erase.of(JobRecord::SHAPE, job)]),
+        Answer::JobRefused(refusal) => json!(["job-refused", Erase.of(JOB_REFUSAL, refusal)]),
         Answer::JobWaiting { job } => json!(["job-waiting", job]),
     }
 }

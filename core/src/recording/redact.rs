@@ -13,6 +13,7 @@
 //! | a query's result | its size, and the number of its objects | their deletion with the history |
 
 use crate::records::cluster::Secret;
+use crate::records::fields::Shape;
 use crate::records::host_fault::HostFault;
 use crate::records::restart::RestartPolicy;
 use crate::records::rows::{QUERY_CLASS, RowObjects};
@@ -41,31 +42,8 @@ const RESTART_POLICY: Shape = Shape::Object(
     ],
     &[],
 );
-/// The field that stands for all unlisted fields of an object, and its size when it is empty.
-const UNLISTED: (&str, usize) = ("_", r#""_":"","#.len());
-
-/// What may be recorded of a JSON value, or of each element of an array.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Shape {
-    /// A number, a boolean or a text that is no secret.
-    Plain,
-    /// A text that is replaced.
-    Text,
-    /// The same, except for the tag of a [`HostFault`].
-    Fault,
-    /// A digest of users' data. Short data could be guessed from it, so it is hashed with a secret.
-    Digest,
-    /// The settings of a context, as JSON text.
-    Settings,
-    /// An object: its plain fields, and those of other shapes. A variant without fields counts as a
-    /// plain field.
-    Object(&'static [&'static str], &'static [(&'static str, Self)]),
-    /// An object whose names are plain, and whose values all have this shape.
-    Map(&'static Self),
-    /// A field that only informs people. It is no part of a decision's digest, so the recordings of
-    /// releases without it still replay.
-    Note(&'static Self),
-}
+/// The field that stands for all omitted fields of an object, and its size when it is empty.
+const OMITTED: (&str, usize) = ("_", r#""_":"","#.len());
 
 /// What takes the place of data that is not recorded.
 #[derive(Clone, Copy, Debug)]
@@ -98,10 +76,8 @@ impl Redaction<'_> {
             (Shape::Note(shape), _) => self.value(*shape, value),
             (_, Value::Null) => Value::Null,
             (_, Value::Array(all)) => all.iter().map(|each| self.value(shape, each)).collect(),
-            (Shape::Object(plain, others), Value::Object(fields)) => {
-                self.object(plain, others, fields)
-            }
-            (Shape::Object(variants, _), Value::String(name)) if variants.contains(&&**name) => {
+            (Shape::Object(..), Value::Object(fields)) => self.object(shape, fields),
+            (_, Value::String(variant)) if matches!(shape.of_field(variant), Shape::Plain) => {
                 value.clone()
             }
             (Shape::Map(shape), Value::Object(fields)) => fields
@@ -116,23 +92,21 @@ impl Redaction<'_> {
         }
     }
 
-    fn object(self, plain: &[&str], others: &[(&str, Shape)], all: &Map<String, Value>) -> Value {
+    fn object(self, object: Shape, all: &Map<String, Value>) -> Value {
         let mut kept = Map::new();
-        let mut unlisted_bytes = 0;
+        let mut omitted_bytes = 0;
         for (name, value) in all {
-            let other = others.iter().find(|(listed, _)| listed == name);
-            let plain = plain.contains(&name.as_str()).then_some(Shape::Plain);
-            match (self, plain.or(other.map(|(_, shape)| *shape))) {
-                (Self::Erase, Some(Shape::Note(_))) => {}
-                (_, Some(shape)) => drop(kept.insert(name.clone(), self.value(shape, value))),
-                (_, None) => {
-                    unlisted_bytes += name.len() + r#""":,"#.len() + value.to_string().len();
+            match (self, object.of_field(name)) {
+                (Self::Erase, Shape::Note(_)) => {}
+                (_, Shape::Omitted) => {
+                    omitted_bytes += name.len() + r#""":,"#.len() + value.to_string().len();
                 }
+                (_, shape) => drop(kept.insert(name.clone(), self.value(shape, value))),
             }
         }
-        if unlisted_bytes > 0 && matches!(self, Self::Placeholders(_)) {
-            let filler = "*".repeat(unlisted_bytes.saturating_sub(UNLISTED.1));
-            kept.insert(UNLISTED.0.to_owned(), filler.into());
+        if omitted_bytes > 0 && matches!(self, Self::Placeholders(_)) {
+            let filler = "*".repeat(omitted_bytes.saturating_sub(OMITTED.1));
+            kept.insert(OMITTED.0.to_owned(), filler.into());
         }
         kept.into()
     }

@@ -1,195 +1,33 @@
-//! Everything that a recording may contain of records, requests and reports.
+//! What a recording may contain of requests and reports, and which records it contains.
 //!
 //! A field that is missing here is not recorded. If a server decides from it, the simulator's test of
-//! recordings diverges; list it as plain only if it can never hold a secret or users' data.
+//! recordings diverges; list it as plain only if it can never hold a secret or users' data. The
+//! fields of records are in [`crate::records::fields`].
 
-use super::redact::Shape::{self, Digest, Fault, Note, Object, Plain, Settings, Text};
+use crate::records::call::{CallRecord, KeyRecord};
+use crate::records::cluster::ClusterRecord;
+use crate::records::context::{ContextRecord, LifeRecord, NameRecord, Owner, OwnerRecord};
+use crate::records::drain::DrainsRecord;
+use crate::records::fields::Shape::{self, Digest, Fault, Object, Settings, Text};
+use crate::records::fields::Table;
+use crate::records::fields::tables::{CALL_OPERATION, ERROR, IDENTITY, PAYLOAD};
+use crate::records::imported::ImportedRecord;
+use crate::records::job::{ClassPathEntry, JobContextRecord, JobRecord};
+use crate::records::kind::RecordKind;
+use crate::records::livy::{ObjectRecord, PlannedJob};
+use crate::records::long_lived::LongLivedRecord;
+use crate::records::quota::QuotaRecord;
+use crate::records::singleton::{ChallengeRecord, PulseRecord, SingletonRecord, SplitRecord};
 use crate::store::key::Key;
 
-const IDENTITY: Shape = Object(&["address", "incarnation"], &[]);
 const DURATION: Shape = Object(&["secs", "nanos"], &[]);
-const ERROR: Shape = Object(
-    &[],
-    &[("message", Text), ("errorClass", Text), ("stack", Fault)],
-);
-/// The name of an object contains the hash of its content.
-const PAYLOAD: Shape = Object(&[], &[("inline", Text), ("object", Text)]);
-/// A name may be a URI with credentials.
-const CLASS_PATH: Shape = Object(&["binary_type"], &[("name", Text), ("hash", Text)]);
-const PROCESS: Shape = Object(&["host", "boot", "pid", "start_time"], &[]);
-const OWNER: Shape = Object(&["driver"], &[("process", PROCESS)]);
-const GIVEN_UP: Shape = Object(&["intent"], &[("owner", OWNER)]);
-
-const ROSTER: Shape = Object(&["generation"], &[("listed", IDENTITY)]);
-const CLUSTER: Shape = Object(&["id"], &[("secret", Text), ("roster", ROSTER)]);
-/// The records `singleton`, `pulse`, `challenge` and `split`.
-const SINGLETON: Shape = Object(
-    &["epoch", "count", "generation"],
-    &[
-        ("holder", IDENTITY),
-        ("challenger", IDENTITY),
-        ("writer", IDENTITY),
-        ("connected", IDENTITY),
-    ],
-);
-
-const OPERATION: Shape = Object(&["operation", "name", "adhoc"], &[("settings", Settings)]);
-pub(super) const CALL_OUTCOME: Shape = Object(
-    &["outcome", "context"],
-    &[("error", ERROR), ("limit", Text)],
-);
-const PROGRESS: Shape = Object(&["state", "context", "until"], &[("outcome", CALL_OUTCOME)]);
-const CALL: Shape = Object(
-    &["id", "route", "key", "deadline_ms", "pin", "unreported"],
-    &[
-        ("user", Digest),
-        ("operation", OPERATION),
-        ("progress", PROGRESS),
-        ("stopped_by", Note(&Text)),
-    ],
-);
-const IDEMPOTENCY_KEY: Shape = Object(
-    &[],
-    &[
-        ("request", Digest),
-        ("object", Object(&["call", "job"], &[])),
-    ],
-);
-
-const INTENT: Shape = Object(
-    &["number", "since"],
-    &[("kind", Object(&["intent"], &[("launcher", IDENTITY)]))],
-);
-const RESTARTS: Shape = Object(&["total", "consecutive", "ready"], &[("cause", Text)]);
-const MOVE: Shape = Object(
-    &[
-        "attempt",
-        "from",
-        "deadline",
-        "ended",
-        "drain_deadline",
-        "retries",
-        "is_blocked",
-    ],
-    &[],
-);
-const DRAIN: Shape = Object(
-    &["since", "deadline", "timeout_ms"],
-    &[("user", Text), ("reason", Text)],
-);
-const DRAINS: Shape = Object(
-    &["confirmed_by"],
-    &[
-        ("servers", Shape::Map(&DRAIN)),
-        ("broken", Shape::Map(&Plain)),
-    ],
-);
-const STOP: Shape = Object(&["cause"], &[("user", Text)]);
-const PAST_ATTEMPT: Shape = Object(&["attempt", "ended"], &[("cause", Text)]);
-pub(super) const CONTEXT: Shape = Object(
-    &[
-        "id", "name", "adhoc", "state", "ending", "started", "ended", "key", "server",
-    ],
-    &[
-        ("settings", Settings),
-        ("user", Digest),
-        ("intent", INTENT),
-        ("given_up", GIVEN_UP),
-        ("error", ERROR),
-        ("application_id", Text),
-        ("url", Text),
-        ("restarts", RESTARTS),
-        ("failed_hosts", Object(&["server", "fault"], &[])),
-        ("move", MOVE),
-        ("previous", Note(&Plain)),
-        ("stop", Note(&STOP)),
-        ("past_attempts", Note(&PAST_ATTEMPT)),
-        ("spare", Object(&["pool"], &[("fit", Digest)])),
-        ("hand_out", Object(&["pool", "call"], &[])),
-    ],
-);
-const OWNERSHIP: Shape = Object(&["intent"], &[("owner", OWNER), ("given_up", GIVEN_UP)]);
-const PHASE: Shape = Object(
-    &["phase", "orderly"],
-    &[("application_id", Text), ("url", Text), ("error", ERROR)],
-);
-const LEASE: Shape = Object(&["driver", "duration_ms", "declines_restart"], &[]);
-const LIFE: Shape = Object(
-    &[
-        "driver",
-        "count",
-        "room",
-        "unclaimed",
-        "moving",
-        "compiling",
-    ],
-    &[
-        ("phase", PHASE),
-        ("lease", LEASE),
-        ("host_fault", Object(&["fault", "at"], &[])),
-    ],
-);
-
-pub(super) const REFUSAL: Shape = Object(&["reason", "max"], &[("error", ERROR)]);
-pub(super) const JOB: Shape = Object(
-    &[
-        "id",
-        "context",
-        "context_name",
-        "sync",
-        "kill",
-        "started",
-        "ended",
-        "never_ran",
-        "queued",
-        "rewritten",
-        "key",
-        "attempt",
-        "starts",
-        "imported",
-    ],
-    &[
-        ("main_class", Text),
-        ("class_path", CLASS_PATH),
-        ("config", PAYLOAD),
-        ("user", Digest),
-        ("state", Object(&["state"], &[("refusal", REFUSAL)])),
-        ("error", ERROR),
-        ("result", PAYLOAD),
-        ("killed_by", Note(&Text)),
-    ],
-);
-const QUOTA_RECORD: Shape = Object(
-    &["bound", "generation"],
-    &[
-        ("members_digest", Digest),
-        ("users", Digest),
-        ("index", Object(&["version", "paths", "admitted"], &[])),
-    ],
-);
-/// A batch or a session, as far as quotas count it.
-const LIVY_OBJECT: Shape = Object(
-    &["context", "context_name", "owns_context", "driver", "job"],
-    &[
-        ("id", Object(&["kind", "number"], &[])),
-        ("owner", Digest),
-        ("planned", LIVY_STATEMENT),
-        ("statements", STATEMENTS),
-        ("end", Object(&[], &[])),
-    ],
-);
-const STATEMENTS: Shape = Object(&["first", "submitted", "next", "cancelled"], &[]);
-const LIVY_STATEMENT: Shape = Object(&["id"], &[]);
-/// A record that names a context or another record.
-const POINTER: Shape = Object(&["context", "record"], &[]);
-
 const REQUEST_KEY: Shape = Object(&["digest"], &[("request", Digest)]);
 const NEW_CALL: Shape = Object(
     &["id", "route"],
     &[
         ("user", Digest),
         ("key", REQUEST_KEY),
-        ("operation", OPERATION),
+        ("operation", CALL_OPERATION),
         ("wait", DURATION),
     ],
 );
@@ -199,7 +37,7 @@ const NEW_JOB: Shape = Object(
     &[
         ("adhoc", NEW_ADHOC),
         ("main_class", Text),
-        ("class_path", CLASS_PATH),
+        ("class_path", ClassPathEntry::SHAPE),
         ("config", PAYLOAD),
         ("user", Digest),
         ("key", REQUEST_KEY),
@@ -272,7 +110,11 @@ pub(super) const COMMIT_OUTCOME: Shape = Object(
 
 const DRIVER: Shape = Object(
     &["context", "intent", "driver", "verdict", "kill"],
-    &[("owner", OWNER), ("error", Fault), ("last_output", Text)],
+    &[
+        ("owner", Owner::SHAPE),
+        ("error", Fault),
+        ("last_output", Text),
+    ],
 );
 /// The other reports go to drivers, which are not recorded.
 pub(super) const REPORT: Shape = Object(
@@ -290,7 +132,7 @@ pub(super) const REPORT: Shape = Object(
 pub(super) const PLACEMENT: Shape = Object(
     &[],
     &[
-        ("launch", CONTEXT),
+        ("launch", ContextRecord::SHAPE),
         ("launched", DRIVER),
         ("verify", DRIVER),
         ("dead", DRIVER),
@@ -301,27 +143,44 @@ pub(super) const PLACEMENT: Shape = Object(
 pub(super) fn of_record(key: &Key) -> Option<Shape> {
     let mut parts = key.as_str().split('/');
     let kind = match (parts.next()?, parts.next(), parts.next()) {
-        ("cluster", None, _) => return Some(CLUSTER),
+        ("cluster", None, _) => return Some(ClusterRecord::SHAPE),
         ("c", _, Some(kind)) => kind,
         _ => return None,
     };
-    match kind {
-        "singleton" | "pulse" | "challenge" | "split" => Some(SINGLETON),
-        "call" | "settled" => Some(CALL),
-        "key" => Some(IDEMPOTENCY_KEY),
-        "context" | "ended" => Some(CONTEXT),
-        "owner" => Some(OWNERSHIP),
-        "life" => Some(LIFE),
-        "job" | "done" => Some(JOB),
-        "drains" => Some(DRAINS),
-        "quota" => Some(QUOTA_RECORD),
-        "livy-batch" | "livy-session" => Some(LIVY_OBJECT),
-        "livy-statement" => Some(LIVY_STATEMENT),
-        "context-name" | "context-last" | "job-context" | "long-lived" | "imported" => {
-            Some(POINTER)
-        }
-        _ => None,
-    }
+    Some(match RecordKind::named(kind)? {
+        RecordKind::Singleton => SingletonRecord::SHAPE,
+        RecordKind::Pulse => PulseRecord::SHAPE,
+        RecordKind::Challenge => ChallengeRecord::SHAPE,
+        RecordKind::Split => SplitRecord::SHAPE,
+        RecordKind::Call | RecordKind::Settled => CallRecord::SHAPE,
+        RecordKind::Key => KeyRecord::SHAPE,
+        RecordKind::Context | RecordKind::Ended => ContextRecord::SHAPE,
+        RecordKind::ContextName | RecordKind::ContextLast => NameRecord::SHAPE,
+        RecordKind::Owner => OwnerRecord::SHAPE,
+        RecordKind::Life => LifeRecord::SHAPE,
+        RecordKind::Job | RecordKind::Done => JobRecord::SHAPE,
+        RecordKind::JobContext => JobContextRecord::SHAPE,
+        RecordKind::LongLived => LongLivedRecord::SHAPE,
+        RecordKind::Imported => ImportedRecord::SHAPE,
+        RecordKind::Drains => DrainsRecord::SHAPE,
+        RecordKind::Quota => QuotaRecord::SHAPE,
+        RecordKind::LivyBatch | RecordKind::LivySession => ObjectRecord::SHAPE,
+        RecordKind::LivyStatement => PlannedJob::SHAPE,
+        RecordKind::ContextGrants
+        | RecordKind::SilentDrivers
+        | RecordKind::Callback
+        | RecordKind::Binary
+        | RecordKind::BinaryDeletions
+        | RecordKind::Data
+        | RecordKind::DataIndex
+        | RecordKind::Uploads
+        | RecordKind::LivyCounter
+        | RecordKind::LivyName
+        | RecordKind::Observe
+        | RecordKind::Token
+        | RecordKind::TokenChanges
+        | RecordKind::TokenFiles => return None,
+    })
 }
 
 /// A key as it is recorded. Of tokens, binaries, logs and the like only the kind is kept.

@@ -2,7 +2,7 @@
 
 use super::frames::{first_line, frame};
 use super::inputs::InputCodec;
-use super::redact::{Redaction, Shape, placeholder};
+use super::redact::{Redaction, placeholder};
 use super::*;
 use crate::cluster::Founding;
 use crate::config::{Config, Strategy};
@@ -11,6 +11,7 @@ use crate::input::{LinkEvent, Ticket};
 use crate::jobs::application::is_cluster_mode;
 use crate::jobs::server::ServerProcess;
 use crate::records::cluster::Secret;
+use crate::records::fields::{Shape, Table};
 use crate::records::job::JobRecord;
 use crate::records::restart::{RestartPolicy, RestartWhen};
 use crate::store::key::Key;
@@ -160,7 +161,7 @@ fn fields_and_records_that_no_shape_lists_are_not_recorded() {
         let leaks = [MARKER, "987654321"];
         assert!(!leaks.iter().any(|l| recorded.contains(l)), "{recorded}");
     }
-    let recorded = Redaction::Placeholders(&secret()).record(shapes::JOB, &job);
+    let recorded = Redaction::Placeholders(&secret()).record(JobRecord::SHAPE, &job);
     let recorded: JobRecord = serde_json::from_value(recorded.unwrap()).unwrap();
     assert_eq!(json!(recorded).to_string().len(), job.len());
 }

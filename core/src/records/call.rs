@@ -2,17 +2,11 @@
 
 use crate::identity::{CallId, ContextId, JobId};
 use crate::records::Rest;
-use crate::records::extension::Extension;
 use crate::records::job::JobError;
 use crate::store::Versioned;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-
-/// The field of [`CallRecord::pin`].
-pub(super) const PIN: Extension<ContextId> = Extension::new("pin");
-/// The field of [`CallRecord::is_unreported`].
-pub(super) const UNREPORTED: Extension<bool> = Extension::new("unreported");
 
 /// The operation that a call requests of the singleton holder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -201,7 +195,7 @@ pub struct CallRecord {
     /// Its state.
     pub progress: CallState,
     /// What a newer release added.
-    #[serde(flatten, deserialize_with = "super::decoders::call")]
+    #[serde(flatten, deserialize_with = "CallRecord::decode_rest")]
     pub rest: Rest,
 }
 
@@ -226,7 +220,7 @@ impl CallRecord {
     /// The only context that it may delete (C7). A holder before release 0.3.0 ignores this.
     #[must_use]
     pub fn pin(&self) -> Option<ContextId> {
-        PIN.get(&self.rest)
+        Self::PIN.get(self)
     }
 
     /// Whether it changed nothing, and only a waiting request reads its outcome (C9). A batch or
@@ -249,18 +243,18 @@ impl CallRecord {
     #[doc(hidden)]
     #[must_use]
     pub fn is_unreported(&self) -> bool {
-        UNREPORTED.is_in(&self.rest)
+        Self::UNREPORTED.is_in(self)
     }
 
     pub(crate) fn set_unreported(&mut self, is_unreported: bool) {
         match is_unreported {
-            true => UNREPORTED.set(&mut self.rest, &true),
-            false => UNREPORTED.clear(&mut self.rest),
+            true => Self::UNREPORTED.set(self, &true),
+            false => Self::UNREPORTED.clear(self),
         }
     }
 
     pub(crate) fn set_pin(&mut self, context: &ContextId) {
-        PIN.set(&mut self.rest, context);
+        Self::PIN.set(self, context);
     }
 }
 

@@ -6,7 +6,6 @@
 
 use crate::identity::JobId;
 use crate::records::Rest;
-use crate::records::extension::Extension;
 use crate::records::job::{JobError, JobRecord};
 use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
@@ -16,9 +15,6 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum number of pending callbacks in a cluster: half of what a folder may hold (C1).
 pub const PENDING_CALLBACKS_MAX: usize = 10_000;
-
-/// The field of an ended job that holds the report.
-pub(super) const REPORT: Extension<CallbackReport> = Extension::new("callback");
 
 /// The state of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,11 +107,11 @@ impl JobRecord {
     /// How the delivery of its callback ended, once it has.
     #[must_use]
     pub fn callback(&self) -> Option<CallbackReport> {
-        REPORT.get(&self.rest)
+        Self::CALLBACK.get(self)
     }
 
     pub(crate) fn set_callback(&mut self, report: &CallbackReport) {
-        REPORT.clear(&mut self.rest);
-        REPORT.set(&mut self.rest, report);
+        Self::CALLBACK.clear(self);
+        Self::CALLBACK.set(self, report);
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::identity::{ClusterId, Identity};
 use crate::records::Rest;
-use crate::records::extension::Extension;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -107,12 +106,11 @@ pub struct ClusterRecord {
     /// The current roster.
     pub roster: Roster,
     /// What a newer release added.
-    #[serde(flatten, deserialize_with = "super::decoders::cluster")]
+    #[serde(flatten, deserialize_with = "ClusterRecord::decode_rest")]
     pub rest: Rest,
 }
 
-/// The ids that the site had before its last repairs, the latest first (F11).
-pub(super) const FORMER: Extension<Vec<ClusterId>> = Extension::new("former");
+/// How many former ids the record keeps (F11).
 const FORMER_MAX: usize = 8;
 
 impl ClusterRecord {
@@ -121,19 +119,20 @@ impl ClusterRecord {
     #[must_use]
     pub fn salvage(text: &str) -> Option<Self> {
         let mut fields: Rest = serde_json::from_str(text).ok()?;
-        fields.retain(|name, value| super::decoders::cluster(json!({ name: value })).is_ok());
+        fields.retain(|name, value| Self::decode_rest(json!({ name: value })).is_ok());
         Self::deserialize(json!(fields)).ok()
     }
 
     pub(crate) fn former(&self) -> Vec<ClusterId> {
-        FORMER.get(&self.rest).unwrap_or_default()
+        Self::FORMER.get(self).unwrap_or_default()
     }
 
     /// Notes that this cluster replaces another, whose applications it must end.
     #[doc(hidden)]
     pub fn replaces(&mut self, id: ClusterId) {
         let former = [id].into_iter().chain(self.former()).take(FORMER_MAX);
-        FORMER.set(&mut self.rest, &former.collect());
+        let former = former.collect();
+        Self::FORMER.set(self, &former);
     }
 }
 

@@ -2,7 +2,6 @@
 
 use crate::identity::{ContextId, Identity, Incarnation};
 use crate::records::Rest;
-use crate::records::extension::Extension;
 use crate::records::job::JobError;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
@@ -130,7 +129,7 @@ pub struct ContextRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// What a newer release added.
-    #[serde(flatten, deserialize_with = "super::decoders::context")]
+    #[serde(flatten, deserialize_with = "ContextRecord::decode_rest")]
     pub rest: Rest,
 }
 
@@ -227,25 +226,22 @@ pub struct LifeRecord {
     #[serde(default, skip_serializing_if = "is_none")]
     pub room: u32,
     /// What a newer release added.
-    #[serde(flatten, deserialize_with = "super::decoders::life")]
+    #[serde(flatten, deserialize_with = "LifeRecord::decode_rest")]
     pub rest: Rest,
 }
-
-/// The field of [`LifeRecord::is_compiling`].
-pub(super) const COMPILING: Extension<bool> = Extension::new("compiling");
 
 impl LifeRecord {
     /// Whether its driver waits for the compilation of the JVM part (E16).
     #[doc(hidden)]
     #[must_use]
     pub fn is_compiling(&self) -> bool {
-        COMPILING.is_in(&self.rest) && self.phase == DriverPhase::Starting
+        Self::COMPILING.is_in(self) && self.phase == DriverPhase::Starting
     }
 
     pub(crate) fn set_compiling(&mut self, is_compiling: bool) {
         match is_compiling {
-            true => COMPILING.set(&mut self.rest, &true),
-            false => COMPILING.clear(&mut self.rest),
+            true => Self::COMPILING.set(self, &true),
+            false => Self::COMPILING.clear(self),
         }
     }
 }

@@ -38,7 +38,7 @@ pub struct DataRecord {
     /// The user who uploaded it.
     pub user: String,
     /// What a newer release added.
-    #[serde(flatten, deserialize_with = "super::decoders::data_file")]
+    #[serde(flatten, deserialize_with = "DataRecord::decode_rest")]
     pub rest: Rest,
 }
 

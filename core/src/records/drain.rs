@@ -4,7 +4,6 @@
 
 use super::Rest;
 use super::context::{ContextRecord, LifeRecord};
-use super::extension::Extension;
 use super::host_fault::HostFault;
 use super::kind::RecordKind;
 use super::layout::Layout;
@@ -13,10 +12,6 @@ use crate::store::key::Key;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-pub(super) const MOVE: Extension<Move> = Extension::new("move");
-/// In a driver status: the attempt that its driver ends for a move.
-pub(super) const MOVING: Extension<u32> = Extension::new("moving");
 
 /// The class of the error with which a driver ends its attempt for a move.
 pub const MOVE_ERROR_CLASS: &str = "doyen.Drained";
@@ -107,7 +102,7 @@ impl ContextRecord {
     #[doc(hidden)]
     #[must_use]
     pub fn last_move(&self) -> Option<Move> {
-        MOVE.get(&self.rest)
+        Self::MOVE.get(self)
     }
 
     /// The request for its current attempt, also if it is withdrawn.
@@ -128,7 +123,7 @@ impl ContextRecord {
     }
 
     pub(crate) fn set_move(&mut self, request: &Move) {
-        MOVE.set(&mut self.rest, request);
+        Self::MOVE.set(self, request);
     }
 }
 
@@ -137,10 +132,10 @@ impl LifeRecord {
     #[doc(hidden)]
     #[must_use]
     pub fn is_moving(&self, attempt: u32) -> bool {
-        MOVING.get(&self.rest) == Some(attempt)
+        Self::MOVING.get(self) == Some(attempt)
     }
 
     pub(crate) fn set_moving(&mut self, attempt: u32) {
-        MOVING.set(&mut self.rest, &attempt);
+        Self::MOVING.set(self, &attempt);
     }
 }

@@ -3,10 +3,7 @@
 //! Releases up to 0.3.0 write it only into the message of the job's error, and read it from there.
 //! So the message keeps its form.
 
-use super::extension::Extension;
 use super::job::{JobError, JobRecord, JobState};
-
-pub(super) const FIELD: Extension<i32> = Extension::new("exit_code");
 
 const ERROR_CLASS: &str = "doyen.ApplicationFailed";
 const MESSAGE_PREFIX: &str = "the application ended with exit code ";
@@ -35,13 +32,13 @@ impl JobRecord {
         if self.state == JobState::Finished {
             return Some(0);
         }
-        FIELD
-            .get(&self.rest)
+        Self::EXIT_CODE
+            .get(self)
             .or_else(|| of_old_record(self.error.as_ref()?))
     }
 
     pub(crate) fn set_exit_code(&mut self, code: i32) {
-        FIELD.set(&mut self.rest, &code);
+        Self::EXIT_CODE.set(self, &code);
     }
 }
 

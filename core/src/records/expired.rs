@@ -3,12 +3,8 @@
 //! A repeated request must not run it again, and only its record points to the key. So the record
 //! stays, without its content. For every other purpose the job is gone.
 
-use crate::records::extension::Extension;
 use crate::records::job::JobRecord;
 use crate::time::Stamp;
-
-/// The last write of the whole record, from which the key's day counts.
-pub(super) const FIELD: Extension<Stamp> = Extension::new("expired");
 
 impl JobRecord {
     /// Whether only the idempotency key of this job is still kept.
@@ -18,7 +14,7 @@ impl JobRecord {
     }
 
     pub(crate) fn written_before_expiry(&self) -> Option<Stamp> {
-        FIELD.get(&self.rest)
+        Self::EXPIRED.get(self)
     }
 
     /// This job without its class, class path, configuration, result, error and callback.
@@ -31,7 +27,7 @@ impl JobRecord {
             key: self.key,
             ..Self::new(self.id, self.context, self.context_name, "", self.started)
         };
-        FIELD.set(&mut expired.rest, &last_written);
+        Self::EXPIRED.set(&mut expired, &last_written);
         expired
     }
 }

@@ -9,7 +9,6 @@
 use super::Rest;
 use super::context::ContextRecord;
 use super::data::DataRecord;
-use super::extension::Extension;
 use super::job::BinaryRecord;
 use super::kind::RecordKind;
 use super::layout::Layout;
@@ -26,7 +25,6 @@ pub const GRANTS_MAX: usize = 64;
 pub const ANONYMOUS: &str = "anonymous";
 /// The folder of [`ContextGrants`].
 pub(super) const CONTEXT_GRANTS: &str = RecordKind::ContextGrants.name();
-pub(super) const GRANTS: Extension<Grants> = Extension::new("grants");
 
 /// The sender of a request, as its login shows it.
 pub trait Principal: fmt::Debug + Send + Sync {
@@ -206,13 +204,6 @@ impl Grants {
             .filter(|(grantee, _)| grantee.includes(principal));
         own.map(|(_, right)| right).max()
     }
-
-    fn write(&self, rest: &mut Rest) {
-        GRANTS.clear(rest);
-        if *self != Self::default() {
-            GRANTS.set(rest, self);
-        }
-    }
 }
 
 /// The grants of a context that has been shared. It stays without grants until the context has ended,
@@ -256,7 +247,7 @@ impl BinaryRecord {
     #[doc(hidden)]
     #[must_use]
     pub fn grants(&self) -> Grants {
-        GRANTS.get(&self.rest).unwrap_or_default()
+        Self::GRANTS.get(self).unwrap_or_default()
     }
 
     /// Its owner, also after a hand-over.
@@ -267,7 +258,10 @@ impl BinaryRecord {
     }
 
     pub(crate) fn set_grants(&mut self, grants: &Grants) {
-        grants.write(&mut self.rest);
+        Self::GRANTS.clear(self);
+        if *grants != Grants::default() {
+            Self::GRANTS.set(self, grants);
+        }
     }
 }
 
@@ -283,11 +277,14 @@ impl DataRecord {
     #[doc(hidden)]
     #[must_use]
     pub fn grants(&self) -> Grants {
-        GRANTS.get(&self.rest).unwrap_or_default()
+        Self::GRANTS.get(self).unwrap_or_default()
     }
 
     pub(crate) fn set_grants(&mut self, grants: &Grants) {
-        grants.write(&mut self.rest);
+        Self::GRANTS.clear(self);
+        if *grants != Grants::default() {
+            Self::GRANTS.set(self, grants);
+        }
     }
 }
 

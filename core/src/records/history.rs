@@ -5,20 +5,11 @@
 
 use super::call::{CallRecord, Origin};
 use super::context::ContextRecord;
-use super::extension::Extension;
 use super::job::{JobRecord, JobState};
 use super::livy::ObjectRecord;
 use crate::identity::ContextId;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
-
-pub(super) const STOP: Extension<Stop> = Extension::new("stop");
-pub(super) const PAST_ATTEMPTS: Extension<Vec<PastAttempt>> = Extension::new("past_attempts");
-pub(super) const PREVIOUS: Extension<ContextId> = Extension::new("previous");
-pub(super) const STARTS: Extension<Vec<(u32, Stamp)>> = Extension::new("starts");
-pub(super) const KILLED_BY: Extension<String> = Extension::new("killed_by");
-/// Stored in a batch or session, and in the call that stops its context.
-pub(super) const STOPPED_BY: Extension<String> = Extension::new("stopped_by");
 
 /// How many attempts of a context or a job are kept.
 const ATTEMPTS_MAX: usize = 10;
@@ -72,7 +63,7 @@ impl Stop {
             }
         };
         let user = match cause {
-            StopCause::Livy => STOPPED_BY.get(&call.rest),
+            StopCause::Livy => CallRecord::STOPPED_BY.get(call),
             _ => Some(call.user.clone()),
         };
         Self { cause, user }
@@ -95,23 +86,23 @@ impl ContextRecord {
     /// Why it is being stopped, or was.
     #[must_use]
     pub fn stop(&self) -> Option<Stop> {
-        STOP.get(&self.rest)
+        Self::STOP.get(self)
     }
 
     /// Its last attempts that were followed by a restart, oldest first.
     #[must_use]
     pub fn past_attempts(&self) -> Vec<PastAttempt> {
-        PAST_ATTEMPTS.get(&self.rest).unwrap_or_default()
+        Self::PAST_ATTEMPTS.get(self).unwrap_or_default()
     }
 
     /// For an ended context: the previous context of the same name.
     #[must_use]
     pub fn previous(&self) -> Option<ContextId> {
-        PREVIOUS.get(&self.rest)
+        Self::PREVIOUS.get(self)
     }
 
     pub(crate) fn set_stop(&mut self, stop: &Stop) {
-        STOP.set(&mut self.rest, stop);
+        Self::STOP.set(self, stop);
     }
 
     /// Notes the end of the current attempt.
@@ -123,32 +114,32 @@ impl ContextRecord {
             cause: cause.unwrap_or_default().to_owned(),
         };
         let attempts = with_last(self.past_attempts(), attempt);
-        PAST_ATTEMPTS.set(&mut self.rest, &attempts);
+        Self::PAST_ATTEMPTS.set(self, &attempts);
     }
 
     pub(crate) fn clear_past_attempts(&mut self) {
-        PAST_ATTEMPTS.clear(&mut self.rest);
+        Self::PAST_ATTEMPTS.clear(self);
     }
 
     pub(crate) fn set_previous(&mut self, context: &ContextId) {
-        PREVIOUS.set(&mut self.rest, context);
+        Self::PREVIOUS.set(self, context);
     }
 }
 
 impl ObjectRecord {
     /// The user who stopped or deleted it.
     pub(crate) fn stopped_by(&self) -> Option<&str> {
-        STOPPED_BY.text(&self.rest)
+        Self::STOPPED_BY.text(self)
     }
 
     pub(crate) fn set_stopped_by(&mut self, user: &str) {
-        STOPPED_BY.set(&mut self.rest, &user.to_owned());
+        Self::STOPPED_BY.set(self, &user.to_owned());
     }
 }
 
 impl CallRecord {
     pub(crate) fn set_stopped_by(&mut self, user: &str) {
-        STOPPED_BY.set(&mut self.rest, &user.to_owned());
+        Self::STOPPED_BY.set(self, &user.to_owned());
     }
 }
 
@@ -157,8 +148,8 @@ impl JobRecord {
     /// `None` if it has finished all the same.
     #[must_use]
     pub fn killed_by(&self) -> Option<&str> {
-        KILLED_BY
-            .text(&self.rest)
+        Self::KILLED_BY
+            .text(self)
             .filter(|_| self.state != JobState::Finished)
     }
 
@@ -166,7 +157,7 @@ impl JobRecord {
     pub(crate) fn request_kill(&mut self, user: Option<&str>) {
         self.kill = true;
         if let Some(user) = user {
-            KILLED_BY.set(&mut self.rest, &user.to_owned());
+            Self::KILLED_BY.set(self, &user.to_owned());
         }
     }
 
@@ -176,20 +167,20 @@ impl JobRecord {
             && !self.kill
             && let Some(user) = context.stop().and_then(|stop| stop.user)
         {
-            KILLED_BY.set(&mut self.rest, &user);
+            Self::KILLED_BY.set(self, &user);
         }
     }
 
     /// The number of each of its last attempts and the time at which it got a slot, oldest first.
     #[must_use]
     pub fn starts(&self) -> Vec<(u32, Stamp)> {
-        STARTS.get(&self.rest).unwrap_or_default()
+        Self::STARTS.get(self).unwrap_or_default()
     }
 
     pub(crate) fn set_start(&mut self, attempt: u32, at: Stamp) {
         let mut starts = self.starts();
         starts.retain(|(earlier, _)| *earlier < attempt);
-        STARTS.set(&mut self.rest, &with_last(starts, (attempt, at)));
+        Self::STARTS.set(self, &with_last(starts, (attempt, at)));
     }
 }
 

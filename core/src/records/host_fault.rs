@@ -4,15 +4,11 @@
 //! line of a [`JobError`]'s stack, which older releases only show.
 
 use super::context::{ContextRecord, LifeRecord};
-use super::extension::Extension;
 use super::job::JobError;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
-
-pub(super) const FAILED_HOSTS: Extension<Vec<FailedHost>> = Extension::new("failed_hosts");
-pub(super) const JOB_FAULT: Extension<JobFault> = Extension::new("host_fault");
 
 const TAG_PREFIX: &str = "host fault: ";
 /// How many launches of one start may fail by their hosts.
@@ -162,29 +158,29 @@ impl ContextRecord {
     #[doc(hidden)]
     #[must_use]
     pub fn failed_hosts(&self) -> Vec<FailedHost> {
-        FAILED_HOSTS.get(&self.rest).unwrap_or_default()
+        Self::FAILED_HOSTS.get(self).unwrap_or_default()
     }
 
     pub(crate) fn add_failed_host(&mut self, host: FailedHost) {
         let mut hosts = self.failed_hosts();
         hosts.push(host);
-        FAILED_HOSTS.set(&mut self.rest, &hosts);
+        Self::FAILED_HOSTS.set(self, &hosts);
     }
 
     pub(crate) fn clear_failed_hosts(&mut self) {
-        FAILED_HOSTS.clear(&mut self.rest);
+        Self::FAILED_HOSTS.clear(self);
     }
 }
 
 impl LifeRecord {
     pub(crate) fn job_fault(&self) -> Option<JobFault> {
-        JOB_FAULT.get(&self.rest)
+        Self::JOB_FAULT.get(self)
     }
 
     pub(crate) fn set_job_fault(&mut self, fault: Option<JobFault>) {
         match fault {
-            Some(fault) => JOB_FAULT.set(&mut self.rest, &fault),
-            None => JOB_FAULT.clear(&mut self.rest),
+            Some(fault) => Self::JOB_FAULT.set(self, &fault),
+            None => Self::JOB_FAULT.clear(self),
         }
     }
 }

@@ -6,15 +6,11 @@
 
 use crate::identity::JobId;
 use crate::records::Rest;
-use crate::records::extension::Extension;
 use crate::records::job::JobRecord;
 use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
 use crate::store::key::{Key, escape};
 use serde::{Deserialize, Serialize};
-
-/// The field of a job's record that marks it as imported.
-pub(super) const FIELD: Extension<String> = Extension::new("imported");
 
 /// The pointer from an imported job's id to its record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +47,7 @@ impl JobRecord {
     /// `None` for a job that was submitted to Doyen.
     #[must_use]
     pub fn imported(&self) -> Option<Completeness> {
-        FIELD.text(&self.rest).map(|word| match word {
+        Self::IMPORTED.text(self).map(|word| match word {
             "partial" => Completeness::Partial,
             _ => Completeness::Whole,
         })
@@ -63,7 +59,7 @@ impl JobRecord {
             Completeness::Whole => "whole",
             Completeness::Partial => "partial",
         };
-        FIELD.set(&mut self.rest, &word.to_owned());
+        Self::IMPORTED.set(self, &word.to_owned());
     }
 }
 

@@ -89,7 +89,7 @@ pub struct BinaryRecord {
     /// Newest first, at most [`BINARY_VERSIONS_MAX`].
     pub versions: Vec<BinaryVersion>,
     /// What a newer release added.
-    #[serde(flatten, deserialize_with = "super::decoders::binary")]
+    #[serde(flatten, deserialize_with = "BinaryRecord::decode_rest")]
     pub rest: Rest,
 }
 
@@ -226,7 +226,7 @@ pub struct JobRecord {
     /// The digest under which its idempotency key is stored, if it has one.
     pub key: Option<String>,
     /// What a newer release added.
-    #[serde(flatten, deserialize_with = "super::decoders::job")]
+    #[serde(flatten, deserialize_with = "JobRecord::decode_rest")]
     pub rest: Rest,
 }
 

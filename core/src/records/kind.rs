@@ -1,7 +1,7 @@
 //! The kinds of records. A kind is the first part of a key below the cluster's folder.
 //!
 //! Every key is built from a kind, so a new kind of record does not compile until quotas say what
-//! its writes demand.
+//! its writes demand, and flight recordings whether they contain it.
 
 use super::layout::Layout;
 use crate::store::key::Key;
@@ -21,7 +21,7 @@ macro_rules! kinds {
                 }
             }
 
-            fn named(name: &str) -> Option<Self> {
+            pub(crate) fn named(name: &str) -> Option<Self> {
                 match name {
                     $($name => Some(Self::$kind),)*
                     _ => None,

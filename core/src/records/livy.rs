@@ -226,7 +226,7 @@ pub struct ObjectRecord {
     /// It is removed as soon as it is released.
     pub deleted: bool,
     /// What a newer release added.
-    #[serde(flatten, deserialize_with = "super::decoders::livy_object")]
+    #[serde(flatten, deserialize_with = "ObjectRecord::decode_rest")]
     pub rest: Rest,
 }
 

@@ -8,13 +8,11 @@ pub mod callback;
 pub mod cluster;
 pub mod context;
 pub mod data;
-mod decoders;
 #[doc(hidden)]
 pub mod drain;
-mod driver_fields;
 mod exit_code;
 mod expired;
-mod extension;
+pub(crate) mod fields;
 pub mod given_up;
 #[doc(hidden)]
 pub mod grants;

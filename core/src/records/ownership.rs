@@ -2,14 +2,8 @@
 //!
 //! An older release keeps these fields when it adds a version, which then has no uploader.
 
-use super::extension::Extension;
 use super::grants::{Principal, Right};
 use super::job::{BinaryRecord, BinaryVersion};
-use std::collections::BTreeMap;
-
-pub(super) const OWNER: Extension<String> = Extension::new("owner");
-/// By the upload time, which is unique within a binary.
-pub(super) const UPLOADERS: Extension<BTreeMap<String, String>> = Extension::new("uploaders");
 
 /// What users may do with the uploads of others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,20 +43,20 @@ impl BinaryRecord {
     #[doc(hidden)]
     #[must_use]
     pub fn owner(&self) -> Option<&str> {
-        OWNER.text(&self.rest)
+        Self::OWNER.text(self)
     }
 
     /// Its versions, newest first, each with its uploader if that is recorded.
     #[doc(hidden)]
     pub fn uploads(&self) -> impl Iterator<Item = (&BinaryVersion, Option<String>)> {
-        let mut uploaders = UPLOADERS.get(&self.rest).unwrap_or_default();
+        let mut uploaders = Self::UPLOADERS.get(self).unwrap_or_default();
         self.versions
             .iter()
             .map(move |version| (version, uploaders.remove(&key_of(version))))
     }
 
     pub(crate) fn set_owner(&mut self, user: &str) {
-        OWNER.set(&mut self.rest, &user.to_owned());
+        Self::OWNER.set(self, &user.to_owned());
     }
 
     /// Records the uploader of the newest version, and forgets those of versions that are gone.
@@ -72,8 +66,8 @@ impl BinaryRecord {
         let newest = self.versions.first();
         let newest = newest.map(|version| (key_of(version), user.to_owned()));
         let uploaders = known.chain(newest).collect();
-        UPLOADERS.clear(&mut self.rest);
-        UPLOADERS.set(&mut self.rest, &uploaders);
+        Self::UPLOADERS.clear(self);
+        Self::UPLOADERS.set(self, &uploaders);
     }
 }
 

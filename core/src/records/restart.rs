@@ -6,15 +6,10 @@
 use crate::identity::Incarnation;
 use crate::records::Rest;
 use crate::records::context::{ContextRecord, LifeRecord};
-use crate::records::extension::Extension;
 use crate::records::job::{JobRecord, Payload};
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-
-pub(super) const RESTARTS: Extension<Restarts> = Extension::new("restarts");
-pub(super) const LEASE: Extension<Lease> = Extension::new("lease");
-pub(super) const ATTEMPT: Extension<u32> = Extension::new("attempt");
 
 /// The endings after which a context is restarted. A deleted context never is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -187,7 +182,7 @@ impl ContextRecord {
     /// Its restarts so far.
     #[must_use]
     pub fn restarts(&self) -> Restarts {
-        RESTARTS.get(&self.rest).unwrap_or_default()
+        Self::RESTARTS.get(self).unwrap_or_default()
     }
 
     /// The number of its current or last attempt, from 1.
@@ -201,7 +196,7 @@ impl ContextRecord {
         if restarts.total != self.restarts().total {
             self.clear_failed_hosts();
         }
-        RESTARTS.set(&mut self.rest, restarts);
+        Self::RESTARTS.set(self, restarts);
     }
 }
 
@@ -209,19 +204,19 @@ impl LifeRecord {
     /// The lease of the driver that wrote this record, if it holds one.
     #[must_use]
     pub fn lease(&self) -> Option<Lease> {
-        LEASE
-            .get(&self.rest)
+        Self::LEASE
+            .get(self)
             .filter(|lease| Some(lease.driver) == self.driver)
     }
 
     /// Before any driver has written it: the lease that a driver of the damaged cluster may still
     /// hold (F11).
     pub(crate) fn inherited_lease(&self) -> Option<Lease> {
-        LEASE.get(&self.rest).filter(|_| self.driver.is_none())
+        Self::LEASE.get(self).filter(|_| self.driver.is_none())
     }
 
     pub(crate) fn set_lease(&mut self, lease: &Lease) {
-        LEASE.set(&mut self.rest, lease);
+        Self::LEASE.set(self, lease);
     }
 }
 
@@ -230,7 +225,7 @@ impl JobRecord {
     /// context without a restart policy unless the job is supervised.
     #[must_use]
     pub fn attempt(&self) -> Option<u32> {
-        ATTEMPT.get(&self.rest)
+        Self::ATTEMPT.get(self)
     }
 
     /// The policy of a supervised application (J8). It is a part of what the engine is told to run,
@@ -248,7 +243,7 @@ impl JobRecord {
     }
 
     pub(crate) fn set_attempt(&mut self, attempt: u32) {
-        ATTEMPT.set(&mut self.rest, &attempt);
+        Self::ATTEMPT.set(self, &attempt);
     }
 }
 

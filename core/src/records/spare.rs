@@ -3,17 +3,11 @@
 //! All of it is stored in the `rest` of released records, and only on a site that has a pool.
 
 use super::context::{ContextRecord, ContextState, DriverPhase, LifeRecord};
-use super::extension::Extension;
 use super::job::JobError;
 use super::server_state::ServerState;
 use crate::identity::CallId;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-
-pub(super) const SPARE: Extension<Spare> = Extension::new("spare");
-pub(super) const HAND_OUT: Extension<HandOut> = Extension::new("hand_out");
-pub(super) const LOST_SPARE: Extension<bool> = Extension::new("lost_spare");
-pub(super) const UNCLAIMED: Extension<bool> = Extension::new("unclaimed");
 
 /// The top-level key of a creation's settings that holds their fit: a digest of the settings that
 /// cannot change after the start. The creation may take a spare of the same fit.
@@ -91,13 +85,13 @@ impl ContextRecord {
     /// Whether it is a spare that nobody has taken. It stays one when it ends.
     #[must_use]
     pub fn is_spare(&self) -> bool {
-        SPARE.is_in(&self.rest)
+        Self::SPARE.is_in(self)
     }
 
     /// Its pool and fit, if it is a spare.
     #[must_use]
     pub fn spare(&self) -> Option<Spare> {
-        SPARE.get(&self.rest)
+        Self::SPARE.get(self)
     }
 
     /// Whether it is a spare that can be handed out, given the status of its driver.
@@ -113,13 +107,13 @@ impl ContextRecord {
     /// How its owner got it, if it began as a spare.
     #[must_use]
     pub fn hand_out(&self) -> Option<HandOut> {
-        HAND_OUT.get(&self.rest)
+        Self::HAND_OUT.get(self)
     }
 
     /// Whether its spare ended during the hand-out, so that a new driver was launched (P6).
     #[must_use]
     pub fn has_lost_spare(&self) -> bool {
-        LOST_SPARE.is_in(&self.rest)
+        Self::LOST_SPARE.is_in(self)
     }
 
     /// The operation that created it, or took it from a pool.
@@ -130,16 +124,16 @@ impl ContextRecord {
     }
 
     pub(crate) fn set_spare(&mut self, spare: &Spare) {
-        SPARE.set(&mut self.rest, spare);
+        Self::SPARE.set(self, spare);
     }
 
     pub(crate) fn set_lost_spare(&mut self) {
-        LOST_SPARE.set(&mut self.rest, &true);
+        Self::LOST_SPARE.set(self, &true);
     }
 
     pub(crate) fn set_hand_out(&mut self, hand_out: &HandOut) {
-        SPARE.clear(&mut self.rest);
-        HAND_OUT.set(&mut self.rest, hand_out);
+        Self::SPARE.clear(self);
+        Self::HAND_OUT.set(self, hand_out);
     }
 }
 
@@ -156,13 +150,13 @@ impl LifeRecord {
     /// Whether its driver still regards the context as a spare (P3).
     #[must_use]
     pub fn is_unclaimed(&self) -> bool {
-        UNCLAIMED.is_in(&self.rest)
+        Self::UNCLAIMED.is_in(self)
     }
 
     pub(crate) fn set_unclaimed(&mut self, is_unclaimed: bool) {
         match is_unclaimed {
-            true => UNCLAIMED.set(&mut self.rest, &true),
-            false => UNCLAIMED.clear(&mut self.rest),
+            true => Self::UNCLAIMED.set(self, &true),
+            false => Self::UNCLAIMED.clear(self),
         }
     }
 }

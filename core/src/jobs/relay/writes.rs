@@ -9,6 +9,7 @@ use crate::identity::JobId;
 use crate::planted::planted;
 use crate::records::Rest;
 use crate::records::context::{DriverPhase, IntentNumber, LifeRecord, OwnerRecord};
+use crate::records::fields::JobStage;
 use crate::records::job::{JobError, JobRecord, JobRefusal, JobState, Payload};
 use crate::records::long_lived::create_final;
 use crate::records::reports::Segment;
@@ -151,7 +152,7 @@ impl Write {
         match self {
             Self::Take { owner, new } => {
                 let mut taken = owned_by(owner, None)?;
-                taken.owner.clone_from(&new.owner);
+                taken.take_driver_fields(new, JobStage::Continues);
                 let is_own = new.owner.as_ref().map(|owner| owner.driver) == driver;
                 let why = "it may only name itself as the owner";
                 Ok(require(is_own && taken == **new, &owner.key, why)?)
@@ -281,7 +282,8 @@ fn ended_job(
     Ok(job)
 }
 
-/// What a server wrote into a job stays: its user, its context, and the objects that it names.
+/// What a server wrote into a job stays: its user, its context, and the objects that it names. The
+/// job's [table](crate::records::fields::tables) says which fields a driver may change.
 fn job_change(key: &Key, stored: &Stored, new: &JobRecord, now: Stamp) -> Result<(), Denial> {
     let old: JobRecord = decoded(key, &stored.value)?;
     let is_revived = old.state.is_final() && !new.state.is_final();
@@ -299,24 +301,13 @@ fn job_change(key: &Key, stored: &Stored, new: &JobRecord, now: Stamp) -> Result
     let is_timely = latest <= Some(now.max(stored.modified).after(AHEAD_MAX));
     require(is_timely, key, "a time in it lies in the future")?;
 
-    let mut allowed = JobRecord {
-        state: new.state.clone(),
-        kill: old.kill || new.kill,
-        ended: new.ended,
-        never_ran: new.never_ran,
-        queued: old.queued || new.queued,
-        ..old
+    let stage = match has_ended(new) {
+        true => JobStage::Ends,
+        false => JobStage::Continues,
     };
-    let added = allowed.take_driver_fields(new);
+    let mut allowed = old;
+    let added = allowed.take_driver_fields(new, stage);
     require(added <= JOB_GROWTH_MAX, key, "it is too large")?;
-    if has_ended(new) {
-        allowed.error.clone_from(&new.error);
-        allowed.result.clone_from(&new.result);
-        // A driver drops the configuration of a job whose end does not fit otherwise (W6).
-        if matches!(&new.config, Payload::Inline(text) if text == "{}") {
-            allowed.config = new.config.clone();
-        }
-    }
     planted!(RelayTrustsJobFields => return Ok(()));
     require(allowed == *new, key, "it changes what was submitted")
 }

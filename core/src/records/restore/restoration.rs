@@ -320,9 +320,9 @@ impl Restoration {
         };
         context.clear_past_attempts();
         context.clear_failed_hosts();
-        crate::records::drain::MOVE.clear(&mut context.rest);
-        crate::records::spare::HAND_OUT.clear(&mut context.rest);
-        crate::records::spare::LOST_SPARE.clear(&mut context.rest);
+        ContextRecord::MOVE.clear(&mut context);
+        ContextRecord::HAND_OUT.clear(&mut context);
+        ContextRecord::LOST_SPARE.clear(&mut context);
         context.set_restarts(&Restarts {
             cause: format!("the site was {}{}", self.reasons.event, self.reasons.wait),
             ..Restarts::default()
