@@ -12,6 +12,8 @@ pub mod callback;
 #[doc(hidden)]
 pub mod catalog;
 #[doc(hidden)]
+pub mod coalescing;
+#[doc(hidden)]
 pub mod compilation;
 #[doc(hidden)]
 pub mod configured;

@@ -1,20 +1,17 @@
 //! Held requests share their reads, so that many of them cost the store little more than a few
-//! (rule A7). A request joins only a read that has not been sent yet, which preserves rule B2.
+//! (rule A7). [`crate::jobs::coalescing`] has the idea and the limits.
+//!
+//! Unlike the service, the gateway queues requests instead of keys, and sets no timer: a held request
+//! has its own deadline.
 
 use super::{Gateway, Request};
 use crate::input::RequestId;
+use crate::jobs::coalescing::{GATEWAY_FULL_READS_MAX, GATEWAY_READERS_MAX, IN_FLIGHT_MAX};
 use crate::jobs::purpose::{NodeHandle, Purpose};
 use crate::store::key::Key;
 use crate::store::transaction::{Query, ReadOutcome, Snapshot};
 use std::collections::VecDeque;
 use std::sync::Arc;
-
-/// With this many reads in flight, further requests wait to share one.
-const READS_MAX: usize = 2;
-/// The higher limit on reads in flight that applies to full reads.
-const FULL_READS_MAX: usize = 8;
-/// The most requests that share one read. Each has a few records, of which one may be large.
-const READERS_MAX: usize = 32;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct SharedReads {
@@ -27,8 +24,8 @@ impl SharedReads {
     fn may_send(&self) -> bool {
         match self.waiting.len() {
             0 => false,
-            READERS_MAX.. => self.in_flight < FULL_READS_MAX,
-            _ => self.in_flight < READS_MAX,
+            GATEWAY_READERS_MAX.. => self.in_flight < GATEWAY_FULL_READS_MAX,
+            _ => self.in_flight < IN_FLIGHT_MAX,
         }
     }
 }
@@ -74,7 +71,7 @@ impl Gateway {
         while self.reads.may_send() {
             let mut query = Query::default();
             let mut readers = Vec::new();
-            while readers.len() < READERS_MAX
+            while readers.len() < GATEWAY_READERS_MAX
                 && let Some(request) = self.reads.waiting.pop_front()
             {
                 if let Some(held) = self.held.get_mut(&request) {
@@ -115,7 +112,10 @@ impl SharedReads {
             .pending()
             .filter(|purpose| matches!(purpose, Purpose::SharedRead(_)));
         assert_eq!(self.in_flight, sent.count());
-        assert!(self.in_flight <= FULL_READS_MAX);
-        assert!(self.waiting.is_empty() || self.in_flight >= READS_MAX, "A7");
+        assert!(self.in_flight <= GATEWAY_FULL_READS_MAX);
+        assert!(
+            self.waiting.is_empty() || self.in_flight >= IN_FLIGHT_MAX,
+            "A7"
+        );
     }
 }

@@ -1,25 +1,20 @@
 //! Sends the small reads that meet at a busy store as one query, and splits its result (rule V7).
 //!
-//! Each read gets what it would have found alone, so permissions are checked as without merging. It
-//! joins only a query that is not sent yet, so it remains a barrier (B2).
+//! [`crate::jobs::coalescing`] has the idea and the limits. Unlike the other coalescers, this one gives
+//! each read exactly what it would have found alone, so permissions are checked as without merging,
+//! and it repeats alone a read that may have failed because of another.
 
 use crate::input::Ticket;
+use crate::jobs::coalescing::{
+    RELAY_BUSY_QUERIES, RELAY_PARTS_MAX, RELAY_SIZE_MAX, RELAY_SUSPENDED_TIMEOUTS,
+    RELAY_WAIT_DIVISOR,
+};
 use crate::store::key::Key;
 use crate::store::transaction::{Query, ReadOutcome, Snapshot};
 use crate::time::Time;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// With fewer queries in flight, no read waits.
-pub(super) const BUSY_QUERIES: usize = 8;
-/// The keys and pages of a merged query. As many of the largest records fit in any store's response.
-const SIZE_MAX: usize = 80;
-const PARTS_MAX: usize = 16;
-/// A read waits for at most this fraction of `store-timeout`, so a distant store adds no round trip.
-const WAIT_DIVISOR: u32 = 32;
-/// After a merged query has failed, reads go alone for this many times `store-timeout`.
-const SUSPENDED_TIMEOUTS: u32 = 16;
 
 /// One read for a driver's request.
 #[derive(Clone, Debug)]
@@ -52,15 +47,18 @@ impl Merger {
     }
 
     pub(super) fn push(&mut self, now: Time, part: Part) {
-        if now < self.suspended_until || part.size() > SIZE_MAX / 4 {
+        if now < self.suspended_until || part.size() > RELAY_SIZE_MAX / 4 {
             return self.push_alone(part);
         }
         let size = self.waiting.iter().map(Part::size).sum::<usize>() + part.size();
         let overlaps = |other: &Part| other.disturbs(&part) || part.disturbs(other);
-        if size > SIZE_MAX || self.waiting.len() >= PARTS_MAX || self.waiting.iter().any(overlaps) {
+        if size > RELAY_SIZE_MAX
+            || self.waiting.len() >= RELAY_PARTS_MAX
+            || self.waiting.iter().any(overlaps)
+        {
             self.flush();
         }
-        let latest = now.after(self.store_timeout / WAIT_DIVISOR);
+        let latest = now.after(self.store_timeout / RELAY_WAIT_DIVISOR);
         self.send_at = Some(self.send_at.unwrap_or(latest).min(part.until));
         self.waiting.push(part);
     }
@@ -72,7 +70,7 @@ impl Merger {
 
     /// The next query for the store.
     pub(super) fn pop(&mut self, now: Time) -> Option<(Ticket, Query)> {
-        if self.in_flight.len() < BUSY_QUERIES || self.send_at.is_some_and(|at| at <= now) {
+        if self.in_flight.len() < RELAY_BUSY_QUERIES || self.send_at.is_some_and(|at| at <= now) {
             self.flush();
         }
         self.outputs.pop_front()
@@ -92,7 +90,7 @@ impl Merger {
             return vec![(ticket, outcome)];
         }
         if matches!(outcome, ReadOutcome::Failed { .. }) {
-            self.suspended_until = now.after(self.store_timeout * SUSPENDED_TIMEOUTS);
+            self.suspended_until = now.after(self.store_timeout * RELAY_SUSPENDED_TIMEOUTS);
         }
         let mut outcomes = Vec::new();
         for part in parts {

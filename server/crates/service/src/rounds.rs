@@ -1,72 +1,44 @@
-//! Reads that wait together share one round of the store (rule B2).
+//! Sends the reads of all requests to the store. [`KeyRounds`] decides which of them share a round,
+//! and when it begins; the others go through [`SharedReads`].
 
-use super::shared_reads::{SharedReads, WAIT_MAX};
+use super::shared_reads::SharedReads;
+use doyen_core::jobs::coalescing::{KeyRounds, Round, WAIT_MAX};
 use doyen_core::store::transaction::{Query, ReadOutcome, Snapshot};
+use doyen_core::time::Time;
 use doyen_runtime::store::MetaDataDao;
 use doyen_support::lock::lock;
-use std::mem;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-/// Rounds under way at once, unless one is overdue: while one is answered the next one is on its way.
-const ROUNDS_MAX: usize = 2;
-
-/// Records that one round reads: an answer stays within what a store can give.
-const KEYS_MAX: usize = 64;
-
-/// What a round found, or why it did not.
-type Found = Result<Arc<Snapshot>, Arc<str>>;
+/// The records that a round has read, or the store's error.
+type ReadResult = Result<Arc<Snapshot>, Arc<str>>;
+type Reader = oneshot::Sender<ReadResult>;
 
 /// The store's records, for all requests of this server.
 pub(super) struct Rounds {
     metadata: Arc<dyn MetaDataDao>,
-    turns: Mutex<Turns>,
-    large: SharedReads<Query, Found>,
+    started: Instant,
+    state: Mutex<State>,
+    large: SharedReads<Query, ReadResult>,
 }
 
-/// A round that has not begun.
 #[derive(Default)]
-struct Round {
-    query: Query,
-    readers: Vec<oneshot::Sender<Found>>,
-    /// When its first reader came.
-    since: Option<Instant>,
+struct State {
+    rounds: KeyRounds<Reader>,
+    /// A task was spawned that will take the next round.
+    is_task_spawned: bool,
 }
 
-/// When the next round begins.
-#[derive(Default)]
-struct Turns {
-    next: Round,
-    /// A task was started that will take it.
-    called: bool,
-    /// Rounds under way, and how many readers they have.
-    rounds: usize,
+/// Ends a round when it is dropped, also by a panic.
+struct InFlight<'a> {
+    state: &'a Mutex<State>,
     readers: usize,
 }
 
-impl Turns {
-    /// At once when none is under way. Beside another one only with as many readers, or before it is full:
-    /// small rounds cost the store as much as large ones.
-    fn may_begin(&self) -> bool {
-        let waiting = self.next.readers.len();
-        let is_large = waiting >= self.readers || self.next.query.keys.len() >= KEYS_MAX / 2;
-        let is_overdue = self.next.since.is_some_and(|at| at.elapsed() >= WAIT_MAX);
-        waiting > 0 && (self.rounds == 0 || is_overdue || self.rounds < ROUNDS_MAX && is_large)
-    }
-}
-
-/// The turn of a round that is under way.
-struct Turn<'a> {
-    rounds: &'a Rounds,
-    readers: usize,
-}
-
-impl Drop for Turn<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        let mut turns = self.rounds.turns();
-        turns.rounds -= 1;
-        turns.readers -= self.readers;
+        lock(self.state).rounds.end(self.readers);
     }
 }
 
@@ -74,118 +46,82 @@ impl Rounds {
     pub(super) fn new(metadata: Arc<dyn MetaDataDao>) -> Arc<Self> {
         Arc::new(Self {
             metadata,
-            turns: Mutex::default(),
+            started: Instant::now(),
+            state: Mutex::default(),
             large: SharedReads::default(),
         })
     }
 
     /// Reads these records, and perhaps others with them, in a round that begins after this call.
-    pub(super) async fn read(self: &Arc<Self>, query: Query) -> Found {
-        let are_keys = query.folders.is_empty() && query.pages.is_empty();
-        let found = if are_keys && let Some(round) = self.join(&query) {
+    pub(super) async fn read(self: &Arc<Self>, query: Query) -> ReadResult {
+        let result = if let Some(round) = self.join(&query) {
             self.wait_for(round).await
         } else {
-            // It may be too large or take long, so only readers of the same records depend on it.
             let rounds = Arc::clone(self);
             self.large
-                .join(query.clone(), async move { rounds.ask(query).await })
+                .join(query.clone(), async move { rounds.send(query).await })
                 .await
         };
-        found.unwrap_or_else(|| Err("this server is shutting down".into()))
+        result.unwrap_or_else(|| Err("this server is shutting down".into()))
     }
 
-    async fn wait_for(self: &Arc<Self>, mut round: oneshot::Receiver<Found>) -> Option<Found> {
-        if let Ok(found) = timeout(WAIT_MAX, &mut round).await {
-            return found.ok();
+    fn join(self: &Arc<Self>, query: &Query) -> Option<oneshot::Receiver<ReadResult>> {
+        let (reader, result) = oneshot::channel();
+        let mut state = lock(&self.state);
+        state.rounds.join(self.now(), query, reader).ok()?;
+        self.spawn_if_due(&mut state);
+        Some(result)
+    }
+
+    async fn wait_for(
+        self: &Arc<Self>,
+        mut round: oneshot::Receiver<ReadResult>,
+    ) -> Option<ReadResult> {
+        if let Ok(result) = timeout(WAIT_MAX, &mut round).await {
+            return result.ok();
         }
-        self.begin_if_due(&mut self.turns());
+        self.spawn_if_due(&mut lock(&self.state));
         round.await.ok()
     }
 
-    fn turns(&self) -> MutexGuard<'_, Turns> {
-        lock(&self.turns)
-    }
-
-    /// Has a place in the next round; `None` when that is full.
-    fn join(self: &Arc<Self>, query: &Query) -> Option<oneshot::Receiver<Found>> {
-        let mut turns = self.turns();
-        if turns.next.query.keys.len() + query.keys.len() > KEYS_MAX {
-            return None;
-        }
-        let (tell, told) = oneshot::channel();
-        turns.next.query.add_keys(query.keys.iter().cloned());
-        turns.next.readers.push(tell);
-        turns.next.since.get_or_insert_with(Instant::now);
-        self.begin_if_due(&mut turns);
-        Some(told)
-    }
-
-    fn begin_if_due(self: &Arc<Self>, turns: &mut Turns) {
-        if turns.may_begin() && !turns.called {
-            turns.called = true;
+    fn spawn_if_due(self: &Arc<Self>, state: &mut State) {
+        if state.rounds.is_due(self.now()) && !state.is_task_spawned {
+            state.is_task_spawned = true;
             tokio::spawn(Arc::clone(self).run());
         }
     }
 
-    /// Carries out rounds while one may begin.
+    /// Sends rounds while one is due.
     async fn run(self: Arc<Self>) {
-        while let Some((round, _turn)) = self.take() {
-            let found = self.ask(round.query).await;
+        while let Some((round, _in_flight)) = self.begin() {
+            let result = self.send(round.query).await;
             for reader in round.readers {
-                // It may have given up.
-                let _ = reader.send(found.clone());
+                // It may have stopped waiting.
+                let _ = reader.send(result.clone());
             }
         }
     }
 
-    fn take(&self) -> Option<(Round, Turn<'_>)> {
-        let mut turns = self.turns();
-        turns.called = false;
-        let round = turns.may_begin().then(|| mem::take(&mut turns.next))?;
-        let readers = round.readers.len();
-        turns.rounds += 1;
-        turns.readers += readers;
-        drop(turns);
-        let turn = Turn {
-            rounds: self,
-            readers,
+    fn begin(&self) -> Option<(Round<Reader>, InFlight<'_>)> {
+        let mut state = lock(&self.state);
+        state.is_task_spawned = false;
+        let round = state.rounds.begin(self.now())?;
+        drop(state);
+        let in_flight = InFlight {
+            state: &self.state,
+            readers: round.readers.len(),
         };
-        Some((round, turn))
+        Some((round, in_flight))
     }
 
-    async fn ask(&self, query: Query) -> Found {
+    async fn send(&self, query: Query) -> ReadResult {
         match self.metadata.read(query).await {
             ReadOutcome::Snapshot(snapshot) => Ok(Arc::new(snapshot)),
             ReadOutcome::Failed { reason } => Err(reason.into()),
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use doyen_core::store::key::Key;
-
-    #[test]
-    fn a_round_begins_alone_or_beside_one_that_is_no_larger() {
-        for (rounds, readers, waiting, keys, begins) in [
-            (0, 0, 0, 0, false),
-            (0, 0, 1, 1, true),
-            (1, 3, 2, 2, false),
-            (1, 3, 3, 1, true),
-            (1, 64, 33, 33, true),
-            (2, 6, 9, 9, false),
-        ] {
-            let mut turns = Turns {
-                rounds,
-                readers,
-                ..Turns::default()
-            };
-            let waits = (0..waiting).map(|_| oneshot::channel().0);
-            turns.next.readers.extend(waits);
-            let keys = (0..keys).map(|number| Key::new(number.to_string()));
-            turns.next.query.add_keys(keys);
-            assert_eq!(turns.may_begin(), begins, "{rounds} {readers} {waiting}");
-        }
+    fn now(&self) -> Time {
+        Time::ZERO.after(self.started.elapsed())
     }
 }

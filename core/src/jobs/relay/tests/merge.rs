@@ -1,7 +1,7 @@
 //! Reads that share a query (rule V7).
 
 use super::*;
-use crate::jobs::relay::merge::BUSY_QUERIES;
+use crate::jobs::coalescing::RELAY_BUSY_QUERIES;
 use crate::records::layout::cluster_key;
 
 fn reread(number: u64) -> Query {
@@ -18,7 +18,7 @@ fn reread(number: u64) -> Query {
 impl Site {
     /// Sends reads that the store never answers.
     fn make_busy(&mut self) {
-        for number in (1_000..).take(BUSY_QUERIES) {
+        for number in (1_000..).take(RELAY_BUSY_QUERIES) {
             assert_eq!(
                 self.send(number, &Request::Read(reread(number)), 1).len(),
                 1
