@@ -78,7 +78,7 @@ impl HostHandle {
     /// The same for a deletion that may reach only this context; see [`Command::Pinned`].
     pub async fn call_pinned(&self, call: NewCall, pin: Option<ContextId>) -> Answer {
         let call = call.into();
-        self.ask(|request| Command::Call { request, call }.pinned(pin))
+        self.send_command(|request| Command::Call { request, call }.pinned(pin))
             .await
     }
 
@@ -90,14 +90,14 @@ impl HostHandle {
     /// Submits a job that may run only in this context; see [`Command::Pinned`].
     pub async fn submit_pinned(&self, job: NewJob, pin: Option<ContextId>) -> Answer {
         let job = job.into();
-        self.ask(|request| Command::Submit { request, job }.pinned(pin))
+        self.send_command(|request| Command::Submit { request, job }.pinned(pin))
             .await
     }
 
     /// Makes a call that must fit the account's quotas; see [`Command::Charged`].
     pub async fn call_charged(&self, call: NewCall, account: Account) -> Answer {
         let call = call.into();
-        self.ask(|request| Command::Call { request, call }.charged(Some(account)))
+        self.send_command(|request| Command::Call { request, call }.charged(Some(account)))
             .await
     }
 
@@ -110,17 +110,19 @@ impl HostHandle {
     ) -> Answer {
         let job = job.into();
         let submit = |request| Command::Submit { request, job }.charged(Some(account));
-        self.ask(|request| submit(request).pinned(pin)).await
+        self.send_command(|request| submit(request).pinned(pin))
+            .await
     }
 
     /// Kills a job.
     pub async fn kill(&self, job: JobId) -> Answer {
-        self.ask(|request| Command::KillJob { request, job }).await
+        self.send_command(|request| Command::KillJob { request, job })
+            .await
     }
 
     /// Kills a job for a user; see [`Command::KillJobAs`].
     pub async fn kill_as(&self, job: JobId, user: String) -> Answer {
-        self.ask(|request| Command::KillJobAs { request, job, user })
+        self.send_command(|request| Command::KillJobAs { request, job, user })
             .await
     }
 
@@ -176,7 +178,9 @@ impl HostHandle {
         self.numbers.load(Ordering::Relaxed)
     }
 
-    async fn ask(&self, command: impl FnOnce(RequestId) -> Command) -> Answer {
+    /// Sends a command that has an answer, with a new request id, and waits for that answer.
+    #[doc(hidden)]
+    pub async fn send_command(&self, command: impl FnOnce(RequestId) -> Command) -> Answer {
         let id = RequestId(self.numbers.fetch_add(1, Ordering::Relaxed));
         let (answer, answered) = oneshot::channel();
         let request = Request::Command {

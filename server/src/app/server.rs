@@ -559,18 +559,7 @@ struct HostGateway(HostHandle, Arc<ClusterMode>);
 #[async_trait]
 impl Gateway for HostGateway {
     async fn send(&self, request: GatewayRequest) -> Answer {
-        match request {
-            GatewayRequest::CreateContext { call, account } => match account {
-                Some(account) => self.0.call_charged(call, account).await,
-                None => self.0.call(call).await,
-            },
-            GatewayRequest::DeleteContext { call, pin } => self.0.call_pinned(call, pin).await,
-            GatewayRequest::SubmitJob { job, pin, account } => match account {
-                Some(account) => self.0.submit_charged(*job, pin, account).await,
-                None => self.0.submit_pinned(*job, pin).await,
-            },
-            GatewayRequest::KillJob { job, user } => self.0.kill_as(job, user).await,
-        }
+        self.0.send_command(|id| request.into_command(id)).await
     }
 
     fn view(&self) -> Arc<ClusterView> {

@@ -4,7 +4,7 @@ use super::{Error, Overload, Service, quotas};
 use crate::IN_PROGRESS_RETRY;
 use async_trait::async_trait;
 use doyen_core::identity::{ContextId, JobId};
-use doyen_core::input::{NewCall, NewJob};
+use doyen_core::input::{Command, NewCall, NewJob, RequestId};
 use doyen_core::output::Answer;
 use doyen_core::process::ClusterView;
 use doyen_core::records::call::CallOutcome;
@@ -35,6 +35,25 @@ pub enum GatewayRequest {
     },
     /// The job records the user.
     KillJob { job: JobId, user: String },
+}
+
+impl GatewayRequest {
+    /// The command for core, whose answer goes to `request`.
+    #[must_use]
+    pub fn into_command(self, request: RequestId) -> Command {
+        let command = |call| Command::Call {
+            request,
+            call: Box::new(call),
+        };
+        match self {
+            Self::CreateContext { call, account } => command(call).charged(account),
+            Self::DeleteContext { call, pin } => command(call).pinned(pin),
+            Self::SubmitJob { job, pin, account } => Command::Submit { request, job }
+                .charged(account)
+                .pinned(pin),
+            Self::KillJob { job, user } => Command::KillJobAs { request, job, user },
+        }
+    }
 }
 
 /// The service's access to core.
