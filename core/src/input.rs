@@ -225,7 +225,7 @@ pub struct NewCall {
     /// The requested operation.
     pub operation: CallOperation,
     /// How long the client waits for the context to reach the requested state, and the time within
-    /// which the call must be decided. Both are limited by `gateway_hold` (C4); zero means that
+    /// which the call must be decided. Both are limited by `operation-timeout` (C4); zero means that
     /// limit.
     pub wait: Duration,
 }

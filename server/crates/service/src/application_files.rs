@@ -24,7 +24,7 @@ pub async fn delete(service: &Service, caller: &Caller, sha256: &str) -> Result<
     caller.require(Permission::BinariesDelete)?;
     service.check_ready()?;
     let edit = Edit::delete_application_file(caller.owner().to_owned(), sha256.to_owned());
-    let Err(failed) = change(service, edit, service.settings.gateway_hold).await? else {
+    let Err(failed) = change(service, edit, service.settings.operation_timeout).await? else {
         return Ok(());
     };
     Err(match failed.error {

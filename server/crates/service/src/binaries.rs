@@ -139,7 +139,7 @@ pub(super) async fn newest(
     caller: &Caller,
     name: &str,
 ) -> Result<Result<BinaryVersion, Absent>, Error> {
-    let found = service.patiently(service.settings.gateway_hold, || {
+    let found = service.patiently(service.settings.operation_timeout, || {
         find(service, caller, name)
     });
     match found.await? {
@@ -179,7 +179,7 @@ async fn check_may_change(
     if service.extras.upload_policy == UploadPolicy::Shared {
         return Ok(());
     }
-    let found = service.patiently(service.settings.gateway_hold, || {
+    let found = service.patiently(service.settings.operation_timeout, || {
         find(service, caller, name)
     });
     match found.await? {
@@ -253,7 +253,7 @@ pub async fn upload<E: From<Error>>(
         uploaded: Stamp(0),
         bytes: spooled.bytes,
     };
-    let until = Instant::now() + service.settings.gateway_hold;
+    let until = Instant::now() + service.settings.operation_timeout;
     upload::store(service, &version.hash, spooled, account.as_ref(), until).await?;
     // A large object may have taken longer than that.
     let left = until.saturating_duration_since(Instant::now());

@@ -65,7 +65,7 @@ async fn check_data_files(
     let named = Vec::from_iter(named);
     for named in named.chunks(FILES_PER_READ) {
         let query = Query::keys(named.iter().map(|(key, _)| key.clone()));
-        let found = service.read_within(query, service.settings.gateway_hold);
+        let found = service.read_within(query, service.settings.operation_timeout);
         let found = found.await?;
         for (key, end) in named {
             let missing = || {
@@ -95,7 +95,8 @@ pub(super) async fn record_owner(
         return Ok(());
     };
     let edit = Edit::add_application_file(user.to_owned(), hash.to_owned(), bytes);
-    let changed = charged_change(service, edit, account, service.settings.gateway_hold).await?;
+    let changed =
+        charged_change(service, edit, account, service.settings.operation_timeout).await?;
     changed.map_err(|failed| upload::storage_failure(failed.reason()))?;
     Ok(())
 }
@@ -111,7 +112,10 @@ pub(super) async fn check_owner(
         return Ok(());
     }
     let key = service.layout()?.uploads_of(caller.owner());
-    let found = service.read_within(Query::keys([key.clone()]), service.settings.gateway_hold);
+    let found = service.read_within(
+        Query::keys([key.clone()]),
+        service.settings.operation_timeout,
+    );
     let found = found.await?;
     let own = first_record::<UploadsRecord>(&found, &[key], "a user's uploads")?;
     match own.is_some_and(|own| own.value.current(found.stamp).any(|file| file.hash == hash)) {

@@ -75,12 +75,12 @@ impl Service {
     /// Holds a request to a server that has just started: a read until the server knows its cluster,
     /// a write until it is a member. `/healthz` answers before that, and clients take it for ready.
     ///
-    /// The wait ends `gateway_hold` after the start, or `short_timeout` after it if the store reports
+    /// The wait ends `operation_timeout` after the start, or `short_timeout` after it if the store reports
     /// an error. The request is then refused with the cause.
     pub async fn wait_until_joined(&self, writes: bool) {
         loop {
             let age = self.started.elapsed();
-            if age >= self.settings.gateway_hold || self.has_joined.load(Ordering::Relaxed) {
+            if age >= self.settings.operation_timeout || self.has_joined.load(Ordering::Relaxed) {
                 return;
             }
             let view = self.gateway.view();
@@ -99,7 +99,7 @@ impl Service {
     /// Whether [`Self::wait_until_joined`] may still hold a read.
     pub(super) fn is_starting(&self) -> bool {
         let age = self.started.elapsed();
-        age < self.settings.gateway_hold
+        age < self.settings.operation_timeout
             && self.gateway.view().cluster.is_none()
             && !self.is_stuck(age)
     }

@@ -16,7 +16,7 @@ pub struct Settings {
     pub context_creation_timeout: Duration,
     pub context_deletion_timeout: Duration,
     /// How long a write waits for a store that is unavailable.
-    pub gateway_hold: Duration,
+    pub operation_timeout: Duration,
     /// The timeout of one read of the store.
     pub read_deadline: Duration,
     /// A store that has not responded for this long counts as lost.

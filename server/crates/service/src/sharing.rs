@@ -86,7 +86,7 @@ pub async fn set(
 ) -> Result<Option<String>, Error> {
     caller.require(kind.permission_to_share())?;
     service.check_ready()?;
-    let timeout = service.settings.gateway_hold;
+    let timeout = service.settings.operation_timeout;
     let found = service.patiently(timeout, || find(service, caller, kind, name));
     let found = found.await?;
     let noun = kind.noun();
@@ -122,7 +122,7 @@ pub async fn hand_over(
 ) -> Result<Option<String>, Error> {
     caller.require(kind.permission_to_share())?;
     service.check_ready()?;
-    let timeout = service.settings.gateway_hold;
+    let timeout = service.settings.operation_timeout;
     let found = service.patiently(timeout, || find(service, caller, kind, name));
     let found = found.await?;
     let object = format!("{} {name}", kind.noun());

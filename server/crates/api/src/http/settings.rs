@@ -91,7 +91,7 @@ impl HttpSettings {
             sync_timeout: self.sync_timeout,
             context_creation_timeout: self.context_creation_timeout,
             context_deletion_timeout: self.context_deletion_timeout,
-            gateway_hold: self.gateway_hold,
+            operation_timeout: self.gateway_hold,
             read_deadline: self.read_deadline,
             store_lost_after: self.store_lost_after,
             retention: self.retention,

@@ -82,7 +82,7 @@ impl Usage {
     const fn patience(self, service: &Service) -> Duration {
         match self {
             Self::Read => service.settings.read_deadline,
-            Self::Write | Self::Stop => service.settings.gateway_hold,
+            Self::Write | Self::Stop => service.settings.operation_timeout,
         }
     }
 }

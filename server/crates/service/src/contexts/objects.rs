@@ -104,7 +104,7 @@ async fn request_drop(
         Ok(Some(key))
     };
     service
-        .patiently(service.settings.gateway_hold, request)
+        .patiently(service.settings.operation_timeout, request)
         .await
 }
 

@@ -46,7 +46,7 @@ async fn prepare(service: &Service, caller: &Caller, mode: ResetMode) -> Result<
     let read =
         || async { tokio::try_join!(service.read_contexts(), SharedContexts::of(service, caller)) };
     let ((contexts, _), shared) = service
-        .patiently(service.settings.gateway_hold, read)
+        .patiently(service.settings.operation_timeout, read)
         .await?;
     let with_owner = |context| {
         let owner = shared.owners.of(&context);
@@ -56,7 +56,7 @@ async fn prepare(service: &Service, caller: &Caller, mode: ResetMode) -> Result<
     let policy = StopPolicy::new(
         service.layout()?,
         service.settings.context_creation_timeout,
-        service.settings.gateway_hold,
+        service.settings.operation_timeout,
     );
     Ok(Reset::new(caller, &contexts, mode, &policy))
 }

@@ -15,7 +15,7 @@ pub(super) async fn check_room(service: &Service) -> Result<(), Error> {
     let layout = service.layout()?;
     let query = Query::keys([layout.data_index()]);
     let found = service
-        .read_within(query, service.settings.gateway_hold)
+        .read_within(query, service.settings.operation_timeout)
         .await?;
     let index =
         DataIndex::read(&layout, &found).map_err(|error| Error::Internal(error.to_string()))?;
@@ -63,7 +63,7 @@ pub(super) async fn remove_one(
     file: DataRecord,
 ) -> Result<(), Error> {
     let edit = Edit::delete_data_file(key, file.object).of_own_files(Box::new(caller.clone()));
-    let changed = change(service, edit, service.settings.gateway_hold).await?;
+    let changed = change(service, edit, service.settings.operation_timeout).await?;
     let changed = changed.map_err(|failed| match failed.error {
         ChangeError::NotFound => Error::not_found(format!("No such data file {}", file.name)),
         _ => failure(failed),
@@ -82,7 +82,7 @@ async fn release(service: &Service, changed: Changed) {
 }
 
 async fn apply(service: &Service, edit: Edit, account: Option<Account>) -> Result<Changed, Error> {
-    charged_change(service, edit, account, service.settings.gateway_hold)
+    charged_change(service, edit, account, service.settings.operation_timeout)
         .await?
         .map_err(failure)
 }

@@ -70,7 +70,7 @@ pub async fn upload<E: From<Error>>(
     let object = format!("{}-{DATA_OBJECT}{}", spooled.hash, uuid::Uuid::now_v7());
     let user = caller.owner().to_owned();
     let file = DataRecord::new(prefix.to_owned(), object, spooled.bytes, user);
-    let until = Instant::now() + service.settings.gateway_hold;
+    let until = Instant::now() + service.settings.operation_timeout;
     upload::store(service, &file.object, spooled, account.as_ref(), until).await?;
     Ok(changes::add(service, file, account).await?)
 }
@@ -135,7 +135,7 @@ pub async fn reset(
 ) -> Result<impl Future<Output = Result<(), Error>> + use<>, Error> {
     caller.require(Permission::DataReset)?;
     service.check_ready()?;
-    let files = service.patiently(service.settings.gateway_hold, || {
+    let files = service.patiently(service.settings.operation_timeout, || {
         all(service, caller, Right::Own)
     });
     let mut files = files.await?;

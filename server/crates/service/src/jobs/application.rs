@@ -620,7 +620,7 @@ async fn store<E: From<Error>>(
     let spooled = upload::spool(service, content, expected).await?;
     let hash = spooled.hash.clone();
     let bytes = spooled.bytes;
-    let until = Instant::now() + service.settings.gateway_hold;
+    let until = Instant::now() + service.settings.operation_timeout;
     upload::store(service, &hash, spooled, expected.account, until).await?;
     Ok((hash, bytes))
 }

@@ -70,7 +70,7 @@ pub(super) fn writer(
         job,
         record,
         transaction_id(service),
-        service.settings.gateway_hold,
+        service.settings.operation_timeout,
         service.settings.short_timeout,
     ))
 }

@@ -243,7 +243,7 @@ pub async fn may_kill(service: &Service, caller: &Caller, job: &JobRecord) -> bo
 
 pub async fn kill(service: &Service, caller: &Caller, id: &str) -> Result<Killed, Error> {
     caller.require(Permission::JobsDelete)?;
-    let job = service.patiently(service.settings.gateway_hold, || {
+    let job = service.patiently(service.settings.operation_timeout, || {
         find_own(service, caller, id)
     });
     let job = job.await?;

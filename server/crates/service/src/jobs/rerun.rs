@@ -75,7 +75,7 @@ pub async fn rerun(
 ) -> Result<Rerun, Error> {
     caller.require(Permission::JobsStart)?;
     service.check_ready()?;
-    let plan = service.patiently(service.settings.gateway_hold, || {
+    let plan = service.patiently(service.settings.operation_timeout, || {
         plan(service, caller, id, options.context)
     });
     let plan = idempotency::unless_known(service, options.key.as_ref(), plan.await).await?;

@@ -249,7 +249,7 @@ fn timeout(service: &Service, job: &Checked<'_>) -> Duration {
     // A job is accepted at once, unless its driver is unreachable: then a longer wait may succeed.
     let default = match job.sync {
         true => service.settings.sync_timeout,
-        false => service.settings.gateway_hold,
+        false => service.settings.operation_timeout,
     };
     // A little less than the request timeout, so that the error can name the job.
     let max = deadline::left_of(service.settings.request_timeout * 39 / 40);

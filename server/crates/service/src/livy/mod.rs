@@ -205,7 +205,7 @@ fn is_hidden(service: &Service, object: &ObjectRecord) -> bool {
 
 fn writer(service: &Service) -> Result<Writer, Error> {
     let mut policy = Policy::default();
-    policy.call_timeout = service.settings.gateway_hold;
+    policy.call_timeout = service.settings.operation_timeout;
     if let Some(settings) = &service.extras.livy {
         policy.retention = settings.retention;
     }

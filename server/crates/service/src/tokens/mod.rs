@@ -134,7 +134,7 @@ async fn change(
     edit: TokenEdit,
 ) -> Result<Vec<TokenRecord>, Error> {
     service.check_ready()?;
-    let timeout = service.write_timeout(service.settings.gateway_hold);
+    let timeout = service.write_timeout(service.settings.operation_timeout);
     let mut task = TokenChange::new(service.layout()?, edit, transaction_id(service), timeout);
     let tokens = run_task(&mut task, service, ready).await.map_err(failure)?;
     // The change is stored. If this server cannot see it now, it will with its next check.
