@@ -321,11 +321,11 @@ mod tests {
         fn the_order_of_addresses_is_the_order_of_their_texts_then_of_their_ports(
             a in host(), b in host(), ports in (0..3_u16, 0..3_u16)
         ) {
-            let one = Address::new(&*a, ports.0);
+            let address = Address::new(&*a, ports.0);
             let other = Address::new(&*b, ports.1);
-            prop_assert_eq!(one.cmp(&other), (&a, ports.0).cmp(&(&b, ports.1)));
-            prop_assert_eq!(one == other, (&a, ports.0) == (&b, ports.1));
-            prop_assert_eq!(one.host(), a);
+            prop_assert_eq!(address.cmp(&other), (&a, ports.0).cmp(&(&b, ports.1)));
+            prop_assert_eq!(address == other, (&a, ports.0) == (&b, ports.1));
+            prop_assert_eq!(address.host(), a);
         }
     }
 

@@ -299,7 +299,7 @@ pub enum ClusterEvent {
         /// The pool that had none ready; `None` if its settings fit no pool.
         pool: Option<String>,
     },
-    /// The holder avoids a server, because work has failed by its host (E10).
+    /// The holder avoids a server, because work has failed because of its host (E10).
     HostBroken {
         /// Its cluster address.
         server: String,

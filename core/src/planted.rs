@@ -314,7 +314,7 @@ mod catalogue {
         PlacesOnLeaving "places-on-leaving" ["sound_placement"],
         /// The holder does not avoid a host on which work has failed (E10).
         BrokenHostAttracts "broken-host-attracts" ["broken_hosts_avoided"],
-        /// A start that fails by its host is not tried on another one (E10).
+        /// A start that fails because of its host is not tried on another one (E10).
         FailsBesideWellHost "fails-beside-well-host" ["broken_hosts_avoided"],
         /// A context reaches its time limit while it has jobs (E11).
         ExpiresWhileBusy "expires-while-busy" ["harmless_expiry"],
@@ -478,7 +478,7 @@ mod catalogue {
         SparesOutliveTheirPool "spares-outlive-their-pool" ["kept_pools"],
         /// A spare that has failed is replaced at once, however often (P1).
         SparesWithoutBackOff "spares-without-back-off" ["kept_pools"],
-        /// A spare that refuses to start warm is replaced for ever (P7).
+        /// A spare that refuses to start warm is replaced forever (P7).
         RefusedSparesStartAgain "refused-spares-start-again" ["kept_pools"],
 
         // Overload
@@ -498,7 +498,7 @@ mod catalogue {
         ChangesForeignBinary "changes-foreign-binary" ["authorized_changes"],
         /// A user with a grant changes the object's grants (O2).
         GranteeShares "grantee-shares" ["authorized_changes"],
-        /// The creator of an object keeps an owner's rights after handing it over (O2).
+        /// The creator of an object keeps an owner's rights after transferring it (O2).
         CreatorKeepsRights "creator-keeps-rights" ["authorized_changes"],
         /// The oldest waiting job gets the slot, whoever had the last one (Q6).
         QueueIgnoresUsers "queue-ignores-users" ["fair_turns"],

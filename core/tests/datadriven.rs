@@ -111,7 +111,7 @@ fn preferred_sides(command: &Command<'_>) -> String {
     };
     let sides = command.value("sides").split('/').map(|side| {
         let side: BTreeSet<Identity> = servers(side).into_iter().collect();
-        let ages = side.iter().map(|one| one.incarnation.0.to_string());
+        let ages = side.iter().map(|member| member.incarnation.0.to_string());
         let ages: Vec<String> = ages.collect();
         let preferred = is_preferred(&config, &roster, &side);
         let word = if preferred { "preferred" } else { "waits" };
@@ -129,9 +129,9 @@ fn wire(command: &Command<'_>) -> String {
             bytes
         }
         ["beat", kind] => {
-            let beat = beat(kind);
-            let bytes = encode_beat(&beat);
-            assert_eq!(decode_beat(&bytes), Ok(beat));
+            let heartbeat = heartbeat(kind);
+            let bytes = encode_beat(&heartbeat);
+            assert_eq!(decode_beat(&bytes), Ok(heartbeat));
             bytes
         }
         _ => panic!("`{}` is no command of this table", command.line),
@@ -208,7 +208,9 @@ fn gossip() -> Gossip {
             generation: Generation(7),
             listed: vec![server(2), server(1)],
         },
-        members: members.map(|one| (one.identity.clone(), one)).into(),
+        members: members
+            .map(|member| (member.identity.clone(), member))
+            .into(),
         seen: BTreeSet::from([server(1)]),
         version: VectorClock::new(BTreeMap::from([(server(1), 3), (server(2), 300)])),
         reachability,
@@ -218,7 +220,7 @@ fn gossip() -> Gossip {
     gossip
 }
 
-fn beat(kind: &str) -> Beat {
+fn heartbeat(kind: &str) -> Beat {
     let of_holder = match kind {
         "of-a-holder" => true,
         "of-a-server" => false,

@@ -156,8 +156,8 @@ impl Cluster {
     }
 
     fn heartbeat(&mut self, to: usize, at: u8, mask: u8) {
-        if let Ok(beat) = decode_beat(&damaged(self.heartbeats[1 - to].clone(), at, mask)) {
-            self.handle(to, Input::Beat(beat));
+        if let Ok(heartbeat) = decode_beat(&damaged(self.heartbeats[1 - to].clone(), at, mask)) {
+            self.handle(to, Input::Beat(heartbeat));
         }
     }
 

@@ -124,9 +124,9 @@ pub fn wire_decode(bytes: &[u8]) {
         let again = decode_message(&encode_message(&message));
         assert_eq!(again.ok(), Some(message));
     }
-    if let Ok(beat) = decode_beat(bytes) {
-        let again = decode_beat(&encode_beat(&beat));
-        assert_eq!(again.ok(), Some(beat));
+    if let Ok(heartbeat) = decode_beat(bytes) {
+        let again = decode_beat(&encode_beat(&heartbeat));
+        assert_eq!(again.ok(), Some(heartbeat));
     }
 }
 

@@ -250,7 +250,7 @@ impl Service for JobService {
     }
 
     fn stopping(&mut self, node: &mut NodeHandle<'_>) {
-        self.gateway.give_up(
+        self.gateway.refuse_all(
             node,
             "this server is leaving the cluster; retry on another server",
         );

@@ -1,7 +1,7 @@
 //! What a recording keeps of an output: its kind, and a digest of all that no placeholder affects.
 
 use super::frames::{Decision, checksum};
-use super::inputs::{plain_beat, plain_message};
+use super::inputs::{plain_heartbeat, plain_message};
 use super::redact::Redaction::Erase;
 use super::shapes;
 use crate::output::{Answer, ClusterEvent, Effect, Output, StopReason};
@@ -38,8 +38,11 @@ fn decision(output: &Output) -> Option<Decision> {
             ("credentials".to_owned(), json!(cluster))
         }
         Output::Beat(plan) => {
-            let beat = plan.beat.as_ref().map(|beat| checksum(&plain_beat(beat)));
-            ("heartbeat".to_owned(), json!([beat, plan.targets]))
+            let heartbeat = plan
+                .beat
+                .as_ref()
+                .map(|heartbeat| checksum(&plain_heartbeat(heartbeat)));
+            ("heartbeat".to_owned(), json!([heartbeat, plan.targets]))
         }
         Output::Commit {
             ticket,

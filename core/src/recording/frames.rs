@@ -55,13 +55,13 @@ pub(super) enum Body {
     #[prost(bytes = "vec", tag = "4")]
     Beat(Vec<u8>),
     #[prost(message, tag = "5")]
-    Message(Received),
+    Message(ReceivedMessage),
     #[prost(string, tag = "6")]
     Json(String),
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Received {
+pub(super) struct ReceivedMessage {
     #[prost(string, tag = "1")]
     pub(super) address: String,
     #[prost(fixed64, tag = "2")]

@@ -1,9 +1,9 @@
 //! Inputs as they are recorded.
 //!
 //! Data is written either through a [shape](super::shapes), or by a pattern that names every field.
-//! So a new field or variant is left out or does not compile; it is never recorded by default.
+//! So a new field or variant is omitted or does not compile; it is never recorded by default.
 
-use super::frames::{Body, Received};
+use super::frames::{Body, ReceivedMessage};
 use super::redact::{Redaction, placeholder};
 use super::{ReplayError, shapes};
 use crate::identity::{Identity, Incarnation};
@@ -49,10 +49,10 @@ impl InputCodec {
     pub(super) fn encode(&mut self, input: &Input, redaction: Redaction<'_>) -> Body {
         let json = match input {
             Input::Timeout => return Body::Timeout(true),
-            Input::Beat(beat) => return Body::Beat(plain_beat(beat)),
+            Input::Beat(heartbeat) => return Body::Beat(plain_heartbeat(heartbeat)),
             Input::Message { from, message } => match plain_message(message) {
                 Ok((_, message)) => {
-                    return Body::Message(Received {
+                    return Body::Message(ReceivedMessage {
                         address: from.address.to_string(),
                         incarnation: from.incarnation.0,
                         message,
@@ -94,8 +94,8 @@ impl InputCodec {
         let json = match body {
             Body::Timeout(_) => return Ok(Input::Timeout),
             Body::Beat(bytes) => {
-                let beat = decode_beat(&bytes).map_err(ReplayError::damaged)?;
-                return Ok(Input::Beat(beat));
+                let heartbeat = decode_beat(&bytes).map_err(ReplayError::damaged)?;
+                return Ok(Input::Beat(heartbeat));
             }
             Body::Message(received) => {
                 let address = received.address.parse().map_err(ReplayError::damaged)?;
@@ -164,7 +164,7 @@ fn redacted(records: &Records, redaction: Redaction<'_>) -> Records {
     Arc::new(records.collect())
 }
 
-pub(super) fn plain_beat(beat: &Beat) -> Vec<u8> {
+pub(super) fn plain_heartbeat(heartbeat: &Beat) -> Vec<u8> {
     let Beat {
         from: _,
         sequence: _,
@@ -174,8 +174,8 @@ pub(super) fn plain_beat(beat: &Beat) -> Vec<u8> {
         hears: _,
         store_age_ms: _,
         vacant: _,
-    } = beat;
-    encode_beat(beat)
+    } = heartbeat;
+    encode_beat(heartbeat)
 }
 
 /// The name and the bytes of a message that holds only membership, ids and numbers; otherwise its

@@ -87,7 +87,7 @@ impl Redaction<'_> {
             (Shape::Plain, Value::Object(_)) => Map::new().into(),
             (Shape::Plain, _) => value.clone(),
             (_, Value::String(text)) => self.text(shape, text).into(),
-            // A value of the wrong type stays one.
+            // A value of the wrong type still has a wrong type.
             _ => false.into(),
         }
     }
@@ -124,7 +124,7 @@ impl Redaction<'_> {
         }
     }
 
-    /// The decisive settings, in the size of all.
+    /// The decisive settings, padded to the size of the original.
     fn settings(self, text: &str) -> String {
         let all: Option<Map<String, Value>> = serde_json::from_str(text).ok();
         let Some(all) = all else {

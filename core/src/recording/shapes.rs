@@ -149,7 +149,7 @@ pub(super) fn of_record(key: &Key) -> Option<Shape> {
     };
     Some(match RecordKind::named(kind)? {
         RecordKind::Singleton => SingletonRecord::SHAPE,
-        RecordKind::Pulse => PulseRecord::SHAPE,
+        RecordKind::StoreHeartbeat => PulseRecord::SHAPE,
         RecordKind::Challenge => ChallengeRecord::SHAPE,
         RecordKind::Split => SplitRecord::SHAPE,
         RecordKind::Call | RecordKind::Settled => CallRecord::SHAPE,
@@ -157,7 +157,7 @@ pub(super) fn of_record(key: &Key) -> Option<Shape> {
         RecordKind::Context | RecordKind::Ended => ContextRecord::SHAPE,
         RecordKind::ContextName | RecordKind::ContextLast => NameRecord::SHAPE,
         RecordKind::Owner => OwnerRecord::SHAPE,
-        RecordKind::Life => LifeRecord::SHAPE,
+        RecordKind::DriverStatus => LifeRecord::SHAPE,
         RecordKind::Job | RecordKind::Done => JobRecord::SHAPE,
         RecordKind::JobContext => JobContextRecord::SHAPE,
         RecordKind::LongLived => LongLivedRecord::SHAPE,

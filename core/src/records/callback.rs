@@ -2,7 +2,7 @@
 //!
 //! A pending callback is a record of its own, written before its job. So no driver or singleton
 //! holder has to know of callbacks, and those of an older release need not. When delivery ends, the
-//! record is deleted and its [`CallbackReport`] becomes part of the job's final record.
+//! record is deleted and its [`CallbackReport`] becomes part of the job's terminal record.
 
 use crate::identity::JobId;
 use crate::records::Rest;
@@ -61,7 +61,7 @@ pub struct CallbackRecord {
     pub report: CallbackReport,
     /// The identity of the server that has claimed the current attempt.
     pub sender: Option<String>,
-    /// Why the job was refused. A refused job leaves no final record to read that from.
+    /// Why the job was refused. A refused job leaves no terminal record to read that from.
     pub refusal: Option<JobError>,
     /// What a newer release added.
     #[serde(flatten)]

@@ -74,7 +74,7 @@ impl Roster {
         let listed = self
             .listed
             .iter()
-            .filter(|one| stay.contains(*one))
+            .filter(|member| stay.contains(*member))
             .cloned()
             .collect();
         Self {
@@ -87,8 +87,12 @@ impl Roster {
     /// same address is replaced in the same step (F2).
     #[must_use]
     pub fn joined_by(&self, joiners: &[Identity]) -> Self {
-        let replaced = |one: &Identity| joiners.iter().any(|new| new.address == one.address);
-        let stay = self.listed.iter().filter(|one| !replaced(one)).cloned();
+        let replaced = |member: &Identity| joiners.iter().any(|new| new.address == member.address);
+        let stay = self
+            .listed
+            .iter()
+            .filter(|member| !replaced(member))
+            .cloned();
         Self {
             generation: self.generation.next(),
             listed: stay.chain(joiners.iter().cloned()).collect(),
@@ -141,8 +145,8 @@ mod tests {
     use super::*;
     use crate::identity::{Address, Incarnation};
 
-    fn id(port: u16, life: u64) -> Identity {
-        Identity::new(Address::new("h", port), Incarnation(life))
+    fn id(port: u16, incarnation: u64) -> Identity {
+        Identity::new(Address::new("h", port), Incarnation(incarnation))
     }
 
     #[test]

@@ -78,16 +78,16 @@ impl DataIndex {
     ///
     /// # Errors
     /// Its record is damaged.
-    pub fn read(layout: &Layout, found: &Snapshot) -> Result<Self, RecordError> {
+    pub fn read(layout: &Layout, snapshot: &Snapshot) -> Result<Self, RecordError> {
         let key = layout.data_index();
-        let stored = found.records.get(&key);
+        let stored = snapshot.records.get(&key);
         let read = stored.map(|stored| decode::<IndexRecord>(&key, "the data index", stored));
         let read = read.transpose()?;
         Ok(Self {
             key,
             version: read.as_ref().map(|read| read.version),
             record: read.map(|read| read.value).unwrap_or_default(),
-            now: found.stamp,
+            now: snapshot.stamp,
         })
     }
 
@@ -163,8 +163,8 @@ impl DataSuspects {
     ///
     /// # Errors
     /// A record cannot be read. It may refer to any object, so nothing may be deleted.
-    pub fn see(&mut self, folder: &Key, found: &Snapshot) -> Result<(), RecordError> {
-        for (key, stored) in found.in_folder(folder) {
+    pub fn see(&mut self, folder: &Key, snapshot: &Snapshot) -> Result<(), RecordError> {
+        for (key, stored) in snapshot.in_folder(folder) {
             let file = decode::<DataRecord>(key, "a data file", stored)?;
             self.0.remove(&file.value.object);
         }
@@ -232,8 +232,8 @@ mod tests {
     }
 
     fn index(store: &StoreModel, now: u64) -> DataIndex {
-        let found = store.read(&Query::keys([layout().data_index()]), Stamp(now));
-        DataIndex::read(&layout(), &found).unwrap()
+        let snapshot = store.read(&Query::keys([layout().data_index()]), Stamp(now));
+        DataIndex::read(&layout(), &snapshot).unwrap()
     }
 
     fn transaction() -> Transaction {

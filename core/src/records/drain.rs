@@ -42,7 +42,8 @@ pub struct Drain {
     pub since: Stamp,
     /// When contexts move although their jobs still run. Without it, no context moves.
     pub deadline: Option<Stamp>,
-    /// How long running jobs may take. A move that cannot begin before the deadline gets it anew.
+    /// How long running jobs may take. A move that cannot begin before the deadline gets this time
+    /// from its start.
     pub timeout_ms: Option<u64>,
     /// Who requested it last.
     pub user: String,
@@ -67,7 +68,8 @@ pub struct Move {
     pub deadline: Option<Stamp>,
     /// When the attempt ended for this request.
     pub ended: Option<Stamp>,
-    /// How many attempts have since failed to start by their hosts. `attempt` is then the last one.
+    /// How many attempts have since failed to start because of their hosts. `attempt` is then the
+    /// last one.
     pub retries: u32,
     /// There is no deadline, because every host that could take the context is broken.
     #[serde(default)]

@@ -14,11 +14,11 @@ use crate::store::transaction::{Query, Snapshot};
 /// Contexts per query; each has two records of at most 256 KiB (W6), and a small one.
 const CONTEXTS_AT_ONCE: usize = 40;
 
-/// The queries for the contexts in `standing`, whose drivers are on this host. Pass each result to
+/// The queries for the contexts in `contexts`, whose drivers are on this host. Pass each result to
 /// [`given_up`].
 #[must_use]
-pub fn queries(layout: &Layout, standing: &[ContextId]) -> Vec<Query> {
-    let some = standing.chunks(CONTEXTS_AT_ONCE);
+pub fn queries(layout: &Layout, contexts: &[ContextId]) -> Vec<Query> {
+    let some = contexts.chunks(CONTEXTS_AT_ONCE);
     let keys = |context| {
         [
             layout.context(context),
@@ -30,15 +30,15 @@ pub fn queries(layout: &Layout, standing: &[ContextId]) -> Vec<Query> {
         .collect()
 }
 
-/// The attempts that were declared lost, among the contexts in `found`.
+/// The attempts that were declared lost, among the contexts in `snapshot`.
 #[must_use]
-pub fn given_up(found: &Snapshot) -> Vec<(ContextId, GivenUp)> {
-    let named = found.records.iter().filter_map(|(key, stored)| {
+pub fn given_up(snapshot: &Snapshot) -> Vec<(ContextId, GivenUp)> {
+    let named = snapshot.records.iter().filter_map(|(key, stored)| {
         let context = decode::<ContextRecord>(key, "a context", stored).ok()?;
         let context = context.value;
         let is_past = context.state.is_final() || context.attempt() > 1;
-        let given_up = context.given_up.filter(|_| is_past)?;
-        Some((context.id, given_up))
+        let lost = context.given_up.filter(|_| is_past)?;
+        Some((context.id, lost))
     });
     named.collect()
 }
@@ -51,8 +51,8 @@ mod tests {
     #[test]
     fn every_context_is_asked_for_once() {
         let layout = Layout::new(&ClusterId::new("one"));
-        let standing: Vec<_> = (0..100).map(|n| ContextId::new(n.to_string())).collect();
-        let queries = queries(&layout, &standing);
+        let contexts: Vec<_> = (0..100).map(|n| ContextId::new(n.to_string())).collect();
+        let queries = queries(&layout, &contexts);
         let sizes: Vec<usize> = queries.iter().map(|query| query.keys.len()).collect();
         assert_eq!(sizes, [120, 120, 60]);
     }

@@ -4,7 +4,7 @@
 //! singleton holder writes a context's record, so a context's grants have a record of their own,
 //! under the context's id. They hold until the context ends.
 //!
-//! An object belongs to its creator until it is handed over. Its grants then name the owner.
+//! An object belongs to its creator until it is transferred. Its grants then name the owner.
 
 use super::Rest;
 use super::context::ContextRecord;
@@ -165,7 +165,7 @@ impl Grants {
         users.chain(roles).filter_map(known)
     }
 
-    /// The owner, if the object was handed over.
+    /// The owner, if the object was transferred.
     #[must_use]
     pub const fn new_owner(&self) -> Option<&Grantee> {
         self.owner.as_ref()
@@ -180,7 +180,7 @@ impl Grants {
 
     /// Changes the owner. A grant to the new owner is removed, or it would outlast their ownership;
     /// the other grants stay.
-    pub(crate) fn hand_over(&mut self, owner: &Grantee) {
+    pub(crate) fn transfer(&mut self, owner: &Grantee) {
         match owner {
             Grantee::User(user) => self.users.remove(user),
             Grantee::Role(role) => self.roles.remove(role),
@@ -207,14 +207,14 @@ impl Grants {
 }
 
 /// The grants of a context that has been shared. It stays without grants until the context has ended,
-/// so that the owner can still kill the jobs of former grantees. After a hand-over it stays as long as
+/// so that the owner can still kill the jobs of former grantees. After a transfer it stays as long as
 /// the context is in the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ContextGrants {
     /// The context.
     pub context: ContextId,
-    /// Its creator, who owns it until it is handed over.
+    /// Its creator, who owns it until it is transferred.
     pub owner: String,
     /// Its grants.
     pub grants: Grants,
@@ -250,7 +250,7 @@ impl BinaryRecord {
         Self::GRANTS.get(self).unwrap_or_default()
     }
 
-    /// Its owner, also after a hand-over.
+    /// Its owner, also after a transfer.
     #[doc(hidden)]
     #[must_use]
     pub fn current_owner(&self) -> Option<Grantee> {
@@ -266,7 +266,7 @@ impl BinaryRecord {
 }
 
 impl DataRecord {
-    /// Its owner, also after a hand-over.
+    /// Its owner, also after a transfer.
     #[doc(hidden)]
     #[must_use]
     pub fn current_owner(&self) -> Grantee {

@@ -11,9 +11,9 @@ use std::fmt;
 use std::time::Duration;
 
 const TAG_PREFIX: &str = "host fault: ";
-/// How many launches of one start may fail by their hosts.
+/// How many launches of one start may fail because of their hosts.
 pub const TRIES_MAX: usize = 5;
-/// A host counts as broken for this long after its last failure, unless it proves to be well.
+/// A host counts as broken for this long after its last failure, unless it proves to be healthy.
 pub const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 
 /// What is wrong with a host.
@@ -23,7 +23,7 @@ pub const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 pub enum HostFault {
     /// No blocks, inodes or quota are left.
     DiskFull,
-    /// A user's files do not fit on a disk that is not full. The work moves, but the host is well.
+    /// A user's files do not fit on a disk that is not full. The work moves, but the host is healthy.
     NoRoom,
     /// The disk is read-only or fails, or Doyen may not write its own folders.
     DiskUnusable,
@@ -146,7 +146,7 @@ pub(crate) fn name_hosts(mut error: JobError, hosts: &[FailedHost]) -> JobError 
     error
 }
 
-/// The last time that a job has failed by its driver's host.
+/// The last time that a job has failed because of its driver's host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JobFault {
     pub(crate) fault: HostFault,

@@ -33,7 +33,7 @@ macro_rules! kinds {
 
 kinds! {
     Singleton "singleton",
-    Pulse "pulse",
+    StoreHeartbeat "pulse",
     Challenge "challenge",
     Split "split",
     Call "call",
@@ -45,7 +45,7 @@ kinds! {
     ContextLast "context-last",
     ContextGrants "context-grants",
     Owner "owner",
-    Life "life",
+    DriverStatus "life",
     SilentDrivers "silent-drivers",
     Job "job",
     Done "done",

@@ -20,13 +20,13 @@ pub struct Layout(Arc<Paths>);
 struct Paths {
     root: Key,
     singleton: Key,
-    pulse: Key,
+    store_heartbeat: Key,
     challenge: Key,
     split: Key,
     calls: Key,
     contexts: Key,
     owners: Key,
-    lives: Key,
+    statuses: Key,
 }
 
 impl Layout {
@@ -36,13 +36,13 @@ impl Layout {
         let root = Self::clusters().child(cluster.as_str());
         Self(Arc::new(Paths {
             singleton: root.child(RecordKind::Singleton.name()),
-            pulse: root.child(RecordKind::Pulse.name()),
+            store_heartbeat: root.child(RecordKind::StoreHeartbeat.name()),
             challenge: root.child(RecordKind::Challenge.name()),
             split: root.child(RecordKind::Split.name()),
             calls: root.child(RecordKind::Call.name()),
             contexts: root.child(RecordKind::Context.name()),
             owners: root.child(RecordKind::Owner.name()),
-            lives: root.child(RecordKind::Life.name()),
+            statuses: root.child(RecordKind::DriverStatus.name()),
             root,
         }))
     }
@@ -69,7 +69,7 @@ impl Layout {
     /// The holder's store heartbeat.
     #[must_use]
     pub fn pulse(&self) -> Key {
-        self.0.pulse.clone()
+        self.0.store_heartbeat.clone()
     }
 
     /// The last challenge of a holder.
@@ -90,7 +90,7 @@ impl Layout {
         let paths = &*self.0;
         [
             &paths.singleton,
-            &paths.pulse,
+            &paths.store_heartbeat,
             &paths.challenge,
             &paths.split,
         ]
@@ -100,7 +100,12 @@ impl Layout {
     #[must_use]
     pub fn decided_from(&self) -> [&Key; 4] {
         let paths = &*self.0;
-        [&paths.calls, &paths.contexts, &paths.owners, &paths.lives]
+        [
+            &paths.calls,
+            &paths.contexts,
+            &paths.owners,
+            &paths.statuses,
+        ]
     }
 
     /// The folder of open and accepted calls.
@@ -177,7 +182,7 @@ impl Layout {
     /// The folder of driver statuses.
     #[must_use]
     pub fn lives(&self) -> Key {
-        self.0.lives.clone()
+        self.0.statuses.clone()
     }
 
     /// The status of a context's driver.
@@ -249,7 +254,7 @@ impl Layout {
         let digit = |place: u64| u32::try_from(hour / place % 10).ok();
         path.extend(places.map(|place| {
             digit(place)
-                .and_then(|one| char::from_digit(one, 10))
+                .and_then(|digit| char::from_digit(digit, 10))
                 .unwrap_or('0')
         }));
         path.push('/');

@@ -1,8 +1,8 @@
-//! Pointers to the final records of long-lived jobs and contexts.
+//! Pointers to the terminal records of long-lived jobs and contexts.
 //!
 //! History is stored by the hour of ids (C1), and a job may end months after its id was made.
 //! Readers of recent history do not look that far back, so the folder of the hour in which it ended
-//! gets a pointer to its final record.
+//! gets a pointer to its terminal record.
 
 use crate::identity::hour_of;
 use crate::records::Rest;
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 /// Readers of history look back this much further.
 pub const LIFE_HOURS: u64 = 4;
 
-/// Points to the final record of a long-lived job or context.
+/// Points to the terminal record of a long-lived job or context.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LongLivedRecord {
     /// The key of that record.
@@ -28,7 +28,7 @@ pub struct LongLivedRecord {
     pub rest: Rest,
 }
 
-/// Creates the final record of a job or context that ended at this time, and a pointer to it if it
+/// Creates the terminal record of a job or context that ended at this time, and a pointer to it if it
 /// was long-lived.
 #[must_use]
 pub fn create_final(

@@ -97,14 +97,14 @@ impl Suspects {
     ///
     /// # Errors
     /// A record cannot be read. It may refer to any object, so nothing may be deleted.
-    pub fn see_jobs(&mut self, layout: &Layout, found: &Snapshot) -> Result<(), RecordError> {
+    pub fn see_jobs(&mut self, layout: &Layout, snapshot: &Snapshot) -> Result<(), RecordError> {
         let mut error = None;
         self.payloads.retain(|job, names| {
-            if found.records.contains_key(&layout.job_context(job)) {
+            if snapshot.records.contains_key(&layout.job_context(job)) {
                 return false;
             }
             let key = layout.done(job);
-            if let Some(stored) = found.records.get(&key) {
+            if let Some(stored) = snapshot.records.get(&key) {
                 match decode::<JobRecord>(&key, "a final job", stored) {
                     Ok(job) => {
                         for name in payloads(&job.value) {
@@ -131,8 +131,8 @@ impl Suspects {
     }
 
     /// Clears the settings of contexts that still have a record.
-    pub fn see_contexts(&mut self, layout: &Layout, found: &Snapshot) {
-        let has = |key: Key| found.records.contains_key(&key);
+    pub fn see_contexts(&mut self, layout: &Layout, snapshot: &Snapshot) {
+        let has = |key: Key| snapshot.records.contains_key(&key);
         self.settings
             .retain(|id| !has(layout.context(id)) && !has(layout.ended(id)));
     }
@@ -146,8 +146,8 @@ impl Suspects {
     ///
     /// # Errors
     /// As for [`Self::see_jobs`].
-    pub fn see_binaries(&mut self, folder: &Key, found: &Snapshot) -> Result<(), RecordError> {
-        for (key, stored) in found.in_folder(folder) {
+    pub fn see_binaries(&mut self, folder: &Key, snapshot: &Snapshot) -> Result<(), RecordError> {
+        for (key, stored) in snapshot.in_folder(folder) {
             let binary = decode::<BinaryRecord>(key, "a binary", stored)?.value;
             for version in binary.versions {
                 self.binaries.remove(&version.hash);
@@ -160,8 +160,8 @@ impl Suspects {
     ///
     /// # Errors
     /// As for [`Self::see_jobs`].
-    pub fn see_live(&mut self, folder: &Key, found: &Snapshot) -> Result<(), RecordError> {
-        for (key, stored) in found.in_folder(folder) {
+    pub fn see_live(&mut self, folder: &Key, snapshot: &Snapshot) -> Result<(), RecordError> {
+        for (key, stored) in snapshot.in_folder(folder) {
             let job = decode::<JobRecord>(key, "a job", stored)?.value;
             self.payloads.remove(&job.id);
             for hash in job
@@ -185,10 +185,13 @@ fn is_hash(name: &str) -> bool {
 /// The objects that a job's record refers to.
 pub(crate) fn payloads(job: &JobRecord) -> impl Iterator<Item = String> {
     let both = [Some(&job.config), job.result.as_ref()];
-    let spilled = both.into_iter().flatten().filter_map(|one| match one {
-        Payload::Inline(_) => None,
-        Payload::Object(name) => Some(name.clone()),
-    });
+    let spilled = both
+        .into_iter()
+        .flatten()
+        .filter_map(|payload| match payload {
+            Payload::Inline(_) => None,
+            Payload::Object(name) => Some(name.clone()),
+        });
     spilled.chain(row_objects(job))
 }
 
@@ -230,8 +233,8 @@ mod tests {
     fn store(records: impl IntoIterator<Item = (Key, Content)>) -> StoreModel {
         let mut store = StoreModel::new();
         for (key, value) in records {
-            let one = Transaction::new(TransactionId("t".into())).create(key, value);
-            store.commit(&one, Stamp(1));
+            let transaction = Transaction::new(TransactionId("t".into())).create(key, value);
+            store.commit(&transaction, Stamp(1));
         }
         store
     }
@@ -300,12 +303,12 @@ mod tests {
         ]);
         let mut suspects = Suspects::of((1..=4).map(hash));
         let query = Query::default().with_folder(binaries.clone());
-        let found = store.read(&query, Stamp(1));
-        suspects.see_binaries(&binaries, &found).unwrap();
+        let snapshot = store.read(&query, Stamp(1));
+        suspects.see_binaries(&binaries, &snapshot).unwrap();
         assert_eq!(left(suspects.clone()), [hash(3), hash(4)]);
         let query = Query::default().with_folder(jobs.clone());
-        let found = store.read(&query, Stamp(1));
-        suspects.see_live(&jobs, &found).unwrap();
+        let snapshot = store.read(&query, Stamp(1));
+        suspects.see_live(&jobs, &snapshot).unwrap();
         assert_eq!(left(suspects), [hash(4)]);
     }
 
@@ -366,8 +369,8 @@ mod tests {
         let swept = [(1, "6_0"), (1, "7_2"), (3, "7_0"), (4, "7_0"), (5, "7_0")].map(name);
         let mut suspects = Suspects::of(kept.into_iter().chain(swept.clone()));
         for query in suspects.jobs(&layout()) {
-            let found = store.read(&query, Stamp(1));
-            suspects.see_jobs(&layout(), &found).unwrap();
+            let snapshot = store.read(&query, Stamp(1));
+            suspects.see_jobs(&layout(), &snapshot).unwrap();
         }
         assert_eq!(left(suspects), swept);
     }
@@ -406,12 +409,12 @@ mod tests {
         ];
         let store = store(damaged.clone().map(|key| (key, "{".into())));
         let query = Query::keys(damaged.clone());
-        let found = store.read(&query, Stamp(1));
-        let mut one = Suspects::of([hash(1), format!("result-{}", job_id(1))]);
+        let snapshot = store.read(&query, Stamp(1));
+        let mut suspects = Suspects::of([hash(1), format!("result-{}", job_id(1))]);
         for (outcome, key) in [
-            (one.see_binaries(&binaries, &found), &damaged[0]),
-            (one.see_live(&jobs, &found), &damaged[1]),
-            (one.see_jobs(&layout(), &found), &damaged[2]),
+            (suspects.see_binaries(&binaries, &snapshot), &damaged[0]),
+            (suspects.see_live(&jobs, &snapshot), &damaged[1]),
+            (suspects.see_jobs(&layout(), &snapshot), &damaged[2]),
         ] {
             assert_eq!(outcome.unwrap_err().key, key.to_string());
         }

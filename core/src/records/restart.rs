@@ -276,16 +276,16 @@ mod tests {
     #[test]
     fn a_lease_binds_only_the_driver_that_declared_it() {
         let lease = Lease::new(Incarnation(1), &RestartPolicy::new(RestartWhen::Always));
-        let mut life = LifeRecord {
+        let mut status = LifeRecord {
             driver: Some(Incarnation(1)),
             phase: DriverPhase::Starting,
             count: 1,
             room: 0,
             rest: Rest::new(),
         };
-        life.set_lease(&lease);
-        assert_eq!(life.lease(), Some(lease));
-        life.driver = Some(Incarnation(2));
-        assert_eq!(life.lease(), None);
+        status.set_lease(&lease);
+        assert_eq!(status.lease(), Some(lease));
+        status.driver = Some(Incarnation(2));
+        assert_eq!(status.lease(), None);
     }
 }

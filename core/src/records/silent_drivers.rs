@@ -29,7 +29,7 @@ pub(crate) struct Silence {
 }
 
 impl SilentDrivers {
-    /// So many entries fit into one transaction (W6).
+    /// This many entries fit into one transaction (W6).
     const LISTED_MAX: usize = 2_000;
 
     /// Lists the longest silences.
@@ -59,7 +59,7 @@ impl SilentDrivers {
         self.epoch == epoch && self.holder == holder.incarnation
     }
 
-    /// The last sign of life of the context's current driver, if that driver is silent.
+    /// The last heartbeat of the context's current driver, if that driver is silent.
     #[must_use]
     pub fn since(&self, context: &ContextRecord) -> Option<Stamp> {
         let silence = self.contexts.get(&context.id)?;

@@ -22,7 +22,7 @@ pub const START_TIMEOUT: Duration = Duration::from_secs(600);
 /// Begins the error of a spare whose JVM has found that it cannot serve applications.
 #[doc(hidden)]
 pub const REFUSAL_PREFIX: &str = "applications cannot start warm: ";
-/// After so many refusals in a row, a name gets no further spare (P7). A single one may be due to a
+/// After this many refusals in a row, a name gets no further spare (P7). A single one may be due to a
 /// busy host.
 #[doc(hidden)]
 pub const REFUSALS_MAX: usize = 3;

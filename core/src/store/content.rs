@@ -196,16 +196,16 @@ mod tests {
 
     #[test]
     fn it_says_the_same_to_who_made_it_and_to_who_read_its_text() {
-        let pulse = PulseRecord {
+        let heartbeat = PulseRecord {
             epoch: Epoch(3),
             count: 7,
             rest: Default::default(),
         };
-        let made = Content::of(&pulse);
+        let made = Content::of(&heartbeat);
         let read: Content = serde_json::from_str(&serde_json::to_string(&made).unwrap()).unwrap();
         assert_eq!(made, read);
-        assert_eq!(made.read::<PulseRecord>().unwrap(), pulse);
-        assert_eq!(read.read::<PulseRecord>().unwrap(), pulse);
+        assert_eq!(made.read::<PulseRecord>().unwrap(), heartbeat);
+        assert_eq!(read.read::<PulseRecord>().unwrap(), heartbeat);
     }
 
     #[test]

@@ -5,8 +5,8 @@ use crate::planted::planted;
 use crate::time::{Stamp, StampClock, Time};
 use std::time::Duration;
 
-/// A wait that each outage restarts is prolonged by at most so many times its length, in time with the
-/// store. Otherwise short outages could put it off for ever (F4, S6).
+/// A wait that each outage restarts is prolonged by at most this many times its length, in time with the
+/// store. Otherwise short outages could put it off forever (F4, S6).
 pub(crate) const RESTARTS_MAX: u32 = 3;
 
 /// The store's availability and clock as one process sees them.

@@ -46,9 +46,9 @@ impl StoreModel {
                 return (CommitOutcome::Refused { operation: index }, BTreeSet::new());
             };
             let new = match applied {
-                Applied::Unchanged => continue,
-                Applied::Written(stored) => Some(Arc::new(stored)),
-                Applied::Removed => None,
+                RecordChange::Unchanged => continue,
+                RecordChange::Written(stored) => Some(Arc::new(stored)),
+                RecordChange::Removed => None,
             };
             before.entry(key.clone()).or_insert(old);
             self.restore(key.clone(), new);
@@ -66,12 +66,12 @@ impl StoreModel {
             .keys
             .iter()
             .filter_map(|key| self.records.get_key_value(key));
-        let listed = query
+        let children = query
             .folders
             .iter()
             .flat_map(|folder| self.children(folder, "", LAST_NAME));
         let records = single
-            .chain(listed)
+            .chain(children)
             .map(|(key, stored)| (key.clone(), stored.clone()));
         let mut snapshot = Snapshot {
             records: Arc::new(records.collect()),
@@ -91,9 +91,9 @@ impl StoreModel {
         } else {
             &mut self.children(folder, page.start(), LAST_NAME)
         };
-        let most = page.records.max(1);
+        let records_max = page.records.max(1);
         for (index, (key, stored)) in children.enumerate() {
-            if index == most || !room.takes(key.name(), &stored.value) {
+            if index == records_max || !room.takes(key.name(), &stored.value) {
                 snapshot.more.insert(folder.clone());
                 break;
             }
@@ -147,7 +147,7 @@ pub fn over_bounds(transaction: &Transaction) -> Option<String> {
 }
 
 /// What an operation does to its record.
-enum Applied {
+enum RecordChange {
     Unchanged,
     Written(Stored),
     Removed,
@@ -159,14 +159,14 @@ fn apply(
     old: Option<&Stored>,
     id: &TransactionId,
     stamp: Stamp,
-) -> Option<Applied> {
+) -> Option<RecordChange> {
     let fits = |wanted: Option<Version>| {
         old.filter(|stored| wanted.is_none_or(|version| stored.version == version))
     };
     let written = |value: &Content, version, created| {
         let value = value.clone();
         let written_by = id.clone();
-        Applied::Written(Stored {
+        RecordChange::Written(Stored {
             value,
             version,
             created,
@@ -175,13 +175,13 @@ fn apply(
         })
     };
     match operation {
-        Operation::Check { version, .. } => fits(Some(*version)).map(|_| Applied::Unchanged),
-        Operation::CheckAbsent { .. } => old.is_none().then_some(Applied::Unchanged),
+        Operation::Check { version, .. } => fits(Some(*version)).map(|_| RecordChange::Unchanged),
+        Operation::CheckAbsent { .. } => old.is_none().then_some(RecordChange::Unchanged),
         Operation::Create { value, .. } => old.is_none().then(|| written(value, Version(0), stamp)),
         Operation::Put { value, version, .. } => {
             fits(*version).map(|stored| written(value, stored.version.next(), stored.created))
         }
-        Operation::Delete { version, .. } => fits(*version).map(|_| Applied::Removed),
+        Operation::Delete { version, .. } => fits(*version).map(|_| RecordChange::Removed),
     }
 }
 
@@ -227,8 +227,8 @@ mod tests {
                 CommitOutcome::Committed { .. }
             ));
         }
-        let found = store.read(&Query::keys([key.clone()]), Stamp(2));
-        assert_eq!(found.records[&key].version, Version(0));
+        let snapshot = store.read(&Query::keys([key.clone()]), Stamp(2));
+        assert_eq!(snapshot.records[&key].version, Version(0));
     }
 
     #[test]
@@ -239,9 +239,9 @@ mod tests {
             .create(Key::new("f/a/b"), "2".into())
             .create(Key::new("fa"), "3".into());
         store.commit(&fill, Stamp(1));
-        let found = store.read(&Query::default().with_folder(Key::new("f")), Stamp(1));
+        let snapshot = store.read(&Query::default().with_folder(Key::new("f")), Stamp(1));
         assert_eq!(
-            found.records.keys().cloned().collect::<Vec<_>>(),
+            snapshot.records.keys().cloned().collect::<Vec<_>>(),
             [Key::new("f/a")]
         );
     }

@@ -357,14 +357,14 @@ impl Query {
         self
     }
 
-    /// The query for the pages after those that `found` returned; `None` if nothing is left, or if
+    /// The query for the pages after those that `snapshot` returned; `None` if nothing is left, or if
     /// the response made no progress.
     #[must_use]
-    pub fn next_pages(&self, found: &Snapshot) -> Option<Self> {
+    pub fn next_pages(&self, snapshot: &Snapshot) -> Option<Self> {
         let mut brought_on = false;
-        let pages = found.more.iter().filter_map(|folder| {
+        let pages = snapshot.more.iter().filter_map(|folder| {
             let mut page = self.pages.get(folder)?.clone();
-            let mut names = found.in_folder(folder).map(|(key, _)| key.name());
+            let mut names = snapshot.in_folder(folder).map(|(key, _)| key.name());
             let last = match page.backwards {
                 true => names.next(),
                 false => names.last(),
@@ -376,7 +376,7 @@ impl Query {
         });
         let pages: BTreeMap<Key, Page> = pages.collect();
         for folder in self.pages.keys() {
-            let is_whole = !found.more.contains(folder);
+            let is_whole = !snapshot.more.contains(folder);
             brought_on |= is_whole || pages.get(folder) != self.pages.get(folder);
         }
         (brought_on && !pages.is_empty()).then(|| Self {

@@ -28,7 +28,7 @@ use doyen_engine::paths::DriverFolder;
 use doyen_engine::process_table::process_id_of_self;
 use doyen_engine::spark::tables::Spread;
 use doyen_engine::target::TargetPolicy;
-use doyen_relay::driver::Routed;
+use doyen_relay::driver::RoutedDriver;
 use doyen_runtime::host::HostParts;
 use doyen_stores::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
 use doyen_stores::binaries::hdfs::HdfsOptions;
@@ -75,7 +75,7 @@ pub(super) async fn run(
             process: process.clone(),
             servers: servers.clone(),
         };
-        Routed {
+        RoutedDriver {
             process: Process::Driver(Box::new(DriverProcess::new(core.clone(), launch, now))),
             store: stores.relayed.clone(),
         }

@@ -14,12 +14,12 @@ use doyen_runtime::host::{Decider, HostParts};
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::store::MetaDataDao;
 use doyen_service::contexts::silence::Lists;
-use doyen_service::tasks::recorder::{Recorded, Recorder};
+use doyen_service::tasks::recorder::{RecordedServer, Recorder};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
 pub(super) struct Incarnation {
-    server: Recorded,
+    server: RecordedServer,
     watermark: WatermarkFile,
     admission: watch::Receiver<Admission>,
     silent: watch::Sender<Option<SilentDrivers>>,

@@ -125,7 +125,7 @@ impl Sharing {
             return done.ok_or(ChangeError::NotOwner);
         }
         match self.action {
-            Action::HandOver => grants.hand_over(&self.grantee),
+            Action::HandOver => grants.transfer(&self.grantee),
             Action::Grant(right) => match grants.set(&self.grantee, right) {
                 Err(GrantError::Missing) if self.is_in_doubt => {}
                 changed => changed.map_err(ChangeError::Grant)?,

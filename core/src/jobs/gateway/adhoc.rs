@@ -80,8 +80,12 @@ impl Creation {
         self.step(next)
     }
 
-    pub(super) fn on_read(&mut self, node: &mut NodeHandle<'_>, found: &Snapshot) -> CreationStep {
-        let next = self.call.on_read(node, found);
+    pub(super) fn on_read(
+        &mut self,
+        node: &mut NodeHandle<'_>,
+        snapshot: &Snapshot,
+    ) -> CreationStep {
+        let next = self.call.on_read(node, snapshot);
         self.step(next)
     }
 

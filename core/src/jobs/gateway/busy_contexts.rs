@@ -50,7 +50,7 @@ pub(super) struct Context {
     drain: Option<Drain>,
 }
 
-/// The driver works off the jobs that have waited through its silence. That backlog is no sign of
+/// The driver is processing the jobs that have waited through its silence. That backlog is no sign of
 /// too much demand, so it sets no limit while it does not grow and its clients wait.
 #[derive(Clone, Copy, Debug)]
 struct Drain {
@@ -201,13 +201,13 @@ impl Context {
     ) -> Option<usize> {
         let limit = self.limit(now).filter(|limit| unacknowledged() >= *limit)?;
         // The limit is renewed only while the driver works. If it has a fault, jobs wait instead.
-        // Gateways that forgot it behind another's burst would send bursts in turn, for ever.
-        let patience = if now < self.alive_until {
+        // Gateways that forgot it behind another's burst would send bursts in turn, forever.
+        let silence_max = if now < self.alive_until {
             TURN_WAIT_MAX
         } else {
             FORGET_AFTER / 2
         };
-        if now.since(self.last_answered) < patience {
+        if now.since(self.last_answered) < silence_max {
             self.limit = Some((limit, now));
         }
         Some(limit)

@@ -159,18 +159,18 @@ impl CallRequest {
         }
     }
 
-    pub(super) fn on_read(&mut self, node: &mut NodeHandle<'_>, found: &Snapshot) -> Next {
+    pub(super) fn on_read(&mut self, node: &mut NodeHandle<'_>, snapshot: &Snapshot) -> Next {
         let Some(layout) = node.layout() else {
             return Next::Retry;
         };
         if self.stage == Stage::Writing
             && let Some(key) = self.call.key.clone()
             && let Some(record) =
-                node.decode::<KeyRecord>(found, &layout.idempotency(&key.digest), "a key")
+                node.decode::<KeyRecord>(snapshot, &layout.idempotency(&key.digest), "a key")
         {
             match read_key(&record.value, &key.request) {
                 KeyAnswer::Mismatch => {
-                    return self.on_key_taken(node, &layout, found, record.value.object);
+                    return self.on_key_taken(node, &layout, snapshot, record.value.object);
                 }
                 KeyAnswer::Object(KeyObject::Job(job)) => {
                     return Next::Answer(Answer::JobWaiting { job });
@@ -184,12 +184,12 @@ impl CallRequest {
             }
         }
         let settled = layout.settled(&self.watched);
-        if let Some(record) = node.decode::<CallRecord>(found, &settled, "a settled call") {
+        if let Some(record) = node.decode::<CallRecord>(snapshot, &settled, "a settled call") {
             return self.settled(node, &layout, record);
         }
-        let open = node.decode::<CallRecord>(found, &layout.call(&self.watched), "a call");
+        let open = node.decode::<CallRecord>(snapshot, &layout.call(&self.watched), "a call");
         match (open, &self.stage) {
-            (Some(record), Stage::Expiring) => self.expire(node, &layout, found, &record),
+            (Some(record), Stage::Expiring) => self.expire(node, &layout, snapshot, &record),
             (Some(record), Stage::Writing | Stage::Waiting) => {
                 self.progress = Some(record.value.progress);
                 self.stage = Stage::Waiting;
@@ -247,15 +247,15 @@ impl CallRequest {
         &mut self,
         node: &mut NodeHandle<'_>,
         layout: &Layout,
-        found: &Snapshot,
+        snapshot: &Snapshot,
         object: KeyObject,
     ) -> Next {
         let KeyObject::Call(call) = object else {
             return self.refuse_for_key(Answer::KeyMismatch);
         };
         let settled = layout.settled(&call);
-        let was_asked_for = self.others.replace(call.clone()) == Some(call);
-        match node.decode::<CallRecord>(found, &settled, "a settled call") {
+        let was_queried = self.others.replace(call.clone()) == Some(call);
+        match node.decode::<CallRecord>(snapshot, &settled, "a settled call") {
             Some(failed) if failed.value.is_unreported() => {
                 self.release = Some(Release::ToWrite);
                 Next::Withdraw(free_key(node.transaction(), layout, failed))
@@ -266,7 +266,7 @@ impl CallRequest {
                 Next::Answer(Answer::KeyMismatch)
             }
             Some(_) => Next::Watch(self.records_and_keys(layout)),
-            None if was_asked_for => self.refuse_for_key(Answer::KeyMismatch),
+            None if was_queried => self.refuse_for_key(Answer::KeyMismatch),
             None => Next::Read(self.records_and_keys(layout)),
         }
     }
@@ -295,7 +295,7 @@ impl CallRequest {
         &mut self,
         node: &mut NodeHandle<'_>,
         layout: &Layout,
-        found: &Snapshot,
+        snapshot: &Snapshot,
         known: &Versioned<CallRecord>,
     ) -> Next {
         match &known.value.progress {
@@ -311,7 +311,7 @@ impl CallRequest {
                     // A key that is already deleted must not keep its call from being settled.
                     record.key = record.key.filter(|digest| {
                         let key = layout.idempotency(digest);
-                        found.records.contains_key(&key)
+                        snapshot.records.contains_key(&key)
                     });
                     let transaction = node.transaction();
                     let version = known.version;

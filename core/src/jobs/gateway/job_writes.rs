@@ -97,7 +97,7 @@ pub(super) fn free_id(
 /// The answer for a job in a terminal state. A job is acknowledged only if its validation has
 /// passed (J2). One that failed or was killed before is answered with its outcome, even to an
 /// asynchronous client.
-pub(super) fn final_answer(job: &NewJob, record: JobRecord) -> Answer {
+pub(super) fn terminal_answer(job: &NewJob, record: JobRecord) -> Answer {
     if job.sync || record.never_ran {
         Answer::JobDone(Box::new(record))
     } else {

@@ -2,7 +2,7 @@
 //! and answers from it (rules J1 to J3, J7).
 
 use super::adhoc::{Creation, CreationStep};
-use super::job_writes::{final_answer, free_id, notify_driver, submission, withdraw};
+use super::job_writes::{free_id, notify_driver, submission, terminal_answer, withdraw};
 use super::known_contexts::{KnownContext, KnownContexts};
 use super::overdue::{self, Settlement};
 use super::{Contacts, KeyAnswer, Next, read_key, watch};
@@ -285,7 +285,7 @@ impl JobRequest {
     /// Whether another request with our idempotency key created this ad-hoc context.
     fn is_foreign(&self, context: &ContextId) -> bool {
         let creation = self.creation.as_ref();
-        creation.is_some_and(|one| one.is_foreign(context))
+        creation.is_some_and(|creation| creation.is_foreign(context))
     }
 
     /// Whether a refused job is written again. It is if its context ended, and either that context
@@ -298,21 +298,22 @@ impl JobRequest {
         let ended = [JobRefusal::ContextStopping, JobRefusal::ContextGone];
         let refusal = self.refusal.as_ref();
         let is_others = self.creation.is_some() && self.watched != self.job.id;
-        (self.is_foreign(context) || is_others) && refusal.is_some_and(|one| ended.contains(one))
+        (self.is_foreign(context) || is_others)
+            && refusal.is_some_and(|refusal| ended.contains(refusal))
     }
 
     pub(super) fn on_read(
         &mut self,
         node: &mut NodeHandle<'_>,
         contexts: &mut KnownContexts,
-        found: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Next {
         let Some(layout) = node.layout() else {
             return Next::Retry;
         };
         match self.stage.clone() {
             Stage::ResolvingContext => {
-                if let Some(next) = self.follow_key(node, &layout, found) {
+                if let Some(next) = self.follow_key(node, &layout, snapshot) {
                     return next;
                 }
                 if self.creation.is_some() {
@@ -321,28 +322,31 @@ impl JobRequest {
                     return next.unwrap_or(Next::Retry);
                 }
                 let name = layout.context_name(&self.job.context_name);
-                let record = node.decode::<NameRecord>(found, &name, "a name");
-                let Some(record) = record.filter(|one| self.may_reach(&one.value.context)) else {
+                let record = node.decode::<NameRecord>(snapshot, &name, "a name");
+                let Some(record) = record.filter(|record| self.may_reach(&record.value.context))
+                else {
                     return self.refuse(&layout, Answer::ContextNotFound);
                 };
                 self.stage = Stage::ReadingContext(record.value.context);
                 Next::Read(self.records(&layout))
             }
             Stage::Creating => {
-                if let Some(next) = self.follow_key(node, &layout, found) {
+                if let Some(next) = self.follow_key(node, &layout, snapshot) {
                     return next;
                 }
-                let step = self.creating().map(|one| one.on_read(node, found));
+                let step = self
+                    .creating()
+                    .map(|creation| creation.on_read(node, snapshot));
                 step.map_or(Next::Retry, |step| self.on_creation_step(&layout, step))
             }
             Stage::ReadingContext(context) => {
-                self.on_context_read(node, contexts, &layout, found, &context)
+                self.on_context_read(node, contexts, &layout, snapshot, &context)
             }
-            Stage::Writing(context) => self.resolve_write(node, &layout, found, &context),
+            Stage::Writing(context) => self.resolve_write(node, &layout, snapshot, &context),
             Stage::FollowingKey => {
                 let key = layout.job_context(&self.watched);
-                let live = node.decode::<JobContextRecord>(found, &key, "a job's context");
-                match (self.answer_if_ended(node, &layout, found), live) {
+                let live = node.decode::<JobContextRecord>(snapshot, &key, "a job's context");
+                match (self.answer_if_ended(node, &layout, snapshot), live) {
                     (Some(answer), _) => Next::Answer(answer),
                     (None, Some(live)) => {
                         self.stage = Stage::Waiting(live.value.context);
@@ -355,8 +359,10 @@ impl JobRequest {
                         .unwrap_or_else(|| self.start_over()),
                 }
             }
-            Stage::Waiting(context) => self.on_job_read(node, &layout, found, &context),
-            Stage::ConfirmingRefusal(answer) => self.confirm_refusal(node, &layout, found, answer),
+            Stage::Waiting(context) => self.on_job_read(node, &layout, snapshot, &context),
+            Stage::ConfirmingRefusal(answer) => {
+                self.confirm_refusal(node, &layout, snapshot, answer)
+            }
         }
     }
 
@@ -419,7 +425,8 @@ impl JobRequest {
                 Next::AwaitChange
             }
             CommitOutcome::Refused { operation } => {
-                let failed = transaction.and_then(|one| one.operations.get(*operation));
+                let failed =
+                    transaction.and_then(|transaction| transaction.operations.get(*operation));
                 if matches!(failed, Some(Operation::Check { .. })) {
                     // The context changed since it was read: decide again (W1).
                     contexts.forget(&self.job.context_name);
@@ -475,14 +482,14 @@ impl JobRequest {
         node: &mut NodeHandle<'_>,
         contexts: &mut KnownContexts,
         layout: &Layout,
-        found: &Snapshot,
+        snapshot: &Snapshot,
         context: &ContextId,
     ) -> Next {
-        if let Some(next) = self.follow_key(node, layout, found) {
+        if let Some(next) = self.follow_key(node, layout, snapshot) {
             return next;
         }
-        let record = node.decode::<ContextRecord>(found, &layout.context(context), "a context");
-        let owner = node.decode::<OwnerRecord>(found, &layout.owner(context), "an owner");
+        let record = node.decode::<ContextRecord>(snapshot, &layout.context(context), "a context");
+        let owner = node.decode::<OwnerRecord>(snapshot, &layout.owner(context), "an owner");
         let (Some(record), Some(owner)) = (record, owner) else {
             // The context ended between the two reads.
             return if self.is_foreign(context) {
@@ -498,9 +505,9 @@ impl JobRequest {
             // The context is ending, which will free its idempotency key.
             _ if self.ending_context.as_ref() == Some(context) => Next::Watch(self.records(layout)),
             ContextState::Running if owner.value.owner.is_some() => {
-                let life =
-                    node.decode::<LifeRecord>(found, &layout.life(context), "a driver's status");
-                let mut known = KnownContext::new(&record, &owner, life.as_ref());
+                let status =
+                    node.decode::<LifeRecord>(snapshot, &layout.life(context), "a driver's status");
+                let mut known = KnownContext::new(&record, &owner, status.as_ref());
                 let next = self.write(node, layout, &mut known);
                 if self.creation.is_none() {
                     contexts.learn(layout, node.limits(), &self.job.context_name, known);
@@ -530,10 +537,11 @@ impl JobRequest {
         &mut self,
         node: &mut NodeHandle<'_>,
         layout: &Layout,
-        found: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Option<Next> {
         let key = self.job.key.clone()?;
-        let record = node.decode::<KeyRecord>(found, &layout.idempotency(&key.digest), "a key")?;
+        let record =
+            node.decode::<KeyRecord>(snapshot, &layout.idempotency(&key.digest), "a key")?;
         match read_key(&record.value, &key.request) {
             KeyAnswer::Mismatch => Some(Next::Answer(self.key_mismatch())),
             KeyAnswer::Object(KeyObject::Job(job)) if job != self.watched => {
@@ -550,14 +558,14 @@ impl JobRequest {
         &mut self,
         node: &mut NodeHandle<'_>,
         layout: &Layout,
-        found: &Snapshot,
+        snapshot: &Snapshot,
         context: &ContextId,
     ) -> Next {
-        if let Some(answer) = self.answer_if_ended(node, layout, found) {
+        if let Some(answer) = self.answer_if_ended(node, layout, snapshot) {
             return Next::Answer(answer);
         }
         let key = layout.job(context, &self.watched);
-        let Some(live) = node.decode::<JobRecord>(found, &key, "a job") else {
+        let Some(live) = node.decode::<JobRecord>(snapshot, &key, "a job") else {
             if let Some(again) = self.confirm_missing(layout) {
                 return again;
             }
@@ -581,7 +589,7 @@ impl JobRequest {
                 Next::Answer(Answer::JobAccepted(Box::new(live.value)))
             }
             JobState::Submitted | JobState::Running if self.overdue != Overdue::No => {
-                self.settle(node, layout, found, &live)
+                self.settle(node, layout, snapshot, &live)
             }
             JobState::Submitted | JobState::Running => Next::Watch(self.records(layout)),
             JobState::Refused { refusal } => {
@@ -593,7 +601,7 @@ impl JobRequest {
                 Next::Withdraw(withdraw(node, layout, job, version, again))
             }
             JobState::Finished | JobState::Error | JobState::Killed => {
-                Next::Answer(final_answer(&self.job, live.value))
+                Next::Answer(terminal_answer(&self.job, live.value))
             }
         }
     }
@@ -602,11 +610,11 @@ impl JobRequest {
         &self,
         node: &mut NodeHandle<'_>,
         layout: &Layout,
-        found: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Option<Answer> {
         let key = layout.done(&self.watched);
-        let record = node.decode::<JobRecord>(found, &key, "a final job")?;
-        Some(final_answer(&self.job, record.value))
+        let record = node.decode::<JobRecord>(snapshot, &key, "a final job")?;
+        Some(terminal_answer(&self.job, record.value))
     }
 
     fn records(&self, layout: &Layout) -> Query {
@@ -656,7 +664,7 @@ impl JobRequest {
     }
 
     /// Whether a repeat whose key has become free would reach its deadline while it writes its own
-    /// job. Without that write, its client can be told that nothing is stored.
+    /// job. Without that write, we can answer that nothing is stored.
     fn is_too_late_to_write(&self, node: &NodeHandle<'_>) -> bool {
         let left = self.deadline.since(node.now());
         self.may_await_restart && !self.in_doubt && left < node.times().store_timeout()
@@ -666,10 +674,10 @@ impl JobRequest {
         &self,
         node: &mut NodeHandle<'_>,
         layout: &Layout,
-        found: &Snapshot,
+        snapshot: &Snapshot,
         job: &Versioned<JobRecord>,
     ) -> Next {
-        match overdue::settle(node, layout, found, job, self.watched == self.job.id) {
+        match overdue::settle(node, layout, snapshot, job, self.watched == self.job.id) {
             Some(Settlement::Queue(transaction)) => Next::Write(transaction),
             Some(Settlement::Withdraw(transaction)) => Next::Withdraw(transaction),
             None => Next::Answer(self.timed_out()),
@@ -724,14 +732,14 @@ impl JobRequest {
         &mut self,
         node: &mut NodeHandle<'_>,
         layout: &Layout,
-        found: &Snapshot,
+        snapshot: &Snapshot,
         answer: Answer,
     ) -> Next {
-        if let Some(done) = self.answer_if_ended(node, layout, found) {
+        if let Some(done) = self.answer_if_ended(node, layout, snapshot) {
             return Next::Answer(done);
         }
         let key = layout.job_context(&self.watched);
-        let live = node.decode::<JobContextRecord>(found, &key, "a job's context");
+        let live = node.decode::<JobContextRecord>(snapshot, &key, "a job's context");
         match live {
             Some(live) => {
                 self.stage = Stage::Waiting(live.value.context);
@@ -748,15 +756,15 @@ impl JobRequest {
         &mut self,
         node: &mut NodeHandle<'_>,
         layout: &Layout,
-        found: &Snapshot,
+        snapshot: &Snapshot,
         context: &ContextId,
     ) -> Next {
-        if let Some(next) = self.follow_key(node, layout, found) {
+        if let Some(next) = self.follow_key(node, layout, snapshot) {
             return next;
         }
         let key = layout.job_context(&self.watched);
-        let place = node.decode::<JobContextRecord>(found, &key, "a job's context");
-        let is_there = |key| found.records.contains_key(&key);
+        let place = node.decode::<JobContextRecord>(snapshot, &key, "a job's context");
+        let is_there = |key| snapshot.records.contains_key(&key);
         let is_known =
             is_there(layout.job(context, &self.watched)) || is_there(layout.done(&self.watched));
         // The job may be in an earlier context of the same name.

@@ -50,17 +50,17 @@ impl KillRequest {
         })
     }
 
-    pub(super) fn on_read(&mut self, node: &mut NodeHandle<'_>, found: &Snapshot) -> Next {
+    pub(super) fn on_read(&mut self, node: &mut NodeHandle<'_>, snapshot: &Snapshot) -> Next {
         let Some(layout) = node.layout() else {
             return Next::Retry;
         };
-        let done = node.decode::<JobRecord>(found, &layout.done(&self.job), "a final job");
+        let done = node.decode::<JobRecord>(snapshot, &layout.done(&self.job), "a final job");
         if let Some(done) = done {
             return Next::Answer(Answer::JobDone(Box::new(done.value)));
         }
         let Some(context) = self.context.clone() else {
             let key = layout.job_context(&self.job);
-            let live = node.decode::<JobContextRecord>(found, &key, "a job's context");
+            let live = node.decode::<JobContextRecord>(snapshot, &key, "a job's context");
             let Some(live) = live else {
                 return self.confirm_missing(&layout);
             };
@@ -69,7 +69,7 @@ impl KillRequest {
             return Next::Read(watch(self.records(&layout)));
         };
         let key = layout.job(&context, &self.job);
-        let Some(live) = node.decode::<JobRecord>(found, &key, "a job") else {
+        let Some(live) = node.decode::<JobRecord>(snapshot, &key, "a job") else {
             return self.confirm_missing(&layout);
         };
         self.missed = false;

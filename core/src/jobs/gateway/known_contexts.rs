@@ -23,16 +23,16 @@ pub(super) struct KnownContext {
     pub(super) has_restart_policy: bool,
     version: Version,
     owner: Version,
-    life: Version,
+    status: Version,
     /// The remaining queue credits: how many jobs this server may still queue by itself.
-    room: u32,
+    credits: u32,
 }
 
 impl KnownContext {
     pub(super) fn new(
         context: &Versioned<ContextRecord>,
         owner: &Versioned<OwnerRecord>,
-        life: Option<&Versioned<LifeRecord>>,
+        status: Option<&Versioned<LifeRecord>>,
     ) -> Self {
         Self {
             context: context.value.id.clone(),
@@ -40,15 +40,15 @@ impl KnownContext {
             has_restart_policy: context.value.restart_policy().is_some(),
             version: context.version,
             owner: owner.version,
-            life: life.map_or(Version(0), |life| life.version),
-            room: life.map_or(0, |life| life.value.room),
+            status: status.map_or(Version(0), |status| status.version),
+            credits: status.map_or(0, |status| status.value.room),
         }
     }
 
     /// Uses one queue credit, if any is left.
     pub(super) const fn take_credit(&mut self) -> bool {
-        let is_there = self.room > 0;
-        self.room = self.room.saturating_sub(1);
+        let is_there = self.credits > 0;
+        self.credits = self.credits.saturating_sub(1);
         is_there
     }
 
@@ -64,7 +64,7 @@ impl KnownContext {
             .check(layout.owner(&self.context), self.owner)
             .check(layout.context(&self.context), self.version);
         if queued {
-            guarded.check(layout.life(&self.context), self.life)
+            guarded.check(layout.life(&self.context), self.status)
         } else {
             guarded
         }
@@ -148,8 +148,8 @@ mod tests {
                 has_restart_policy: false,
                 version: Version(0),
                 owner: Version(0),
-                life: Version(0),
-                room: 0,
+                status: Version(0),
+                credits: 0,
             };
             cache.learn(&layout, &Limits::default(), "etl", known);
         }

@@ -116,7 +116,8 @@ impl Gateway {
     }
 }
 
-/// The time over which a driver's backlog is judged. Jobs on their way through a distant store are none.
+/// The time over which a driver's backlog is judged. Jobs on their way through a distant store are
+/// no backlog.
 fn round(node: &NodeHandle<'_>) -> Duration {
     let pickup = node.store_distance() * PICKUP_ROUND_TRIPS;
     pickup.max(node.times().store_timeout())

@@ -106,7 +106,7 @@ struct HeldRequest {
     /// The records that it reads again when they change.
     watches: Query,
     /// The record whose next event is probably the echo of this request's write. Events may be lost
-    /// or merged, so this is set only while a read is bound to follow soon.
+    /// or merged, so this is set only while a read is certain to follow soon.
     echo: Option<Key>,
     busy: bool,
     /// Whether a write of this request was sent to the store.
@@ -255,7 +255,7 @@ impl Gateway {
 
     /// Answers every request with 503 before this server stops, or after it was downed (R6).
     /// Requests that were written may still be carried out by other servers.
-    pub(crate) fn give_up(&mut self, node: &mut NodeHandle<'_>, reason: &str) {
+    pub(crate) fn refuse_all(&mut self, node: &mut NodeHandle<'_>, reason: &str) {
         let all = std::mem::take(&mut self.held).into_iter();
         for (request, held) in all.filter(|(_, held)| !held.abandoned) {
             let wrote = held.wrote;
@@ -379,10 +379,10 @@ impl Gateway {
                 }
                 Next::Retry
             }
-            ReadOutcome::Snapshot(found) => match &mut held.kind {
-                Request::Call(call) => call.on_read(node, found),
-                Request::Job(job) => job.on_read(node, &mut self.contexts, found),
-                Request::Kill(kill) => kill.on_read(node, found),
+            ReadOutcome::Snapshot(snapshot) => match &mut held.kind {
+                Request::Call(call) => call.on_read(node, snapshot),
+                Request::Job(job) => job.on_read(node, &mut self.contexts, snapshot),
+                Request::Kill(kill) => kill.on_read(node, snapshot),
             },
         };
         self.carry_out(node, request, held, next);

@@ -37,14 +37,14 @@ pub(super) fn context_records(layout: &Layout, context: &ContextId) -> [Key; 3] 
 pub(super) fn settle(
     node: &mut NodeHandle<'_>,
     layout: &Layout,
-    found: &Snapshot,
+    snapshot: &Snapshot,
     job: &Versioned<JobRecord>,
     is_own: bool,
 ) -> Option<Settlement> {
-    let [context_key, owner_key, life_key] = context_records(layout, &job.value.context);
-    let context = node.decode::<ContextRecord>(found, &context_key, "a context")?;
-    let owner = node.decode::<OwnerRecord>(found, &owner_key, "an owner")?;
-    let life = node.decode::<LifeRecord>(found, &life_key, "a driver's status")?;
+    let [context_key, owner_key, status_key] = context_records(layout, &job.value.context);
+    let context = node.decode::<ContextRecord>(snapshot, &context_key, "a context")?;
+    let owner = node.decode::<OwnerRecord>(snapshot, &owner_key, "an owner")?;
+    let status = node.decode::<LifeRecord>(snapshot, &status_key, "a driver's status")?;
     let context = context.value;
     let states = [ContextState::Running, ContextState::Restarting];
     let restarts = states.contains(&context.state) && context.restart_policy().is_some();
@@ -68,7 +68,7 @@ pub(super) fn settle(
     }
     // Only a driver with a lease numbers a job before it starts it (J6); one of release 0.1 has
     // none.
-    let lessee = life.value.lease().map(|lease| lease.driver);
+    let lessee = status.value.lease().map(|lease| lease.driver);
     let numbers_first = owner
         .value
         .owner

@@ -72,7 +72,11 @@ impl Gateway {
         let active = active.filter_map(|charge| charge.admission.as_ref());
         let mut taken: BTreeSet<_> = active.flat_map(Admission::contended).cloned().collect();
         let mut late = Vec::new();
-        for (request, charge) in self.charges.iter_mut().filter(|(_, one)| !one.has_turn) {
+        for (request, charge) in self
+            .charges
+            .iter_mut()
+            .filter(|(_, charge)| !charge.has_turn)
+        {
             let Some(admission) = &charge.admission else {
                 continue;
             };

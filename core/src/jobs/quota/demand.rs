@@ -103,7 +103,7 @@ impl Demand {
             }
             // Free: these accompany one of the records above, or a user's request never adds one.
             RecordKind::Singleton
-            | RecordKind::Pulse
+            | RecordKind::StoreHeartbeat
             | RecordKind::Challenge
             | RecordKind::Split
             | RecordKind::SilentDrivers
@@ -115,7 +115,7 @@ impl Demand {
             | RecordKind::ContextLast
             | RecordKind::ContextGrants
             | RecordKind::Owner
-            | RecordKind::Life
+            | RecordKind::DriverStatus
             | RecordKind::Done
             | RecordKind::JobContext
             | RecordKind::LongLived

@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a sight of the `owner` record covers operations without a fence. A driver stores the
+/// How long a read of the `owner` record authorises operations without a fence. A driver stores the
 /// end of its logs in this time (rule V4).
-pub(super) const OWNERSHIP_HOLDS: Duration = Duration::from_secs(30);
+pub(super) const OWNERSHIP_VALID_FOR: Duration = Duration::from_secs(30);
 const JOB_BYTES_MAX: usize = 128 << 10;
 const RECENT_MAX: usize = 32;
 
@@ -24,7 +24,7 @@ pub(super) struct Evidence {
     owner: Option<Arc<Stored>>,
     /// When the context was last seen to be this attempt's, or free for it.
     confirmed: Option<Time>,
-    /// Intent numbers only rise, so this is final.
+    /// Intent numbers only rise, so this never changes back.
     has_ended: bool,
     /// The store's time at the last response.
     clock: (Time, Stamp),
@@ -39,9 +39,9 @@ pub(super) struct Evidence {
 
 impl Evidence {
     /// Takes the result of a query that includes the `owner` record.
-    pub(super) fn see(&mut self, now: Time, scope: &Scope, query: &Query, found: &Snapshot) {
-        self.clock = (now, found.stamp);
-        self.see_owner(now, scope, found.records.get(&scope.owner));
+    pub(super) fn see(&mut self, now: Time, scope: &Scope, query: &Query, snapshot: &Snapshot) {
+        self.clock = (now, snapshot.stamp);
+        self.see_owner(now, scope, snapshot.records.get(&scope.owner));
         if query
             .pages
             .get(&scope.jobs)
@@ -50,9 +50,9 @@ impl Evidence {
             self.jobs.clear();
             self.job_bytes = 0;
         }
-        let keys = query.keys.iter().chain(found.records.keys());
+        let keys = query.keys.iter().chain(snapshot.records.keys());
         for key in keys.filter(|key| key.is_in(&scope.jobs)) {
-            self.see_job(key, found.records.get(key).cloned());
+            self.see_job(key, snapshot.records.get(key).cloned());
         }
     }
 
@@ -76,18 +76,18 @@ impl Evidence {
         }
     }
 
-    /// Whether a job is the context's, by what is known or by its records in `found`.
-    pub(super) fn proves(&mut self, scope: &Scope, job: &JobId, found: &Snapshot) -> bool {
+    /// Whether a job is the context's, by what is known or by its records in `snapshot`.
+    pub(super) fn proves(&mut self, scope: &Scope, job: &JobId, snapshot: &Snapshot) -> bool {
         let [live, done] = places(scope, job);
         if self.jobs.contains_key(&live) || self.proved.contains(job) {
             return true;
         }
-        let is_own = found.records.contains_key(&live)
-            || found
+        let is_own = snapshot.records.contains_key(&live)
+            || snapshot
                 .records
                 .get(&done)
                 .is_some_and(|done| is_own_job(scope, done));
-        planted!(RelayProvesAnyJob if found.records.contains_key(&done) => return true);
+        planted!(RelayProvesAnyJob if snapshot.records.contains_key(&done) => return true);
         if is_own {
             remember(&mut self.proved, job.clone());
         }
@@ -105,7 +105,7 @@ impl Evidence {
 
     pub(super) fn is_current(&self, now: Time) -> bool {
         self.confirmed
-            .is_some_and(|at| now.since(at) < OWNERSHIP_HOLDS)
+            .is_some_and(|at| now.since(at) < OWNERSHIP_VALID_FOR)
     }
 
     pub(super) const fn has_ended(&self) -> bool {

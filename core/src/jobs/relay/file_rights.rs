@@ -58,9 +58,12 @@ impl FileRights {
         }
     }
 
-    fn see(&mut self, found: &Snapshot) {
-        self.next = self.next.take().and_then(|query| query.next_pages(found));
-        let content = |key: Key| found.records.get(&key).map(|stored| &stored.value);
+    fn see(&mut self, snapshot: &Snapshot) {
+        self.next = self
+            .next
+            .take()
+            .and_then(|query| query.next_pages(snapshot));
+        let content = |key: Key| snapshot.records.get(&key).map(|stored| &stored.value);
         let context = content(self.layout.context(&self.context));
         if let Some(context) = context.and_then(|value| value.read::<ContextRecord>().ok()) {
             let shared = content(self.layout.context_grants(&self.context));
@@ -69,7 +72,7 @@ impl FileRights {
             self.allow(&grants.owner(&context.user), &context.settings);
         }
         let folder = self.layout.jobs(&self.context);
-        let jobs = found.in_folder(&folder);
+        let jobs = snapshot.in_folder(&folder);
         let jobs = jobs.filter_map(|(_, stored)| stored.value.read::<JobRecord>().ok());
         for job in jobs.filter(|job| !job.state.is_final()) {
             let text = match job.config {
@@ -103,7 +106,7 @@ impl Task for FileRights {
 
     fn next(&mut self, _: Time, reply: Reply<NamedFiles>) -> Step<String, Self::Outcome> {
         match reply {
-            Reply::Read(ReadOutcome::Snapshot(found)) => self.see(&found),
+            Reply::Read(ReadOutcome::Snapshot(snapshot)) => self.see(&snapshot),
             Reply::Response(Ok(named)) => self.forbidden.retain(|key, _| !named.contains(key)),
             Reply::Read(ReadOutcome::Failed { reason })
             | Reply::Response(Err(Undecided(reason))) => {

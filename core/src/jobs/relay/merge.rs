@@ -25,7 +25,7 @@ pub(super) struct Part {
     pub(super) until: Time,
 }
 
-/// The reads that have passed the window, which bounds their number.
+/// The reads that have passed the window, which limits their number.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Merger {
     store_timeout: Duration,
@@ -51,7 +51,7 @@ impl Merger {
             return self.push_alone(part);
         }
         let size = self.waiting.iter().map(Part::size).sum::<usize>() + part.size();
-        let overlaps = |other: &Part| other.disturbs(&part) || part.disturbs(other);
+        let overlaps = |other: &Part| other.overlaps_page_of(&part) || part.overlaps_page_of(other);
         if size > RELAY_SIZE_MAX
             || self.waiting.len() >= RELAY_PARTS_MAX
             || self.waiting.iter().any(overlaps)
@@ -95,13 +95,13 @@ impl Merger {
         let mut outcomes = Vec::new();
         for part in parts {
             let share = match &outcome {
-                ReadOutcome::Snapshot(found) => {
-                    part.share(found).ok_or("the store's response was full")
+                ReadOutcome::Snapshot(snapshot) => {
+                    part.share(snapshot).ok_or("the store's response was full")
                 }
                 ReadOutcome::Failed { reason } => Err(reason.as_str()),
             };
             match share {
-                Ok(found) => outcomes.push((part.ticket, ReadOutcome::Snapshot(found))),
+                Ok(snapshot) => outcomes.push((part.ticket, ReadOutcome::Snapshot(snapshot))),
                 Err(_) if now < part.until => self.push_alone(part),
                 Err(reason) => {
                     let reason = reason.to_owned();
@@ -143,32 +143,32 @@ impl Part {
     }
 
     /// Whether its records could be taken for those of the other's page.
-    fn disturbs(&self, other: &Self) -> bool {
+    fn overlaps_page_of(&self, other: &Self) -> bool {
         let mut folders = self.query.pages.keys();
         folders.any(|folder| other.query.pages.contains_key(folder))
             || self.query.keys.iter().any(|key| other.is_paged(key))
     }
 
     /// Its records of a merged result; `None` if other pages may have taken the room of its own.
-    fn share(&self, found: &Snapshot) -> Option<Snapshot> {
+    fn share(&self, snapshot: &Snapshot) -> Option<Snapshot> {
         let Query { keys, pages, .. } = &self.query;
         let mut share = Snapshot {
-            stamp: found.stamp,
+            stamp: snapshot.stamp,
             ..Snapshot::default()
         };
         for (folder, page) in pages
             .iter()
-            .filter(|(folder, _)| found.more.contains(*folder))
+            .filter(|(folder, _)| snapshot.more.contains(*folder))
         {
-            let listed = found
+            let paged = snapshot
                 .in_folder(folder)
                 .filter(|(key, _)| !keys.contains(*key));
-            if listed.count() < page.records.max(1) {
+            if paged.count() < page.records.max(1) {
                 return None;
             }
             share.more.insert(folder.clone());
         }
-        let records = found.records.iter();
+        let records = snapshot.records.iter();
         let own = records.filter(|(key, _)| keys.contains(*key) || self.is_paged(key));
         share.add(own.map(|(key, stored)| (key.clone(), Arc::clone(stored))));
         Some(share)

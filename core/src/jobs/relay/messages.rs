@@ -110,7 +110,7 @@ impl Response {
     #[must_use]
     pub fn into_read(self) -> ReadOutcome {
         let reason = match self {
-            Self::Snapshot(found) => return ReadOutcome::Snapshot(found),
+            Self::Snapshot(snapshot) => return ReadOutcome::Snapshot(snapshot),
             Self::Unavailable(reason) | Self::Denied(reason) => reason,
             Self::Commit(_) | Self::Allowed { .. } => "the server sent no records".to_owned(),
         };

@@ -41,7 +41,7 @@ pub(super) struct Env<'a> {
 pub(super) struct Operation {
     stage: Stage,
     /// The query that was sent last.
-    asked: Query,
+    last_query: Query,
 }
 
 #[derive(Clone, Debug)]
@@ -78,8 +78,8 @@ impl Operation {
                 Stage::Change(name, object)
             }
         };
-        let asked = Query::default();
-        Ok(Self { stage, asked })
+        let last_query = Query::default();
+        Ok(Self { stage, last_query })
     }
 
     /// Whether it writes the driver's status, which renews its lease.
@@ -93,11 +93,12 @@ impl Operation {
     /// Takes the result of the last step, and decides the next one. Every read includes the `owner`
     /// record.
     pub(super) fn next(&mut self, env: &mut Env<'_>, reply: Reply<NamedFiles>) -> Next {
-        let found = match &reply {
+        let snapshot = match &reply {
             Reply::Read(ReadOutcome::Failed { reason }) => return unavailable(reason),
-            Reply::Read(ReadOutcome::Snapshot(found)) => {
-                env.evidence.see(env.now, env.scope, &self.asked, found);
-                Some(found.clone())
+            Reply::Read(ReadOutcome::Snapshot(snapshot)) => {
+                env.evidence
+                    .see(env.now, env.scope, &self.last_query, snapshot);
+                Some(snapshot.clone())
             }
             Reply::Committed(outcome) => {
                 if let Stage::Write(made, write) = &self.stage
@@ -110,12 +111,12 @@ impl Operation {
             }
             Reply::Resumed | Reply::Response(_) => None,
         };
-        let mut step = self.decide(env, found.as_ref(), reply)?;
+        let mut step = self.decide(env, snapshot.as_ref(), reply)?;
         if let Step::Read(query) = &mut step {
             if !query.keys.contains(&env.scope.owner) {
                 query.add_keys([env.scope.owner.clone()]);
             }
-            self.asked = query.clone();
+            self.last_query = query.clone();
         }
         Ok(step)
     }
@@ -123,15 +124,17 @@ impl Operation {
     fn decide(
         &mut self,
         env: &mut Env<'_>,
-        found: Option<&Snapshot>,
+        snapshot: Option<&Snapshot>,
         reply: Reply<NamedFiles>,
     ) -> Next {
-        self.stage = match (&mut self.stage, found) {
-            (Stage::Write(transaction, write), _) => return commit(env, transaction, write, found),
+        self.stage = match (&mut self.stage, snapshot) {
+            (Stage::Write(transaction, write), _) => {
+                return commit(env, transaction, write, snapshot);
+            }
             (Stage::Change(name, object), _) => {
                 let bytes_max = object.bytes_max;
                 let denial = || Denial::Object(name.clone());
-                let proof = prove(env, object.job.as_slice(), found, denial)?;
+                let proof = prove(env, object.job.as_slice(), snapshot, denial)?;
                 return Ok(proof.unwrap_or(Step::Done(Response::Allowed { bytes_max })));
             }
             // All that an ended attempt can still see, so it costs the store no more.
@@ -147,8 +150,8 @@ impl Operation {
                 }
                 return Ok(Step::Read(query));
             }
-            (Stage::Read(query, jobs), Some(found)) => {
-                let shown = visible(env, query, jobs, found)?;
+            (Stage::Read(query, jobs), Some(snapshot)) => {
+                let shown = visible(env, query, jobs, snapshot)?;
                 let files = data_files(env, &shown);
                 if files.is_empty() {
                     return Ok(Step::Done(Response::Snapshot(shown)));
@@ -165,15 +168,15 @@ impl Operation {
             }
             (Stage::Get(_), _) if env.evidence.has_ended() => return Err(Denial::NotOwner),
             (Stage::Get(name), None) => return Ok(begin_get(env, name)),
-            (Stage::Get(name), Some(found)) => {
-                prove(env, &[], Some(found), || Denial::NotOwner)?;
-                if is_named(env.scope, name, found) {
+            (Stage::Get(name), Some(snapshot)) => {
+                prove(env, &[], Some(snapshot), || Denial::NotOwner)?;
+                if is_named(env.scope, name, snapshot) {
                     return Ok(Step::Done(MAY_GET));
                 }
-                let mut files = data_files(env, found);
+                let mut files = data_files(env, snapshot);
                 files.retain(|_, file| file.object == *name);
                 if files.is_empty() {
-                    let next = self.asked.next_pages(found).map(Step::Read);
+                    let next = self.last_query.next_pages(snapshot).map(Step::Read);
                     return next.ok_or_else(|| Denial::Object(name.clone()));
                 }
                 Stage::GetFile(name.clone(), file_rights(env, files))
@@ -191,23 +194,28 @@ impl Operation {
     }
 }
 
-/// Commits if the evidence allows it. Otherwise one read decides, which is `found`.
-fn commit(env: &mut Env<'_>, made: &Transaction, write: &Write, found: Option<&Snapshot>) -> Next {
+/// Commits if the evidence allows it. Otherwise one read decides, which is `snapshot`.
+fn commit(
+    env: &mut Env<'_>,
+    made: &Transaction,
+    write: &Write,
+    snapshot: Option<&Snapshot>,
+) -> Next {
     let last = || made.operations.last().map(|last| last.key().clone());
     if let Write::Report { job } = write {
         let denial = || last().map_or(Denial::Form, Denial::Record);
-        if let Some(read) = prove(env, job.as_slice(), found, denial)? {
+        if let Some(read) = prove(env, job.as_slice(), snapshot, denial)? {
             return Ok(read);
         }
     }
-    let record = |key: &Key| match found {
-        Some(found) => found.records.get(key).map(Arc::as_ref),
+    let record = |key: &Key| match snapshot {
+        Some(snapshot) => snapshot.records.get(key).map(Arc::as_ref),
         None => env.evidence.record(env.scope, key),
     };
     planted!(RelayDeniesNewcomer if record(&env.scope.owner).is_none() => return Err(Denial::NotOwner));
     match write.check(env.scope, env.evidence.store_time(env.now), record) {
         Ok(()) => Ok(Step::Commit(made.clone())),
-        Err(_) if found.is_none() => Ok(Step::Read(match write {
+        Err(_) if snapshot.is_none() => Ok(Step::Read(match write {
             Write::Job { job, .. } => Query::keys([job.key.clone()]),
             Write::Take { .. } | Write::Status { .. } | Write::Report { .. } => Query::default(),
         })),
@@ -221,20 +229,20 @@ fn commit(env: &mut Env<'_>, made: &Transaction, write: &Write, found: Option<&S
 }
 
 /// Requires that the attempt is current, and that these jobs are its context's. Returns the read
-/// that must decide it, unless that is known or `found` is that read.
+/// that must decide it, unless that is known or `snapshot` is that read.
 fn prove(
     env: &mut Env<'_>,
     jobs: &[JobId],
-    found: Option<&Snapshot>,
+    snapshot: Option<&Snapshot>,
     foreign: impl FnOnce() -> Denial,
 ) -> Result<Option<Step<String, Response>>, Denial> {
     let nothing = Snapshot::default();
     let is_own = |job| {
         env.evidence
-            .proves(env.scope, job, found.unwrap_or(&nothing))
+            .proves(env.scope, job, snapshot.unwrap_or(&nothing))
     };
     let are_own = jobs.iter().all(is_own);
-    match (env.evidence.is_current(env.now), are_own, found) {
+    match (env.evidence.is_current(env.now), are_own, snapshot) {
         (true, true, _) => Ok(None),
         (_, _, None) => {
             let keys = jobs.iter().flat_map(|job| places(env.scope, job));
@@ -250,7 +258,7 @@ fn visible(
     env: &mut Env<'_>,
     query: &Query,
     jobs: &[JobId],
-    found: &Snapshot,
+    snapshot: &Snapshot,
 ) -> Result<Snapshot, Denial> {
     let scope = env.scope;
     // The `owner` record is how a driver learns that its attempt has ended.
@@ -264,15 +272,16 @@ fn visible(
         if has_ended && !(query.pages.is_empty() && query.keys.iter().all(is_report)) {
             return Err(Denial::NotOwner);
         }
-        prove(env, &[], Some(found), || Denial::NotOwner)?;
+        prove(env, &[], Some(snapshot), || Denial::NotOwner)?;
         for job in jobs {
             let denial = || Denial::Record(scope.layout.log(job.as_str()));
-            prove(env, std::slice::from_ref(job), Some(found), denial)?;
+            prove(env, std::slice::from_ref(job), Some(snapshot), denial)?;
         }
     }
-    let shown = found.records.iter().filter_map(|(key, stored)| {
-        let is_asked = query.keys.contains(key) || query.pages.keys().any(|page| key.is_in(page));
-        let shown = match scope.subject(key).ok().filter(|_| is_asked)? {
+    let shown = snapshot.records.iter().filter_map(|(key, stored)| {
+        let is_requested =
+            query.keys.contains(key) || query.pages.keys().any(|page| key.is_in(page));
+        let shown = match scope.subject(key).ok().filter(|_| is_requested)? {
             Subject::Owner => Arc::clone(stored),
             _ if only_owner => return None,
             Subject::Cluster => without_secret(stored)?,
@@ -288,7 +297,7 @@ fn visible(
     });
     Ok(Snapshot {
         records: Arc::new(shown.collect()),
-        ..found.clone()
+        ..snapshot.clone()
     })
 }
 
@@ -301,9 +310,9 @@ fn without_secret(stored: &Stored) -> Option<Arc<Stored>> {
 }
 
 /// A forbidden file shows only that it exists: a driver deletes its copy of one that does not.
-fn without_files(found: &Snapshot, forbidden: impl IntoIterator<Item = Key>) -> Snapshot {
-    let blank = |key| Some((blank_file(found.records.get(&key)?), key));
-    let mut shown = found.clone();
+fn without_files(snapshot: &Snapshot, forbidden: impl IntoIterator<Item = Key>) -> Snapshot {
+    let blank = |key| Some((blank_file(snapshot.records.get(&key)?), key));
+    let mut shown = snapshot.clone();
     shown.add(
         forbidden
             .into_iter()
@@ -340,11 +349,11 @@ fn begin_get(env: &Env<'_>, name: &str) -> Step<String, Response> {
 }
 
 /// Whether the context or a live job names an object, in a field that only servers write.
-fn is_named(scope: &Scope, name: &str, found: &Snapshot) -> bool {
-    let context = found.records.get(&scope.context);
+fn is_named(scope: &Scope, name: &str, snapshot: &Snapshot) -> bool {
+    let context = snapshot.records.get(&scope.context);
     let context = context.and_then(|stored| stored.value.read().ok());
     context.is_some_and(|context| class_path_objects(&context).iter().any(|own| own == name))
-        || found
+        || snapshot
             .in_folder(&scope.jobs)
             .any(|(_, job)| is_input(job, name))
 }
@@ -359,10 +368,10 @@ fn is_input(job: &Stored, name: &str) -> bool {
     })
 }
 
-fn data_files(env: &Env<'_>, found: &Snapshot) -> BTreeMap<Key, DataRecord> {
+fn data_files(env: &Env<'_>, snapshot: &Snapshot) -> BTreeMap<Key, DataRecord> {
     let folder = env.scope.layout.data_files();
     let decoded = |(key, stored): (&Key, &Stored)| Some((key.clone(), stored.value.read().ok()?));
-    found.in_folder(&folder).filter_map(decoded).collect()
+    snapshot.in_folder(&folder).filter_map(decoded).collect()
 }
 
 fn file_rights(env: &Env<'_>, mut files: BTreeMap<Key, DataRecord>) -> FileRights {

@@ -26,7 +26,7 @@ pub(super) enum Turn {
 }
 
 #[derive(Clone, Debug)]
-struct Waiting<T> {
+struct Entry<T> {
     item: T,
     access: Access,
     until: Time,
@@ -36,11 +36,11 @@ struct Waiting<T> {
 pub(super) struct Queue<T> {
     window: Window,
     beyond_window: BTreeSet<Ticket>,
-    /// The reads in flight that took a turn, with their drivers. The window bounds their number.
+    /// The reads in flight that took a turn, with their drivers. The window limits their number.
     reads: BTreeMap<Ticket, Incarnation>,
     /// Operations that have failed since the store's last response.
     failures: usize,
-    waiting: BTreeMap<Ticket, Waiting<T>>,
+    waiting: BTreeMap<Ticket, Entry<T>>,
     deadlines: BTreeSet<(Time, Ticket)>,
     /// These may still name an operation that has expired.
     urgent: VecDeque<Ticket>,
@@ -82,7 +82,7 @@ impl<T> Queue<T> {
         drop_expired(line, &self.waiting);
         line.push_back(ticket);
         self.deadlines.insert((until, ticket));
-        let waiting = Waiting {
+        let waiting = Entry {
             item,
             access,
             until,

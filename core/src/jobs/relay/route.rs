@@ -12,15 +12,15 @@ use crate::time::Time;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// A server is left once another has confirmed heartbeats for so many intervals longer.
+/// A server is left once another has confirmed heartbeats for this many intervals longer.
 const MISSED_HEARTBEATS: u32 = 2;
-/// An idle driver waits for so long and up to the spread longer before it replaces a connection, so
+/// An idle driver waits for this long and up to the spread longer before it replaces a connection, so
 /// that a server's drivers do not all move during a failover. Any driver does after it has tried
 /// all servers.
 const PAUSE_MS: u64 = 100;
 const SPREAD_MS: u64 = 800;
 /// If no server helps, the store is unavailable, and the time between moves grows to this multiple.
-const PATIENCE_MAX: u32 = 4;
+const FAILURE_TIMEOUT_FACTOR_MAX: u32 = 4;
 
 /// One connection to a server. What the host reports of an earlier one is ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,8 +67,8 @@ pub struct Route {
     state: State,
     /// Why the last server was left.
     cause: String,
-    /// The oldest first. Their callers wait for them, which bounds their number.
-    requests: BTreeMap<Ticket, Pending>,
+    /// The oldest first. Their callers wait for them, which limits their number.
+    requests: BTreeMap<Ticket, PendingRequest>,
     /// Of reads and of commits: a server may manage only one kind.
     health: [Health; 2],
     outputs: VecDeque<RouteOutput>,
@@ -87,7 +87,7 @@ enum State {
 }
 
 #[derive(Clone, Debug)]
-struct Pending {
+struct PendingRequest {
     request: Request,
     deadline: Time,
     /// When it was sent over the current connection.
@@ -197,7 +197,7 @@ impl Route {
             self.outputs
                 .push_back(RouteOutput::Send(ticket, request.clone()));
         }
-        let pending = Pending {
+        let pending = PendingRequest {
             request,
             deadline: now.after(self.timeout),
             sent,
@@ -330,8 +330,12 @@ impl Route {
             self.tried.clear();
         } else if let Some(sent) = pending.sent.filter(|sent| health.succeeded <= Some(*sent)) {
             planted!(RouteStaysWithServer => return);
-            let patience = self.timeout * self.rounds.saturating_add(1).min(PATIENCE_MAX);
-            if now.since(*health.failing.get_or_insert(sent)) >= patience {
+            let failure_timeout = self.timeout
+                * self
+                    .rounds
+                    .saturating_add(1)
+                    .min(FAILURE_TIMEOUT_FACTOR_MAX);
+            if now.since(*health.failing.get_or_insert(sent)) >= failure_timeout {
                 self.leave(now, "it does not respond, or does not reach the store");
             }
         }
@@ -405,7 +409,7 @@ impl Route {
             .candidates()
             .filter(|server| rank(server) == best)
             .collect();
-        // The link's number varies the choice, so that no two servers take turns for ever.
+        // The link's number varies the choice, so that no two servers take turns forever.
         let draw = crate::splitmix::mix(self.driver.0.wrapping_add(self.link.0));
         let index = draw.checked_rem(equals.len() as u64);
         let server = index.and_then(|index| equals.get(usize::try_from(index).ok()?));

@@ -70,7 +70,7 @@ pub(super) enum Subject {
     Cluster,
     Context,
     Owner,
-    Life,
+    Status,
     Job(JobId),
     /// The terminal record of a job, which may be another context's.
     Done,
@@ -96,7 +96,7 @@ pub(super) struct Scope {
     pub(super) layout: Layout,
     pub(super) context: Key,
     pub(super) owner: Key,
-    pub(super) life: Key,
+    pub(super) status: Key,
     pub(super) jobs: Key,
 }
 
@@ -105,7 +105,7 @@ impl Scope {
         Self {
             context: layout.context(&attempt.context),
             owner: layout.owner(&attempt.context),
-            life: layout.life(&attempt.context),
+            status: layout.life(&attempt.context),
             jobs: layout.jobs(&attempt.context),
             attempt,
             layout,
@@ -121,7 +121,7 @@ impl Scope {
             _ if *key == cluster_key() => Some(Subject::Cluster),
             _ if *key == self.context => Some(Subject::Context),
             _ if *key == self.owner => Some(Subject::Owner),
-            _ if *key == self.life => Some(Subject::Life),
+            _ if *key == self.status => Some(Subject::Status),
             _ if !is_id(name) => None,
             Some(RecordKind::Job) if key.is_in(&self.jobs) => Some(Subject::Job(JobId::new(name))),
             Some(RecordKind::Done) if *key == self.layout.done(&JobId::new(name)) => {

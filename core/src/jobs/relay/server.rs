@@ -28,7 +28,7 @@ pub(super) const REQUESTS_MAX: usize = 384;
 /// Their size, and that of all attempts' requests. An attempt's first request always fits.
 const ATTEMPT_BYTES_MAX: usize = 8 << 20;
 const BYTES_MAX: usize = 64 << 20;
-/// After a lost watch so many drivers are notified at a time. If all read at once, the store's
+/// After a lost watch this many drivers are notified at a time. If all read at once, the store's
 /// connection could time out, which loses the watch again.
 const NOTIFIED_AT_ONCE: usize = 16;
 const NOTIFY_INTERVAL: Duration = Duration::from_millis(500);
@@ -60,9 +60,9 @@ pub struct Relay {
     store_timeout: Duration,
     uploads: UploadPolicy,
     sessions: BTreeMap<AttemptId, Session>,
-    requests: BTreeMap<Ticket, Open>,
+    requests: BTreeMap<Ticket, OpenRequest>,
     bytes: usize,
-    queue: Queue<Queued>,
+    queue: Queue<QueuedOperation>,
     merger: Merger,
     outputs: VecDeque<RelayOutput>,
     last_ticket: u64,
@@ -83,7 +83,7 @@ struct Session {
 }
 
 #[derive(Clone, Debug)]
-struct Open {
+struct OpenRequest {
     attempt: AttemptId,
     operation: Operation,
     bytes: usize,
@@ -91,7 +91,7 @@ struct Open {
 
 /// A store operation that waits for its turn.
 #[derive(Clone, Debug)]
-enum Queued {
+enum QueuedOperation {
     Commit(Transaction),
     Read(Part),
     LoneRead(Part),
@@ -213,9 +213,11 @@ impl Relay {
         }
         while let Some((ticket, queued)) = self.queue.pop(now) {
             match queued {
-                Queued::Commit(made) => self.outputs.push_back(RelayOutput::Commit(ticket, made)),
-                Queued::Read(part) => self.merger.push(now, part),
-                Queued::LoneRead(part) => self.merger.push_alone(part),
+                QueuedOperation::Commit(made) => {
+                    self.outputs.push_back(RelayOutput::Commit(ticket, made));
+                }
+                QueuedOperation::Read(part) => self.merger.push(now, part),
+                QueuedOperation::LoneRead(part) => self.merger.push_alone(part),
             }
         }
         while let Some((ticket, query)) = self.merger.pop(now) {
@@ -252,7 +254,7 @@ impl Relay {
         self.notify_at = (!self.uninformed.is_empty()).then(|| now.after(NOTIFY_INTERVAL));
     }
 
-    fn admit(&mut self, attempt: &AttemptId, request: Request) -> Result<Open, Response> {
+    fn admit(&mut self, attempt: &AttemptId, request: Request) -> Result<OpenRequest, Response> {
         let session = self.sessions.get_mut(attempt);
         let session = session.expect("a request comes over an open connection");
         let bytes = request.bytes();
@@ -273,7 +275,7 @@ impl Relay {
         session.requests += 1;
         session.bytes += bytes;
         self.bytes += bytes;
-        Ok(Open {
+        Ok(OpenRequest {
             attempt: attempt.clone(),
             operation,
             bytes,
@@ -307,14 +309,14 @@ impl Relay {
                     until,
                 };
                 let read = if is_slow || open.operation.is_urgent() {
-                    Queued::LoneRead(part)
+                    QueuedOperation::LoneRead(part)
                 } else {
-                    Queued::Read(part)
+                    QueuedOperation::Read(part)
                 };
                 self.queue.push(ticket, turn, Access::Read, until, read);
             }
             Ok(Step::Commit(transaction)) => {
-                let commit = Queued::Commit(transaction);
+                let commit = QueuedOperation::Commit(transaction);
                 self.queue.push(ticket, turn, Access::Commit, until, commit);
             }
             Ok(Step::Request(object)) => self.outputs.push_back(RelayOutput::Scan(ticket, object)),

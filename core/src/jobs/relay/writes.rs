@@ -63,7 +63,7 @@ pub(super) struct Guard {
 /// Why a write is not allowed.
 #[derive(Debug)]
 pub(super) enum Obstacle {
-    /// The version that the operation with this index requires is not at hand.
+    /// The version that the operation with this index requires has not been read.
     Version(usize),
     Denied(Denial),
 }
@@ -74,7 +74,7 @@ impl From<Denial> for Obstacle {
     }
 }
 
-/// What others than the readers of a context depend on in its reports.
+/// The fields of a report that the server itself depends on.
 #[derive(Clone, Serialize, Deserialize)]
 struct Report {
     attempt: IntentNumber,
@@ -101,13 +101,17 @@ impl Write {
         let fence = guard(0, first)?;
         let target = guard(1, second)?;
         let new = match (subjects, second, rest) {
-            ((Subject::Context, Subject::Owner), Operation::Put { key, value, .. }, [life]) => {
-                status(scope, life)?;
+            (
+                (Subject::Context, Subject::Owner),
+                Operation::Put { key, value, .. },
+                [first_status],
+            ) => {
+                status(scope, first_status)?;
                 require(value.len() <= STATUS_BYTES_MAX, key, "it is too large")?;
                 let new = Box::new(decoded(key, value)?);
                 return Ok(Self::Take { owner: target, new });
             }
-            ((Subject::Owner, Subject::Life), _, []) => {
+            ((Subject::Owner, Subject::Status), _, []) => {
                 return status(scope, second).map(|()| Self::Status { fence });
             }
             ((Subject::Owner, Subject::Job(_)), Operation::Put { key, value, .. }, []) => {
@@ -182,22 +186,22 @@ fn guard(index: usize, operation: &Operation) -> Result<Guard, Denial> {
 
 fn status(scope: &Scope, operation: &Operation) -> Result<(), Denial> {
     let (key, value) = match operation {
-        Operation::Put { key, value, .. } if *key == scope.life => (key, value),
+        Operation::Put { key, value, .. } if *key == scope.status => (key, value),
         other => return Err(Denial::Record(other.key().clone())),
     };
-    let life: LifeRecord = decoded(key, value)?;
-    let is_own = life.driver == Some(scope.attempt.driver);
+    let record: LifeRecord = decoded(key, value)?;
+    let is_own = record.driver == Some(scope.attempt.driver);
     require(is_own, key, "it names another driver")?;
-    let error = match &life.phase {
+    let error = match &record.phase {
         DriverPhase::Ended { error, .. } => error.as_ref(),
         DriverPhase::Silent | DriverPhase::Starting | DriverPhase::Ready { .. } => None,
     };
     let error_bytes = error.map_or(0, |error| Content::of_own(error).len());
     let is_small = value.len() <= STATUS_BYTES_MAX + error_bytes && error.is_none_or(is_cut);
     require(is_small, key, "it is too large")?;
-    let lease = life.lease().map(|lease| lease.duration());
-    let is_bounded = lease <= Some(RestartPolicy::LEASE_MAX);
-    require(is_bounded, key, "its lease is too long")
+    let lease = record.lease().map(|lease| lease.duration());
+    let is_within_limit = lease <= Some(RestartPolicy::LEASE_MAX);
+    require(is_within_limit, key, "its lease is too long")
 }
 
 fn is_cut(error: &JobError) -> bool {

@@ -27,7 +27,7 @@ fn assert_checked<T: Record>(record: &Value, field: &str, valid: &Value, damaged
 
 #[test]
 fn a_damaged_lease_makes_the_status_unreadable() {
-    let life = json!({ "driver": null, "phase": { "phase": "starting" }, "count": 1 });
+    let status = json!({ "driver": null, "phase": { "phase": "starting" }, "count": 1 });
     let driver = crate::identity::Incarnation(1);
     let lease = json!({ "driver": driver, "duration_ms": 60_000, "newer": true });
     for damaged in [
@@ -35,9 +35,9 @@ fn a_damaged_lease_makes_the_status_unreadable() {
         json!({ "driver": driver }),
         Value::Null,
     ] {
-        assert_checked::<LifeRecord>(&life, "lease", &lease, &damaged);
+        assert_checked::<LifeRecord>(&status, "lease", &lease, &damaged);
     }
-    assert_checked::<LifeRecord>(&life, "unclaimed", &json!(true), &json!(1));
+    assert_checked::<LifeRecord>(&status, "unclaimed", &json!(true), &json!(1));
 }
 
 #[test]

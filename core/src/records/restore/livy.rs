@@ -1,4 +1,4 @@
-//! Livy's objects in a restore (rule L9): batches are kept and never launched, sessions are left out, and
+//! Livy's objects in a restore (rule L9): batches are kept and never launched, sessions are omitted, and
 //! the counters skip the numbers that the original may have given since.
 
 use super::SavedRecord;
@@ -27,7 +27,7 @@ pub(super) struct LivySurvey {
     names: BTreeMap<String, u32>,
     session_contexts: BTreeSet<ContextId>,
     /// The last store heartbeat, which dates the copy.
-    pulse: Option<Stamp>,
+    heartbeat: Option<Stamp>,
 }
 
 pub(super) fn is_of_livy(record: &SavedRecord) -> bool {
@@ -49,7 +49,7 @@ impl LivySurvey {
                     (counter.next, counter.rest) = (counter.next.max(saved.next), saved.rest);
                 }
             }
-            "pulse" => self.pulse = Some(record.modified),
+            "pulse" => self.heartbeat = Some(record.modified),
             "livy-batch" | "livy-session" => {
                 if let Ok(object) = record.value.read::<ObjectRecord>() {
                     self.see_object(object);
@@ -111,8 +111,8 @@ impl LivySurvey {
     /// The counters of the new site, also those that the original may have begun since. `repaired`
     /// is the time of a repair.
     pub(super) fn counters(&self, layout: &Layout, repaired: Option<Stamp>) -> Vec<(Key, Content)> {
-        let age = repaired.zip(self.pulse);
-        let age = age.map_or(0, |(now, pulse)| now.0.saturating_sub(pulse.0));
+        let age = repaired.zip(self.heartbeat);
+        let age = age.map_or(0, |(now, heartbeat)| now.0.saturating_sub(heartbeat.0));
         let for_age = u32::try_from(age / MILLIS_PER_NUMBER).unwrap_or(u32::MAX);
         let skipped = SKIPPED.saturating_add(for_age.min(SKIPPED_FOR_AGE_MAX));
         let counters = Kind::ALL.into_iter().map(|kind| {

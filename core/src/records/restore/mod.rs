@@ -10,12 +10,12 @@
 //! | cluster id, secret, members, singleton | new, so that no process of the original belongs to it |
 //! | a job that has not ended | `ERROR`: the original may have run it since |
 //! | a context that has not ended | ended, and by [`StartContexts`] a new one with its name, settings and grants |
-//! | owners and driver statuses, processes that were declared lost | left out |
-//! | a call that is not settled | left out, with its idempotency key |
+//! | owners and driver statuses, processes that were declared lost | omitted |
+//! | a call that is not settled | omitted, with its idempotency key |
 //! | a pending callback | `FAILED`, unless [`Callbacks::Send`] |
-//! | Livy's batches; its sessions | kept, and never launched; left out |
+//! | Livy's batches; its sessions | kept, and never launched; omitted |
 //! | quotas | keep their members; the use is counted again |
-//! | drained servers | left out; a repair keeps them, since its hosts are the same |
+//! | drained servers | omitted; a repair keeps them, since its hosts are the same |
 //! | everything else, known or not | kept |
 
 mod livy;

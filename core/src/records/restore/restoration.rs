@@ -55,7 +55,7 @@ pub enum Callbacks {
     Send,
 }
 
-/// What users are told of the work that a restoration ends.
+/// The texts that users get about the work that a restoration ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Reasons {
     /// Completes "the site was".
@@ -146,7 +146,7 @@ impl Restoration {
             "key" | "callback" | "long-lived" if self.is_void(record) => return Vec::new(),
             "done" => self.with_cancelled_callback(record),
             "ended" => without_processes(record),
-            "quota" => without_bound(record),
+            "quota" => for_recount(record),
             "data-index" => self.recounted(record),
             _ => self.with_new_keys(record),
         };
@@ -179,14 +179,14 @@ impl Restoration {
             holder: Identity::new(Address::new("nobody.invalid", 0), Incarnation(0)),
             rest: rest(),
         };
-        let pulse = PulseRecord {
+        let heartbeat = PulseRecord {
             epoch,
             count: 0,
             rest: rest(),
         };
         let own = [
             (layout.singleton(), encode(&singleton)),
-            (layout.pulse(), encode(&pulse)),
+            (layout.pulse(), encode(&heartbeat)),
             (layout.challenge(), encode(&ChallengeRecord::default())),
             (layout.split(), encode(&SplitRecord::default())),
         ];
@@ -428,7 +428,7 @@ fn without_processes(record: &SavedRecord) -> Option<Content> {
 
 /// A role keeps the members that are known only from their logins. No quota has an empty digest, so
 /// the next request counts the use again (Q2).
-fn without_bound(record: &SavedRecord) -> Option<Content> {
+fn for_recount(record: &SavedRecord) -> Option<Content> {
     let mut quota = record.value.read::<QuotaRecord>().ok()?;
     quota.members_digest.clear();
     quota.index = None;

@@ -38,9 +38,9 @@ pub struct Contents {
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
     counts: Contents,
-    /// Jobs without a final record.
+    /// Jobs without a terminal record.
     pub(super) live_jobs: BTreeSet<JobId>,
-    /// Contexts without a final record, and their names.
+    /// Contexts without a terminal record, and their names.
     pub(super) live_contexts: BTreeMap<ContextId, String>,
     /// Jobs and calls whose idempotency keys would point to nothing in the new site.
     pub(super) dangling: BTreeSet<String>,
@@ -94,8 +94,8 @@ impl Survey {
                 Ok(grants) => drop(self.grants.insert(grants.context.clone(), grants)),
                 Err(_) => self.unreadable.push(record.path.clone()),
             },
-            "done" => self.see_final_job(record),
-            "ended" => self.see_final_context(record),
+            "done" => self.see_ended_job(record),
+            "ended" => self.see_ended_context(record),
             "settled" => self.see_settled_call(record),
             "context-last" => {
                 let rest = record.value.read::<NameRecord>().map(|name| name.rest);
@@ -120,7 +120,7 @@ impl Survey {
     }
 
     /// The paths of unfinished jobs, contexts and callbacks that this release cannot read. It cannot
-    /// end them either, so they are left out.
+    /// end them either, so they are omitted.
     #[must_use]
     pub fn unreadable(&self) -> &[String] {
         &self.unreadable
@@ -142,7 +142,7 @@ impl Survey {
         }
     }
 
-    fn see_final_job(&mut self, record: &SavedRecord) {
+    fn see_ended_job(&mut self, record: &SavedRecord) {
         let id = JobId::new(record.name());
         self.counts.ended_jobs += 1;
         self.live_jobs.remove(&id);
@@ -158,7 +158,7 @@ impl Survey {
         }
     }
 
-    fn see_final_context(&mut self, record: &SavedRecord) {
+    fn see_ended_context(&mut self, record: &SavedRecord) {
         self.counts.ended_contexts += 1;
         self.live_contexts.remove(&ContextId::new(record.name()));
         let Ok(context) = record.value.read::<ContextRecord>() else {

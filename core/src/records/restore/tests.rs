@@ -109,7 +109,7 @@ fn an_unfinished_job_fails_unless_it_ended_during_the_backup() {
         live_job(3, "RUNNING"),
         (history("done", 3), job(3, "FINISHED")),
         (history("job-context", 1), json!({"context": id(100)})),
-        // It ended after the folder of final jobs was read.
+        // It ended after the folder of ended jobs was read.
         (history("long-lived", 1), json!({"record": "c/old/done/x"})),
     ]);
     let paths = [1, 2, 3].map(|number| history("done", number));

@@ -44,7 +44,7 @@ pub(super) fn id(field: &'static str, id: String) -> Result<String, WireError> {
 }
 
 /// A list of at most `max` entries.
-pub(super) fn bounded<T>(
+pub(super) fn limited<T>(
     field: &'static str,
     list: Vec<T>,
     max: usize,
@@ -65,8 +65,8 @@ pub(super) fn set<T: Ord>(
     list: impl IntoIterator<Item = Result<T, WireError>>,
 ) -> Result<BTreeSet<T>, WireError> {
     let mut set = BTreeSet::new();
-    for one in list {
-        if !set.insert(one?) {
+    for entry in list {
+        if !set.insert(entry?) {
             return Err(WireError::Twice { field });
         }
     }
@@ -79,8 +79,8 @@ pub(super) fn map<K: Ord, V>(
     list: impl IntoIterator<Item = Result<(K, V), WireError>>,
 ) -> Result<BTreeMap<K, V>, WireError> {
     let mut map = BTreeMap::new();
-    for one in list {
-        let (key, value) = one?;
+    for entry in list {
+        let (key, value) = entry?;
         if map.insert(key, value).is_some() {
             return Err(WireError::Twice { field });
         }

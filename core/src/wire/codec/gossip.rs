@@ -1,7 +1,7 @@
 //! The encoding of a gossip state. Only its form and limits are checked here; the receiver checks
 //! its invariants ([`Gossip::check`]).
 
-use super::fields::{bounded, encode_identity, identity, map, set, text};
+use super::fields::{encode_identity, identity, limited, map, set, text};
 use super::{WireError, frames};
 use crate::gossip::{
     Gossip, MEMBERS_MAX, Member, ReachabilityTable, Row, Status, TOMBSTONES_MAX, Tombstones,
@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 
 pub(super) fn encode(to: &Identity, gossip: &Gossip) -> frames::Gossip {
     let indexes = Indexes::of(gossip);
-    let count = |(one, count): (&Identity, u64)| frames::Count {
-        identity: indexes.index(one),
+    let count = |(node, count): (&Identity, u64)| frames::Count {
+        identity: indexes.index(node),
         count,
     };
     let version = gossip.version.entries().iter();
@@ -22,7 +22,7 @@ pub(super) fn encode(to: &Identity, gossip: &Gossip) -> frames::Gossip {
     frames::Gossip {
         to: Some(encode_identity(to)),
         generation: gossip.roster.generation.0,
-        identities: indexes.0.keys().map(|one| encode_identity(one)).collect(),
+        identities: indexes.0.keys().map(|node| encode_identity(node)).collect(),
         listed: indexes.indexes(&gossip.roster.listed),
         members: gossip
             .members
@@ -31,7 +31,7 @@ pub(super) fn encode(to: &Identity, gossip: &Gossip) -> frames::Gossip {
             .collect(),
         seen: indexes.indexes(&gossip.seen),
         version: version
-            .map(|(one, changes)| count((one, *changes)))
+            .map(|(node, changes)| count((node, *changes)))
             .collect(),
         rows: gossip
             .reachability
@@ -44,34 +44,35 @@ pub(super) fn encode(to: &Identity, gossip: &Gossip) -> frames::Gossip {
             })
             .collect(),
         tombstones: tombstones
-            .map(|(one, generation)| count((one, generation.0)))
+            .map(|(node, generation)| count((node, generation.0)))
             .collect(),
     }
 }
 
 pub(super) fn decode(frame: frames::Gossip) -> Result<Gossip, WireError> {
-    let identities = bounded("gossip.identities", frame.identities, IDENTITIES_MAX)?;
+    let identities = limited("gossip.identities", frame.identities, IDENTITIES_MAX)?;
     let identities: Result<Vec<Identity>, WireError> = identities
         .into_iter()
-        .map(|one| identity("gossip.identities", one))
+        .map(|node| identity("gossip.identities", node))
         .collect();
-    let named = Named(identities?);
-    let listed = bounded("gossip.listed", frame.listed, MEMBERS_MAX)?;
+    let named = IdentityTable(identities?);
+    let listed = limited("gossip.listed", frame.listed, MEMBERS_MAX)?;
     let listed: Result<Vec<Identity>, WireError> = listed
         .into_iter()
         .map(|index| named.at("gossip.listed", index))
         .collect();
-    let members = bounded("gossip.members", frame.members, MEMBERS_MAX)?;
+    let members = limited("gossip.members", frame.members, MEMBERS_MAX)?;
     let members = members.into_iter().map(|member| named.member(member));
-    let seen = bounded("gossip.seen", frame.seen, MEMBERS_MAX)?.into_iter();
-    let version = bounded("gossip.version", frame.version, MEMBERS_MAX)?.into_iter();
-    let version = version.map(|one| Ok((named.at("gossip.version", one.identity)?, one.count)));
-    let rows = bounded("gossip.rows", frame.rows, MEMBERS_MAX)?.into_iter();
+    let seen = limited("gossip.seen", frame.seen, MEMBERS_MAX)?.into_iter();
+    let version = limited("gossip.version", frame.version, MEMBERS_MAX)?.into_iter();
+    let version =
+        version.map(|entry| Ok((named.at("gossip.version", entry.identity)?, entry.count)));
+    let rows = limited("gossip.rows", frame.rows, MEMBERS_MAX)?.into_iter();
     let rows = rows.map(|row| named.row(row));
-    let removed = bounded("gossip.tombstones", frame.tombstones, TOMBSTONES_MAX)?.into_iter();
-    let removed = removed.map(|one| {
-        let identity = named.at("gossip.tombstones", one.identity)?;
-        Ok((identity, Generation(one.count)))
+    let removed = limited("gossip.tombstones", frame.tombstones, TOMBSTONES_MAX)?.into_iter();
+    let removed = removed.map(|entry| {
+        let identity = named.at("gossip.tombstones", entry.identity)?;
+        Ok((identity, Generation(entry.count)))
     });
     Ok(Gossip {
         roster: Roster {
@@ -106,7 +107,7 @@ impl<'a> Indexes<'a> {
             .chain(gossip.version.entries().keys())
             .chain(gossip.reachability.named())
             .chain(gossip.tombstones.entries().keys());
-        let mut indexes: BTreeMap<&Identity, u32> = all.map(|one| (one, 0)).collect();
+        let mut indexes: BTreeMap<&Identity, u32> = all.map(|node| (node, 0)).collect();
         for (index, at) in (0..).zip(indexes.values_mut()) {
             *at = index;
         }
@@ -119,7 +120,7 @@ impl<'a> Indexes<'a> {
 
     fn indexes<'b>(&self, identities: impl IntoIterator<Item = &'b Identity>) -> Vec<u32> {
         let identities = identities.into_iter();
-        identities.map(|one| self.index(one)).collect()
+        identities.map(|node| self.index(node)).collect()
     }
 }
 
@@ -154,9 +155,9 @@ fn status(number: u32) -> Result<Status, WireError> {
 }
 
 /// The identities that a decoded state names.
-struct Named(Vec<Identity>);
+struct IdentityTable(Vec<Identity>);
 
-impl Named {
+impl IdentityTable {
     fn at(&self, field: &'static str, index: u32) -> Result<Identity, WireError> {
         let found = usize::try_from(index).ok().and_then(|at| self.0.get(at));
         found.cloned().ok_or_else(|| WireError::Invalid {
@@ -177,7 +178,7 @@ impl Named {
 
     fn row(&self, frame: frames::Row) -> Result<(Identity, Row), WireError> {
         let field = "gossip.rows.unreachable";
-        let unreachable = bounded(field, frame.unreachable, MEMBERS_MAX)?.into_iter();
+        let unreachable = limited(field, frame.unreachable, MEMBERS_MAX)?.into_iter();
         let row = Row {
             version: frame.version,
             unreachable: set(field, unreachable.map(|index| self.at(field, index)))?,

@@ -15,7 +15,7 @@ use crate::identity::{CallId, ContextId, Identity, Incarnation, JobId};
 use crate::records::cluster::Generation;
 use crate::records::context::IntentNumber;
 use crate::records::singleton::Epoch;
-use fields::{bounded, encode_identity, id, parse, required, set, text};
+use fields::{encode_identity, id, limited, parse, required, set, text};
 use prost::Message as _;
 use std::sync::Arc;
 
@@ -237,19 +237,19 @@ pub fn decode_message(bytes: &[u8]) -> Result<Message, WireError> {
 
 /// Encodes a heartbeat.
 #[must_use]
-pub fn encode_beat(beat: &Beat) -> Vec<u8> {
-    let holder = beat.holder.map(|holder| frames::Holder {
+pub fn encode_beat(heartbeat: &Beat) -> Vec<u8> {
+    let holder = heartbeat.holder.map(|holder| frames::Holder {
         incarnation: holder.0,
     });
     let frame = frames::Beat {
-        from: Some(encode_identity(&beat.from)),
-        sequence: beat.sequence,
-        generation: beat.generation.0,
-        epoch: beat.epoch.0,
+        from: Some(encode_identity(&heartbeat.from)),
+        sequence: heartbeat.sequence,
+        generation: heartbeat.generation.0,
+        epoch: heartbeat.epoch.0,
         holder,
-        hears: beat.hears.iter().map(encode_identity).collect(),
-        store_age_ms: beat.store_age_ms,
-        vacant: beat.vacant,
+        hears: heartbeat.hears.iter().map(encode_identity).collect(),
+        store_age_ms: heartbeat.store_age_ms,
+        vacant: heartbeat.vacant,
     };
     frame.encode_to_vec()
 }
@@ -260,8 +260,8 @@ pub fn encode_beat(beat: &Beat) -> Vec<u8> {
 /// See [`WireError`].
 pub fn decode_beat(bytes: &[u8]) -> Result<Beat, WireError> {
     let frame: frames::Beat = parse("beat", bytes, BEAT_BYTES_MAX)?;
-    let hears = bounded("beat.hears", frame.hears, MEMBERS_MAX)?.into_iter();
-    let hears = hears.map(|one| fields::identity("beat.hears", one));
+    let hears = limited("beat.hears", frame.hears, MEMBERS_MAX)?.into_iter();
+    let hears = hears.map(|peer| fields::identity("beat.hears", peer));
     Ok(Beat {
         from: required("beat.from", frame.from)?,
         sequence: frame.sequence,
@@ -301,9 +301,9 @@ fn decode_work(kind: u32, body: &[u8]) -> Result<Message, WireError> {
         }
         DRIVER_HEARD => {
             let frame: frames::DriverHeard = parse("driver-heard", body, MESSAGE_BYTES_MAX)?;
-            let servers = bounded("driver-heard.servers", frame.servers, MEMBERS_MAX)?;
+            let servers = limited("driver-heard.servers", frame.servers, MEMBERS_MAX)?;
             let servers = servers.into_iter();
-            let servers = servers.map(|one| fields::identity("driver-heard.servers", one));
+            let servers = servers.map(|peer| fields::identity("driver-heard.servers", peer));
             Ok(Message::DriverHeard {
                 sequence: frame.sequence,
                 servers: servers.collect::<Result<_, _>>()?,

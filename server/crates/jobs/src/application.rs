@@ -64,7 +64,7 @@ pub struct Spec {
     pub conf: BTreeMap<String, String>,
     /// The driver's variables. By this name every release masks all their values.
     ///
-    /// This field and the next are left out unless used: an older driver refuses them.
+    /// This field and the next are omitted unless used: an older driver refuses them.
     #[serde(
         default,
         rename = "secretEnv",
@@ -143,7 +143,7 @@ impl Spec {
         fitting.unwrap_or_else(|| self.to_config())
     }
 
-    /// Whether it is a script, which Spark too tells by the name.
+    /// Whether it is a script, judged by the name, as Spark does.
     pub fn is_python(&self) -> bool {
         self.file.has_ending("py")
     }

@@ -16,7 +16,7 @@ const TITLE_CHARACTERS_MAX: usize = 80;
 #[derive(Clone, Copy)]
 pub struct StoredJob<'a> {
     pub kind: JobKind<'a>,
-    /// As far as the reader may see it; `Null` if it is not at hand.
+    /// As far as the reader may see it; `Null` if it is unavailable.
     pub config: &'a Value,
     /// The name of its context, unless that was made for this job alone.
     pub shared_context: Option<&'a str>,
@@ -195,7 +195,7 @@ fn settings(job: StoredJob<'_>) -> &Value {
 }
 
 /// It reads no `Spec`, which refuses masked values and the fields of later releases.
-fn run_command(job: StoredJob<'_>) -> Option<Words> {
+fn run_command(job: StoredJob<'_>) -> Option<CommandLine> {
     let spec = job.config.get("sparkSubmit")?;
     let file = |resource: &Value| {
         let name = file_name(resource["from"].as_str().unwrap_or_default());
@@ -204,7 +204,7 @@ fn run_command(job: StoredJob<'_>) -> Option<Words> {
             None => name.to_owned(),
         }
     };
-    let mut words = Words(vec!["doyen".into(), "run".into(), file(&spec["file"])]);
+    let mut words = CommandLine(vec!["doyen".into(), "run".into(), file(&spec["file"])]);
     words.option("--class", spec["class"].as_str());
     words.option("--context", job.shared_context);
     words.option("--name", settings(job)[NAME_SETTING].as_str());
@@ -236,9 +236,9 @@ fn run_command(job: StoredJob<'_>) -> Option<Words> {
 }
 
 /// A file stands for SQL that is more than a short line, or has a secret.
-fn sql_command(job: StoredJob<'_>, sql: &str) -> Words {
+fn sql_command(job: StoredJob<'_>, sql: &str) -> CommandLine {
     let query = &job.config["doyen"];
-    let mut words = Words(vec!["doyen".into(), "sql".into()]);
+    let mut words = CommandLine(vec!["doyen".into(), "sql".into()]);
     words.option("--context", job.shared_context);
     match query_text(job.config) == Some(sql) && one_line(sql) == sql.trim() {
         true => words.0.push(sql.trim().to_owned()),
@@ -263,9 +263,9 @@ fn sql_command(job: StoredJob<'_>, sql: &str) -> Words {
 }
 
 /// A command line, not yet quoted.
-struct Words(Vec<String>);
+struct CommandLine(Vec<String>);
 
-impl Words {
+impl CommandLine {
     /// Adds the flag once for each value.
     fn option(&mut self, flag: &str, values: impl IntoIterator<Item = impl Into<String>>) {
         for value in values {

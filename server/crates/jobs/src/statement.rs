@@ -3,7 +3,8 @@
 use doyen_core::identity::Incarnation;
 use serde::{Deserialize, Serialize};
 
-/// The most rows that an SQL statement may ask for: they are collected, and must fit into one result.
+/// The maximum number of rows that an SQL statement may ask for: they are collected, and must fit
+/// into one result.
 pub const ROWS_MAX: u32 = 1_000_000;
 /// A longer text ends the JVM of an earlier release's driver.
 const OLD_DRIVER_BYTES_MAX: usize = 20_000_000;

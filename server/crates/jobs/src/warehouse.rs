@@ -79,7 +79,7 @@ fn claims(warehouses: &Path) -> PathBuf {
     warehouses.with_file_name("warehouse-owners")
 }
 
-/// `owner` is the context's creator, also after a hand-over.
+/// `owner` is the context's creator, also after a transfer.
 pub fn of_owner(warehouses: &Path, name: &str, owner: &str) -> io::Result<PathBuf> {
     let name = folder_name(name);
     // No escaped name has a dot.

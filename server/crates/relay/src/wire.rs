@@ -66,7 +66,7 @@ pub(crate) enum Event {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Transfer {
-    /// The server waits for a store, or for its turn. This tells it from one that hangs.
+    /// The server waits for a store, or for its turn. This distinguishes it from one that hangs.
     Working,
     Ready,
     End,

@@ -13,9 +13,9 @@ use doyen_core::store::transaction::Query;
 pub async fn list(service: &Service, caller: &Caller) -> Result<Vec<UploadedFile>, Error> {
     caller.require(Permission::BinariesRead)?;
     let key = service.layout()?.uploads_of(caller.owner());
-    let found = service.read(Query::keys([key.clone()])).await?;
-    let own = first_record::<UploadsRecord>(&found, &[key], "a user's uploads")?;
-    let files = own.iter().flat_map(|own| own.value.current(found.stamp));
+    let snapshot = service.read(Query::keys([key.clone()])).await?;
+    let own = first_record::<UploadsRecord>(&snapshot, &[key], "a user's uploads")?;
+    let files = own.iter().flat_map(|own| own.value.current(snapshot.stamp));
     Ok(files.cloned().collect())
 }
 

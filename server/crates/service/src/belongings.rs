@@ -10,18 +10,18 @@ use doyen_core::records::job::BinaryRecord;
 use doyen_core::records::livy::{self, ObjectRecord};
 use std::collections::BTreeMap;
 
-/// An object, and what ties it to the user.
+/// An object, and the user's relation to it.
 pub struct Belonging {
     pub kind: &'static str,
     /// As the routes of its kind take it.
     pub name: String,
-    pub tie: Tie,
+    pub tie: Relation,
 }
 
 #[derive(Clone, Copy)]
-pub enum Tie {
+pub enum Relation {
     Right(Right),
-    /// The context was handed over, and still runs with its creator's settings and proxy user.
+    /// The context was transferred, and still runs with its creator's settings and proxy user.
     Creator,
 }
 
@@ -71,7 +71,7 @@ async fn contexts(service: &Service, user: &str) -> Result<Vec<Belonging>, Error
     let (contexts, _) = service.read_contexts().await?;
     let of_user = contexts.into_iter().filter_map(|context| {
         let grants = grants.remove(&context.id).unwrap_or_default();
-        let as_creator = (context.user == user).then_some(Tie::Creator);
+        let as_creator = (context.user == user).then_some(Relation::Creator);
         let tie = tie(user, &context.user, &grants).or(as_creator)?;
         let kind = "context";
         let name = context.name;
@@ -80,16 +80,16 @@ async fn contexts(service: &Service, user: &str) -> Result<Vec<Belonging>, Error
     Ok(of_user.collect())
 }
 
-fn tie(user: &str, creator: &str, grants: &Grants) -> Option<Tie> {
+fn tie(user: &str, creator: &str, grants: &Grants) -> Option<Relation> {
     let user = Grantee::User(user.to_owned());
     if grants.owner(creator) == user {
-        return Some(Tie::Right(Right::Own));
+        return Some(Relation::Right(Right::Own));
     }
     let granted = grants.entries().find(|(grantee, _)| *grantee == user);
-    granted.map(|(_, right)| Tie::Right(right))
+    granted.map(|(_, right)| Relation::Right(right))
 }
 
 const fn owned(kind: &'static str, name: String) -> Belonging {
-    let tie = Tie::Right(Right::Own);
+    let tie = Relation::Right(Right::Own);
     Belonging { kind, name, tie }
 }

@@ -78,19 +78,19 @@ impl Binary {
 }
 
 /// A version that was stored.
-pub struct Uploaded {
+pub struct StoredVersion {
     pub sha256: String,
     /// Why it may not run.
     pub warning: Option<String>,
 }
 
 /// Why a caller gets no binary of a name. Only the audit log may tell the two apart.
-pub(super) enum Absent {
+pub(super) enum Absence {
     Missing,
     Hidden,
 }
 
-impl Absent {
+impl Absence {
     pub(super) fn error(&self, name: &str, message: String) -> Error {
         let missing = Error::unknown_binary(name, message);
         match self {
@@ -138,7 +138,7 @@ pub(super) async fn newest(
     service: &Service,
     caller: &Caller,
     name: &str,
-) -> Result<Result<BinaryVersion, Absent>, Error> {
+) -> Result<Result<BinaryVersion, Absence>, Error> {
     let found = service.patiently(service.settings.operation_timeout, || {
         find(service, caller, name)
     });
@@ -147,7 +147,7 @@ pub(super) async fn newest(
             let owner = record.grants().owner(record.owner().unwrap_or_default());
             Err(Kind::Binary.refusal(name, &owner, Right::Use))
         }
-        Ok((record, _)) => Ok(record.versions.into_iter().next().ok_or(Absent::Missing)),
+        Ok((record, _)) => Ok(record.versions.into_iter().next().ok_or(Absence::Missing)),
         Err(absent) => Ok(Err(absent)),
     }
 }
@@ -157,16 +157,16 @@ async fn find(
     service: &Service,
     caller: &Caller,
     name: &str,
-) -> Result<Result<(BinaryRecord, Right), Absent>, Error> {
+) -> Result<Result<(BinaryRecord, Right), Absence>, Error> {
     let key = service.layout()?.binary(name);
     let snapshot = service.read(Query::keys([key.clone()])).await?;
     let Some(found) = first_record::<BinaryRecord>(&snapshot, &[key], "a binary")? else {
-        return Ok(Err(Absent::Missing));
+        return Ok(Err(Absence::Missing));
     };
     let right = service.extras.upload_policy.right_to(&found.value, caller);
     Ok(right
         .map(|right| (found.value, right))
-        .ok_or(Absent::Hidden))
+        .ok_or(Absence::Hidden))
 }
 
 /// Refuses a change before its body is read, and with the reason. Core checks again when it commits.
@@ -183,8 +183,8 @@ async fn check_may_change(
         find(service, caller, name)
     });
     match found.await? {
-        Ok((_, Right::Own)) | Err(Absent::Missing) => Ok(()),
-        Err(Absent::Hidden) => Err(if_hidden),
+        Ok((_, Right::Own)) | Err(Absence::Missing) => Ok(()),
+        Err(Absence::Hidden) => Err(if_hidden),
         Ok((record, _)) => Err(match record.current_owner() {
             Some(owner) => Kind::Binary.refusal(name, &owner, Right::Own),
             None => Error::NotAllowed(format!(
@@ -215,7 +215,7 @@ pub async fn upload<E: From<Error>>(
     format: Format,
     length: Option<u64>,
     content: impl Stream<Item = Result<Bytes, E>>,
-) -> Result<Uploaded, E> {
+) -> Result<StoredVersion, E> {
     caller
         .require(Permission::BinariesUpload)
         .map_err(Error::from)?;
@@ -228,7 +228,7 @@ pub async fn upload<E: From<Error>>(
     service.check_budget()?;
     check_may_change(service, caller, name, name_taken(name)).await?;
     let account = quotas::account(service, caller).await?;
-    let expected = upload::Expected {
+    let expected = upload::ExpectedUpload {
         user: caller.name(),
         account: account.as_ref(),
         binary: Some(name),
@@ -268,7 +268,7 @@ pub async fn upload<E: From<Error>>(
         ChangeError::NotOwner => name_taken(name),
         _ => upload::storage_failure(failed.reason()),
     })?;
-    Ok(Uploaded { sha256, warning })
+    Ok(StoredVersion { sha256, warning })
 }
 
 /// Deletes all versions of a binary, unless a job that has not ended uses it.

@@ -29,8 +29,8 @@ pub struct LoginId(String);
 impl LoginId {
     pub async fn is_logged_out(&self, service: &Service) -> Result<bool, Error> {
         let key = self.logout_key(service)?;
-        let found = service.read(Query::keys([key.clone()])).await?;
-        Ok(found.records.contains_key(&key))
+        let snapshot = service.read(Query::keys([key.clone()])).await?;
+        Ok(snapshot.records.contains_key(&key))
     }
 
     fn logout_key(&self, service: &Service) -> Result<Key, Error> {
@@ -194,8 +194,8 @@ impl Service {
         }
         self.wait_until_joined(false).await;
         self.layout()?;
-        let found = self.read(Query::keys([cluster_key()])).await?;
-        let cluster = record::<ClusterRecord>(&found, &cluster_key(), "the cluster");
+        let snapshot = self.read(Query::keys([cluster_key()])).await?;
+        let cluster = record::<ClusterRecord>(&snapshot, &cluster_key(), "the cluster");
         let cluster = cluster.ok_or_else(|| Error::unavailable("the store has no cluster"))?;
         Ok(self.seal.get_or_init(|| Seal::of(&cluster.value.secret)))
     }

@@ -6,13 +6,14 @@ use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
 use futures_util::future::join_all;
 use serde_json::Value;
 
-/// The most entries of a class path: each is a read, and part of a record.
+/// The maximum number of entries of a class path: each is a read, and part of a record.
 pub(super) const ENTRIES_MAX: usize = 256;
-/// So many entries share one read of the store.
+/// This many entries share one read of the store.
 const ENTRIES_PER_READ: usize = 32;
-/// The most bytes of a class's name or of an entry: both are in every record of the job.
+/// The maximum number of bytes of a class's name or of an entry: both are in every record of the job.
 const TEXT_BYTES_MAX: usize = 1024;
-/// The most bytes of all entries: they travel with a job's configuration and its error (W6).
+/// The maximum number of bytes of all entries: they travel with a job's configuration and its error
+/// (W6).
 pub(super) const CLASS_PATH_BYTES_MAX: usize = 16 * 1024;
 
 /// Checks the limits of a job's class and class path.

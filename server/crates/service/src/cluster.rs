@@ -1,6 +1,6 @@
 //! This server's view of the cluster, and its health.
 
-use super::contexts::{self, Listed};
+use super::contexts::{self, VisibleContext};
 use super::{Error, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
@@ -63,15 +63,15 @@ pub async fn view(service: &Service, caller: &Caller) -> Result<ClusterView, Err
 }
 
 /// Finds contexts by the names that the view shows, which may be cut.
-pub struct ShownNames<'a>(BTreeMap<&'a str, &'a Listed>);
+pub struct ShownNames<'a>(BTreeMap<&'a str, &'a VisibleContext>);
 
 impl<'a> ShownNames<'a> {
-    pub fn of(contexts: &'a [Listed]) -> Self {
-        let named = |context: &'a Listed| (context.record.name.as_str(), context);
+    pub fn of(contexts: &'a [VisibleContext]) -> Self {
+        let named = |context: &'a VisibleContext| (context.record.name.as_str(), context);
         Self(contexts.iter().map(named).collect())
     }
 
-    pub fn find(&self, shown: &str) -> Option<&'a Listed> {
+    pub fn find(&self, shown: &str) -> Option<&'a VisibleContext> {
         let from = (Bound::Included(shown), Bound::Unbounded);
         let (&stored, &context) = self.0.range::<str, _>(from).next()?;
         let is_cut = shown.len() >= CUT_NAME_BYTES_MIN && stored.starts_with(shown);

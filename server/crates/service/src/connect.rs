@@ -20,10 +20,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A tunnel to a driver.
-pub struct Opened {
+pub struct OpenTunnel {
     pub tunnel: Tunnel,
     pub offer: Offer,
-    /// If the caller relies on a grant: the door must close the tunnel when that is revoked.
+    /// If the caller relies on a grant: the API must close the tunnel when that is revoked.
     pub watch: Option<GrantWatch>,
 }
 
@@ -33,7 +33,7 @@ pub async fn open(
     caller: &Caller,
     name: &str,
     tls: Option<&ServerTls>,
-) -> Result<Opened, Error> {
+) -> Result<OpenTunnel, Error> {
     caller.require(Permission::SparkConnect)?;
     if name.len() > NAME_BYTES_MAX {
         return Err(Error::not_found("context of this name not found"));
@@ -49,7 +49,7 @@ pub async fn open(
                 let dialled = port.dial(name, Purpose::Connect, tls).await;
                 dialled.and_then(|(tunnel, offer): (_, Result<Offer, String>)| {
                     let offer = offer.map_err(|why| refused(name, &why))?;
-                    Ok(Opened {
+                    Ok(OpenTunnel {
                         tunnel,
                         offer,
                         watch,

@@ -41,10 +41,10 @@ pub struct Report {
     pub is_confirmed: bool,
     /// Whether another server can launch drivers.
     pub has_target: bool,
-    pub contexts: Vec<Affected>,
+    pub contexts: Vec<AffectedContext>,
 }
 
-pub struct Affected {
+pub struct AffectedContext {
     pub record: ContextRecord,
     pub fate: Fate,
     pub jobs: JobCounts,
@@ -69,10 +69,10 @@ impl From<DrainError> for Error {
 
 async fn read(service: &Service) -> Result<Drains, Error> {
     let layout = service.layout()?;
-    let found = service
+    let snapshot = service
         .read(Query::keys([layout.drains(), layout.singleton()]))
         .await?;
-    let mut record = drains_in(&found, &layout.drains())?;
+    let mut record = drains_in(&snapshot, &layout.drains())?;
     // A server that has left cannot remove its entry.
     let view = service.gateway.view();
     let addresses = || {
@@ -83,7 +83,7 @@ async fn read(service: &Service) -> Result<Drains, Error> {
     record
         .broken
         .retain(|server, _| addresses().any(|it| it == *server));
-    let singleton = found.records.get(&layout.singleton());
+    let singleton = snapshot.records.get(&layout.singleton());
     let singleton = singleton.and_then(|stored| stored.value.read::<SingletonRecord>().ok());
     Ok(Drains {
         servers: record.servers,
@@ -224,14 +224,14 @@ async fn report_of(
     let mut contexts = Vec::new();
     for record in records {
         if let Some(fate) = Fate::of(&record, &server, drain.as_ref(), has_target) {
-            contexts.push(Affected {
+            contexts.push(AffectedContext {
                 record,
                 fate,
                 jobs: JobCounts::default(),
             });
         }
     }
-    contexts.sort_by(|one, other| one.record.name.cmp(&other.record.name));
+    contexts.sort_by(|context, other| context.record.name.cmp(&other.record.name));
     if !contexts.is_empty() {
         count_jobs(service, &mut contexts).await?;
     }
@@ -244,7 +244,7 @@ async fn report_of(
     })
 }
 
-async fn count_jobs(service: &Service, contexts: &mut [Affected]) -> Result<(), Error> {
+async fn count_jobs(service: &Service, contexts: &mut [AffectedContext]) -> Result<(), Error> {
     let mut counts: BTreeMap<ContextId, JobCounts> = BTreeMap::new();
     for job in all_live(service).await? {
         let count = counts.entry(job.context).or_default();
@@ -257,7 +257,7 @@ async fn count_jobs(service: &Service, contexts: &mut [Affected]) -> Result<(), 
     Ok(())
 }
 
-/// A server that is down is known by its drain or its drivers. Seed lists are left out: they may
+/// A server that is down is known by its drain or its drivers. Seed lists are omitted: they may
 /// spell an address in another way, under which a drain would have no effect.
 fn known_servers(
     service: &Service,

@@ -31,12 +31,12 @@ impl DriverPort {
         context: &ContextId,
     ) -> Result<Option<Self>, Error> {
         let key = endpoint_key(&service.layout()?, context);
-        let found = service
+        let snapshot = service
             .read(Query::keys([key.clone(), cluster_key()]))
             .await?;
-        let cluster = record::<ClusterRecord>(&found, &cluster_key(), "the cluster");
+        let cluster = record::<ClusterRecord>(&snapshot, &cluster_key(), "the cluster");
         let cluster = cluster.ok_or_else(|| Error::unavailable("the store has no cluster"))?;
-        let endpoint = record::<EndpointRecord>(&found, &key, "a driver's port");
+        let endpoint = record::<EndpointRecord>(&snapshot, &key, "a driver's port");
         Ok(endpoint.map(|endpoint| Self {
             key: key_of(&cluster.value.secret, context, &endpoint.value),
             endpoint: endpoint.value,

@@ -1,4 +1,4 @@
-//! Why an operation was not carried out. Each door words these in its own protocol.
+//! Why an operation was not carried out. Each API expresses these in its own protocol.
 
 use super::Overload;
 use doyen_auth::Permission;
@@ -69,13 +69,13 @@ pub enum Error {
     /// The context is restarting, or its driver has not taken the job in time. The job was not stored.
     #[error("{0}")]
     ContextUnavailable(String),
-    /// A write was sent, and may have been carried out. Ask again after so many seconds.
+    /// A write was sent, and may have been carried out. Ask again after this many seconds.
     #[error("{reason}")]
     OutcomeUnknown { reason: String, retry_after: u32 },
-    /// Try again after so many seconds, at any server.
+    /// Try again after this many seconds, at any server.
     #[error("{reason}")]
     Unavailable { reason: String, retry_after: u32 },
-    /// Nothing was written, so the request is safe to repeat, after so many seconds.
+    /// Nothing was written, so the request is safe to repeat, after this many seconds.
     #[error("{message}")]
     Overloaded {
         cause: Overload,

@@ -4,7 +4,7 @@ use super::{Error, Service};
 use doyen_core::output::Answer;
 use std::time::Duration;
 
-/// A deletion or a kill is still tried for so long: it may fit, and free some space.
+/// A deletion or a kill is still tried for this long: it may fit, and free some space.
 const TRY_FOR: Duration = Duration::from_secs(1);
 
 impl Service {

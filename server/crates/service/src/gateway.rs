@@ -84,9 +84,9 @@ impl Service {
                 let mut text = "unknown: whether the request was taken is not known; a retry with \
                                 the same Idempotency-Key tells"
                     .to_owned();
-                if let Some(trouble) = self.metadata.trouble() {
+                if let Some(error) = self.metadata.trouble() {
                     text.push_str("; the store: ");
-                    text.push_str(&trouble);
+                    text.push_str(&error);
                 }
                 Error::outcome_unknown(text, IN_PROGRESS_RETRY)
             }

@@ -106,8 +106,8 @@ impl SharedContexts {
         let mut live = BTreeSet::new();
         for ids in ids.chunks(RECORDS_PER_READ) {
             let query = Query::keys(ids.iter().map(|id| layout.life(id)));
-            let found = service.read(query).await?;
-            let is_live = |id: &&ContextId| found.records.contains_key(&layout.life(id));
+            let snapshot = service.read(query).await?;
+            let is_live = |id: &&ContextId| snapshot.records.contains_key(&layout.life(id));
             live.extend(ids.iter().filter(is_live).cloned());
         }
         Ok(Self {
@@ -141,8 +141,8 @@ impl SharedContexts {
 }
 
 /// A damaged record gives no right.
-fn right_at(found: &Snapshot, key: &Key, caller: &Caller) -> Option<Right> {
-    let shared = record::<ContextGrants>(found, key, "a context's grants")?;
+fn right_at(snapshot: &Snapshot, key: &Key, caller: &Caller) -> Option<Right> {
+    let shared = record::<ContextGrants>(snapshot, key, "a context's grants")?;
     shared.value.right_of(caller)
 }
 
@@ -155,16 +155,16 @@ async fn all_rights(
     let mut owners = Owners::default();
     let mut next = Some(Query::default().with_page(folder.clone(), RECORDS_PER_READ));
     while let Some(query) = next {
-        let found = service.read(query.clone()).await?;
-        for (key, _) in found.in_folder(&folder) {
-            let shared = record::<ContextGrants>(&found, key, "a context's grants");
+        let snapshot = service.read(query.clone()).await?;
+        for (key, _) in snapshot.in_folder(&folder) {
+            let shared = record::<ContextGrants>(&snapshot, key, "a context's grants");
             let right = shared.and_then(|shared| {
                 owners.note(&shared.value);
                 shared.value.right_of(caller)
             });
             rights.insert(ContextId::new(key.name()), right);
         }
-        next = query.next_pages(&found);
+        next = query.next_pages(&snapshot);
     }
     Ok((rights, owners))
 }
@@ -177,10 +177,10 @@ pub(super) async fn right_in(
 ) -> Result<Option<Right>, Error> {
     let layout = service.layout()?;
     let grants = layout.context_grants(context);
-    let life = layout.life(context);
-    let query = Query::keys([grants.clone(), life.clone()]);
-    let found = service.read(query).await?;
-    Ok(right_at(&found, &grants, caller).filter(|_| found.records.contains_key(&life)))
+    let status_key = layout.life(context);
+    let query = Query::keys([grants.clone(), status_key.clone()]);
+    let snapshot = service.read(query).await?;
+    Ok(right_at(&snapshot, &grants, caller).filter(|_| snapshot.records.contains_key(&status_key)))
 }
 
 /// Refuses more code in a context that the caller has reached earlier, and may no longer use. This
@@ -190,7 +190,7 @@ pub(super) async fn check_still_usable(
     caller: &Caller,
     context: &ContextRecord,
 ) -> Result<(), Error> {
-    if holds_for_good(caller, context) {
+    if is_irrevocable(caller, context) {
         return Ok(());
     }
     let owners = Owners::read(service, std::slice::from_ref(&context.id)).await?;
@@ -207,8 +207,8 @@ pub(super) async fn check_still_usable(
     )))
 }
 
-/// Whether no revocation or hand-over can take the caller's right to this context away.
-fn holds_for_good(caller: &Caller, context: &ContextRecord) -> bool {
+/// Whether no revocation or transfer can take the caller's right to this context away.
+fn is_irrevocable(caller: &Caller, context: &ContextRecord) -> bool {
     caller.has(Permission::AllUsers) || (context.user == ANONYMOUS && caller.may_access(ANONYMOUS))
 }
 
@@ -237,7 +237,7 @@ impl GrantWatch {
         context: &ContextRecord,
         needed: Right,
     ) -> Option<Self> {
-        (!holds_for_good(caller, context)).then(|| Self {
+        (!is_irrevocable(caller, context)).then(|| Self {
             is_owner: caller.is(&context.user),
             ..Self::new(caller, context.id.clone(), needed)
         })
@@ -268,10 +268,10 @@ impl GrantWatch {
 
     async fn right(&self, service: &Service) -> Result<Option<Right>, Error> {
         let key = service.layout()?.context_grants(&self.context);
-        let found = service.read(Query::keys([key.clone()])).await?;
+        let snapshot = service.read(Query::keys([key.clone()])).await?;
         // Without a record the context was never shared, or has ended.
-        Ok(match found.records.contains_key(&key) {
-            true => right_at(&found, &key, &self.caller),
+        Ok(match snapshot.records.contains_key(&key) {
+            true => right_at(&snapshot, &key, &self.caller),
             false if self.is_owner => Some(Right::Own),
             false => Some(self.needed),
         })

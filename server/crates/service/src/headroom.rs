@@ -16,7 +16,7 @@ const BUDGET_REMEDY: &str = "check that the binary store takes writes, since res
 /// A server may not write again for long, and so not learn that the cause is gone.
 const REFUSED_WRITE_SHOWN: Duration = Duration::from_secs(600);
 
-/// What has a capacity.
+/// A store with a capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Store {
     Budget,
@@ -35,7 +35,7 @@ impl Store {
     }
 }
 
-/// What a store tells of its space.
+/// What a store reports about its space.
 #[derive(Clone, Debug, Default)]
 pub struct Space {
     pub used_bytes: Option<u64>,
@@ -76,10 +76,10 @@ pub fn mib(bytes: u64) -> String {
 
 /// The last measurements. Clones share them.
 #[derive(Clone, Default)]
-pub struct Headroom(Arc<Mutex<Measured>>);
+pub struct Headroom(Arc<Mutex<Measurements>>);
 
 #[derive(Default)]
-struct Measured {
+struct Measurements {
     spaces: BTreeMap<Store, Space>,
     refusal: Option<Warning>,
     write_refused_at: Option<Instant>,

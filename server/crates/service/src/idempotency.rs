@@ -44,15 +44,15 @@ pub(super) async fn unless_known<T: Default>(
         return checked;
     };
     let place = service.layout()?.idempotency(&key.digest);
-    let found = service.read(Query::keys([place.clone()])).await?;
+    let snapshot = service.read(Query::keys([place.clone()])).await?;
     // A failed creation would yield its key to this request, which has not passed its checks (C12).
-    if let Some(known) = record::<KeyRecord>(&found, &place, "a key")
+    if let Some(known) = record::<KeyRecord>(&snapshot, &place, "a key")
         && matches!(known.value.object, KeyObject::Call(_))
         && known.value.request != key.request
     {
         return Err(Error::KeyMismatch);
     }
-    match found.records.contains_key(&place) {
+    match snapshot.records.contains_key(&place) {
         true => Ok(T::default()),
         false => checked,
     }

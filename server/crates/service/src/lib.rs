@@ -1,7 +1,7 @@
 //! What a caller can do, typed and free of HTTP, and a server's background [`tasks`].
 //!
 //! A function that takes a [`Caller`](doyen_auth::caller::Caller) checks the permission and the
-//! owner itself, so a door cannot forget either. Writes of contexts and jobs go through the
+//! owner itself, so an API cannot forget either. Writes of contexts and jobs go through the
 //! [`Gateway`], where core decides. Reads go to the store, which answers with a barrier (rule B2).
 //!
 //! This crate is a part of the `doyen` program, not a library for users: its items may change in any
@@ -129,7 +129,7 @@ pub struct Extras {
     pub folders: Option<Arc<dyn FolderList>>,
 }
 
-/// The state that all requests to one server share, through whichever door they come.
+/// The state that all requests to one server share, through whichever API they come.
 pub struct Service {
     gateway: Arc<dyn Gateway>,
     metadata: Arc<dyn MetaDataDao>,
@@ -145,7 +145,7 @@ pub struct Service {
     context_owners: contexts::OwnerCache,
     last_refusal: overload::LastRefusal,
     templates: contexts::settings::fit::Templates,
-    livy: livy::Shared,
+    livy: livy::LivyState,
     logs: logs::LogCache,
     pub limits: limits::Limits,
     transitions: events::Transitions,
@@ -183,7 +183,7 @@ impl Service {
             context_owners: contexts::OwnerCache::default(),
             last_refusal: overload::LastRefusal::default(),
             templates: Default::default(),
-            livy: livy::Shared::default(),
+            livy: livy::LivyState::default(),
             logs: logs::LogCache::default(),
             transitions: events::Transitions::default(),
             workload: workload::WorkloadCache::default(),

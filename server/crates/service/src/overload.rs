@@ -5,7 +5,7 @@ use doyen_support::lock::lock;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-/// For so long after a refusal, operators get a warning.
+/// For this long after a refusal, operators get a warning.
 const WARNED_FOR: Duration = Duration::from_secs(10);
 
 pub(super) type LastRefusal = Mutex<Option<(Overload, Instant)>>;
@@ -62,7 +62,7 @@ impl Overload {
         }
     }
 
-    /// The refusal of a request that may be repeated after so many seconds.
+    /// The refusal of a request that may be repeated after this many seconds.
     pub fn retry_after(self, seconds: u32) -> Error {
         Error::Overloaded {
             cause: self,

@@ -1,4 +1,4 @@
-//! Who owns a context. Its record names the creator, and its grants the owner after a hand-over.
+//! Who owns a context. Its record names the creator, and its grants the owner after a transfer.
 
 use crate::{Error, Service};
 use doyen_auth::ANONYMOUS;
@@ -9,7 +9,7 @@ use doyen_core::store::transaction::Query;
 use doyen_stores::records::record;
 use std::collections::BTreeMap;
 
-/// The owners of the contexts that were handed over.
+/// The owners of the contexts that were transferred.
 #[derive(Default)]
 pub(super) struct Owners(BTreeMap<ContextId, Grantee>);
 
@@ -25,9 +25,9 @@ impl Owners {
             .iter()
             .map(|id| layout.context_grants(id))
             .collect();
-        let found = service.read(Query::keys(keys.clone())).await?;
+        let snapshot = service.read(Query::keys(keys.clone())).await?;
         for key in &keys {
-            if let Some(shared) = record::<ContextGrants>(&found, key, "a context's grants") {
+            if let Some(shared) = record::<ContextGrants>(&snapshot, key, "a context's grants") {
                 owners.note(&shared.value);
             }
         }

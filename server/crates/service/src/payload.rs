@@ -17,7 +17,7 @@ use tokio::time::timeout;
 const PIECE_BYTES: usize = 256 * 1024;
 /// A page is shown without its payloads if the binary store takes longer.
 pub(super) const RECALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// The most that is read of a payload to describe its job.
+/// The maximum that is read of a payload to describe its job.
 const EXCERPT_BYTES_MAX: usize = 128 * 1024;
 
 /// A text that may be too large for memory.
@@ -92,7 +92,11 @@ pub(super) async fn load(service: &Service, payload: &Payload) -> Result<Option<
 /// Reads back, for display, the small payloads that have moved out of their records (O7). Those
 /// that are large or unavailable stay as they are.
 pub(super) async fn recall(service: &Service, payloads: Vec<&mut Payload>) {
-    let all = join_all(payloads.into_iter().map(|one| recall_one(service, one)));
+    let all = join_all(
+        payloads
+            .into_iter()
+            .map(|payload| recall_one(service, payload)),
+    );
     timeout(RECALL_TIMEOUT, all).await.ok();
 }
 

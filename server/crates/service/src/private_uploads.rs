@@ -65,8 +65,8 @@ async fn check_data_files(
     let named = Vec::from_iter(named);
     for named in named.chunks(FILES_PER_READ) {
         let query = Query::keys(named.iter().map(|(key, _)| key.clone()));
-        let found = service.read_within(query, service.settings.operation_timeout);
-        let found = found.await?;
+        let snapshot = service.read_within(query, service.settings.operation_timeout);
+        let snapshot = snapshot.await?;
         for (key, end) in named {
             let missing = || {
                 Error::not_found(format!(
@@ -74,8 +74,8 @@ async fn check_data_files(
                      file: GET /data lists yours"
                 ))
             };
-            let file =
-                first_record::<DataRecord>(&found, &[key], "a data file")?.ok_or_else(missing)?;
+            let file = first_record::<DataRecord>(&snapshot, &[key], "a data file")?
+                .ok_or_else(missing)?;
             data::check_right(caller, &file.value, Right::Use, missing)?;
         }
     }
@@ -112,13 +112,17 @@ pub(super) async fn check_owner(
         return Ok(());
     }
     let key = service.layout()?.uploads_of(caller.owner());
-    let found = service.read_within(
+    let snapshot = service.read_within(
         Query::keys([key.clone()]),
         service.settings.operation_timeout,
     );
-    let found = found.await?;
-    let own = first_record::<UploadsRecord>(&found, &[key], "a user's uploads")?;
-    match own.is_some_and(|own| own.value.current(found.stamp).any(|file| file.hash == hash)) {
+    let snapshot = snapshot.await?;
+    let own = first_record::<UploadsRecord>(&snapshot, &[key], "a user's uploads")?;
+    match own.is_some_and(|own| {
+        own.value
+            .current(snapshot.stamp)
+            .any(|file| file.hash == hash)
+    }) {
         true => Ok(()),
         false => Err(Error::not_found(format!(
             "{name} is not among the files that you uploaded in the last day: upload it again"

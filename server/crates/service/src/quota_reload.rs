@@ -50,19 +50,19 @@ async fn until_invalidated(service: &Service) {
 async fn invalidate_all(service: &Service) -> Result<(), Error> {
     let mut next = Some(quota_records(&service.layout()?));
     while let Some(query) = next {
-        let found = service.read(query.clone()).await?;
-        for key in found.records.keys() {
+        let snapshot = service.read(query.clone()).await?;
+        for key in snapshot.records.keys() {
             invalidate(service, key).await?;
         }
-        next = query.next_pages(&found);
+        next = query.next_pages(&snapshot);
     }
     Ok(())
 }
 
 async fn invalidate(service: &Service, key: &Key) -> Result<(), Error> {
     for _ in 0..ATTEMPTS_MAX {
-        let found = service.read(Query::keys([key.clone()])).await?;
-        let Some(transaction) = invalidate_bound(&found, key, transaction_id(service)) else {
+        let snapshot = service.read(Query::keys([key.clone()])).await?;
+        let Some(transaction) = invalidate_bound(&snapshot, key, transaction_id(service)) else {
             return Ok(());
         };
         if let CommitOutcome::Committed { .. } = service.metadata.commit(transaction).await {

@@ -75,8 +75,8 @@ impl Service {
     /// Holds a request to a server that has just started: a read until the server knows its cluster,
     /// a write until it is a member. `/healthz` answers before that, and clients take it for ready.
     ///
-    /// The wait ends `operation_timeout` after the start, or `short_timeout` after it if the store reports
-    /// an error. The request is then refused with the cause.
+    /// The wait ends `operation_timeout` after the start, or `short_timeout` after it if the store
+    /// reports an error. The request is then refused with the cause.
     pub async fn wait_until_joined(&self, writes: bool) {
         loop {
             let age = self.started.elapsed();
@@ -221,12 +221,12 @@ impl Service {
 /// The record that a request names, under the first of these keys that has one. A list leaves a
 /// damaged record out; here that would pass for its absence.
 pub(crate) fn first_record<T: Record>(
-    found: &Snapshot,
+    snapshot: &Snapshot,
     keys: &[impl Borrow<Key>],
     what: &'static str,
 ) -> Result<Option<Versioned<T>>, Error> {
     let mut keys = keys.iter().map(Borrow::<Key>::borrow);
-    let record = keys.find_map(|key| Some(decode(key, what, found.records.get(key)?)));
+    let record = keys.find_map(|key| Some(decode(key, what, snapshot.records.get(key)?)));
     record.transpose().map_err(|error| damaged(&error))
 }
 

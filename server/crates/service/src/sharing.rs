@@ -1,9 +1,9 @@
-//! Sharing: an owner gives users and roles the right to see or to use an object, or hands it over.
+//! Sharing: an owner gives users and roles the right to see or to use an object, or transfers it.
 //!
 //! A grant holds at every server at once, and survives new versions, restarts, and a backup and
 //! restore. It ends with its object, so after a context's end each user sees only their own jobs of
-//! it. The new owner of a hand-over still reads it. Contexts without an owner, ad-hoc contexts and
-//! a Livy session's own context cannot be handed over.
+//! it. The new owner after a transfer still reads it. Contexts without an owner, ad-hoc contexts and
+//! a Livy session's own context cannot be transferred.
 //!
 //! | after a revocation | outcome |
 //! | --- | --- |
@@ -41,13 +41,13 @@ pub struct GrantList {
 }
 
 /// An object that the caller may see.
-struct Found {
+struct VisibleObject {
     object: Shareable,
     owner: Option<Grantee>,
     grants: Grants,
 }
 
-impl Found {
+impl VisibleObject {
     fn is_managed_by(&self, caller: &Caller) -> bool {
         caller.has(Permission::AllUsers)
             || self
@@ -114,7 +114,7 @@ pub async fn set(
 }
 
 /// Makes a user or a role the owner. The former one keeps no right. Returns a warning about what stays theirs.
-pub async fn hand_over(
+pub async fn transfer(
     service: &Service,
     caller: &Caller,
     (kind, name): (Kind, &str),
@@ -171,7 +171,12 @@ async fn check_lasting(
     )))
 }
 
-async fn find(service: &Service, caller: &Caller, kind: Kind, name: &str) -> Result<Found, Error> {
+async fn find(
+    service: &Service,
+    caller: &Caller,
+    kind: Kind,
+    name: &str,
+) -> Result<VisibleObject, Error> {
     if name.len() > NAME_BYTES_MAX {
         return Err(Error::not_found(format!(
             "no {} has such a long name",
@@ -196,13 +201,13 @@ async fn find(service: &Service, caller: &Caller, kind: Kind, name: &str) -> Res
                 return Err(Error::unknown_context(name, text));
             }
             let key = service.layout()?.context_grants(&context.id);
-            let found = service.read(Query::keys([key.clone()])).await?;
-            let shared = first_record::<ContextGrants>(&found, &[key], "a context's grants")?;
+            let snapshot = service.read(Query::keys([key.clone()])).await?;
+            let shared = first_record::<ContextGrants>(&snapshot, &[key], "a context's grants")?;
             let grants = shared.map(|shared| shared.value.grants).unwrap_or_default();
             (Shareable::Context(context.id), Some(context.user), grants)
         }
     };
-    Ok(Found {
+    Ok(VisibleObject {
         object,
         owner: creator
             .map(|creator| grants.owner(&creator))

@@ -17,7 +17,7 @@ use doyen_stores::records::record;
 use doyen_support::net::tunnel::{NoUi, Purpose, ServerTls, Tunnel};
 
 /// A context that a caller may see.
-pub struct Located {
+pub struct UiLocation {
     pub context: ContextRecord,
     pub may_kill: bool,
     /// The caller, with no more than the role that gives the right.
@@ -28,7 +28,7 @@ pub struct Located {
     port: Option<DriverPort>,
 }
 
-impl Located {
+impl UiLocation {
     pub const fn is_relayed(&self) -> bool {
         self.port.is_some()
     }
@@ -44,7 +44,11 @@ impl Located {
     }
 }
 
-pub async fn locate(service: &Service, caller: &Caller, id: &ContextId) -> Result<Located, Error> {
+pub async fn locate(
+    service: &Service,
+    caller: &Caller,
+    id: &ContextId,
+) -> Result<UiLocation, Error> {
     caller.require(Permission::ContextsRead)?;
     let missing = || Error::not_found("There is no such context, or you may not see it.");
     let is_plain = id
@@ -64,14 +68,15 @@ pub async fn locate(service: &Service, caller: &Caller, id: &ContextId) -> Resul
         layout.context_grants(id),
     ];
     let read = service.read(Query::keys(keys.clone()));
-    let (found, port) = tokio::try_join!(read, DriverPort::last(service, id))?;
-    let [places @ .., life, grants] = &keys;
+    let (snapshot, port) = tokio::try_join!(read, DriverPort::last(service, id))?;
+    let [places @ .., status, grants] = &keys;
     let context = places
         .iter()
-        .find_map(|key| record::<ContextRecord>(&found, key, "a context"));
+        .find_map(|key| record::<ContextRecord>(&snapshot, key, "a context"));
     let context = context.map(|it| it.value).filter(|it| !it.is_spare());
     let context = context.ok_or_else(missing)?;
-    let shared = record::<ContextGrants>(&found, grants, "a context's grants").map(|it| it.value);
+    let shared =
+        record::<ContextGrants>(&snapshot, grants, "a context's grants").map(|it| it.value);
     let mut owners = Owners::default();
     if let Some(shared) = &shared {
         owners.note(shared);
@@ -87,10 +92,10 @@ pub async fn locate(service: &Service, caller: &Caller, id: &ContextId) -> Resul
     let roles = std::iter::once(None).chain(caller.roles().map(Some));
     let mut viewers = roles.map(|role| caller.excerpt(role));
     let viewer = viewers.find(|viewer| right_of(&viewer.caller()) == Some(right));
-    let life = record::<LifeRecord>(&found, life, "a driver's status");
-    let driver = life.and_then(|life| life.value.driver);
+    let status = record::<LifeRecord>(&snapshot, status, "a driver's status");
+    let driver = status.and_then(|status| status.value.driver);
     let is_running = context.state == ContextState::Running;
-    Ok(Located {
+    Ok(UiLocation {
         may_kill: right == Right::Own && caller.has(Permission::JobsDelete),
         viewer: viewer.ok_or_else(missing)?,
         attempt: port.as_ref().map(|port| port.endpoint.attempt),
@@ -102,6 +107,6 @@ pub async fn locate(service: &Service, caller: &Caller, id: &ContextId) -> Resul
 /// The summary of a job that the caller has got from this service.
 pub async fn summary(service: &Service, job: &JobRecord) -> Result<Option<SummaryRecord>, Error> {
     let key = service.layout()?.summary(job.id.as_str());
-    let found = service.read(Query::keys([key.clone()])).await?;
-    Ok(record(&found, &key, "a job's summary").map(|found| found.value))
+    let snapshot = service.read(Query::keys([key.clone()])).await?;
+    Ok(record(&snapshot, &key, "a job's summary").map(|summary| summary.value))
 }

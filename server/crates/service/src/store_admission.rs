@@ -154,7 +154,7 @@ impl Drop for StoreCall<'_> {
 }
 
 impl Service {
-    /// Waits for this caller's turn at the store. A door calls it before it reads or writes anything.
+    /// Waits for this caller's turn at the store. An API calls it before it reads or writes anything.
     pub async fn take_seat(&self, caller: &Caller, class: Class) -> Result<Seat, Error> {
         let entered = self.extras.admission.enter(caller.owner(), class).await;
         entered.map_err(|refusal| match refusal {

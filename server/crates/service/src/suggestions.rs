@@ -19,10 +19,10 @@ use tokio::time::Instant;
 /// A longer list is reused, so that a client that polls for a missing name does not make the store
 /// send all the others each time.
 const READ_EACH_TIME_MAX: usize = 16;
-/// A list that could not be read counts as empty for so long.
+/// A list that could not be read counts as empty for this long.
 const FAILURE_REUSED_FOR: Duration = Duration::from_secs(2);
 const REUSED_FOR: Duration = Duration::from_secs(10);
-/// For so long the same "not found" of the same user is not checked against the store again.
+/// For this long the same "not found" of the same user is not checked against the store again.
 const MISS_REUSED_FOR: Duration = Duration::from_secs(1);
 const MISSES_MAX: usize = 64;
 
@@ -97,7 +97,7 @@ pub struct Names {
 }
 
 /// A name that does not exist, with the nearest one that does.
-pub enum Unknown {
+pub enum UnknownName {
     Binary(Option<String>),
     Context(Option<String>),
 }
@@ -108,7 +108,7 @@ pub async fn unknown(
     caller: &Caller,
     names: &Names,
     missing: &Name,
-) -> Option<Unknown> {
+) -> Option<UnknownName> {
     match missing {
         Name::Binary(name) if names.binaries.contains(name) => {
             unknown_binary(service, caller, name).await
@@ -120,7 +120,7 @@ pub async fn unknown(
     }
 }
 
-async fn unknown_binary(service: &Service, caller: &Caller, name: &str) -> Option<Unknown> {
+async fn unknown_binary(service: &Service, caller: &Caller, name: &str) -> Option<UnknownName> {
     caller.require(Permission::BinariesRead).ok()?;
     let read = service.read_folder(service.layout().ok()?.binaries(), "a binary");
     let all = service.suggestions.binaries.get(read).await;
@@ -133,7 +133,7 @@ async fn unknown_binary(service: &Service, caller: &Caller, name: &str) -> Optio
         .partition(|listed| *listed == name);
     let meant = nearest(name, others.into_iter());
     if all.are_current {
-        return same.is_empty().then_some(Unknown::Binary(meant));
+        return same.is_empty().then_some(UnknownName::Binary(meant));
     }
     // The list's grants may have been revoked since.
     let (typed, near) = tokio::join!(
@@ -141,17 +141,17 @@ async fn unknown_binary(service: &Service, caller: &Caller, name: &str) -> Optio
         binaries::get(service, caller, meant.as_deref().unwrap_or(name)),
     );
     let is_missing = typed.is_err_and(|error| error.missing().is_some());
-    is_missing.then(|| Unknown::Binary(meant.filter(|_| near.is_ok())))
+    is_missing.then(|| UnknownName::Binary(meant.filter(|_| near.is_ok())))
 }
 
-async fn unknown_context(service: &Service, caller: &Caller, name: &str) -> Option<Unknown> {
+async fn unknown_context(service: &Service, caller: &Caller, name: &str) -> Option<UnknownName> {
     caller.require(Permission::ContextsRead).ok()?;
     let misses = &service.suggestions.misses;
     let miss = caller.cache_key(&format!("/{}", escape(name))).into_owned();
     if let Some((at, meant)) = lock(misses).get(&miss)
         && at.elapsed() < MISS_REUSED_FOR
     {
-        return Some(Unknown::Context(meant.clone()));
+        return Some(UnknownName::Context(meant.clone()));
     }
     let all = service
         .suggestions
@@ -172,7 +172,7 @@ async fn unknown_context(service: &Service, caller: &Caller, name: &str) -> Opti
     };
     let (same, others): (Vec<_>, Vec<_>) = near
         .into_iter()
-        .filter_map(|live| Some((contexts::listed_name(live, caller, &shared)?, &live.name)))
+        .filter_map(|live| Some((contexts::visible_name(live, caller, &shared)?, &live.name)))
         .partition(|(listed, stored)| *listed == name || *stored == name);
     let exists = match all.are_current {
         true => !same.is_empty(),
@@ -191,7 +191,7 @@ async fn unknown_context(service: &Service, caller: &Caller, name: &str) -> Opti
     if misses.len() < MISSES_MAX {
         misses.insert(miss, (Instant::now(), meant.clone()));
     }
-    Some(Unknown::Context(meant))
+    Some(UnknownName::Context(meant))
 }
 
 /// The name that differs least, by case, a slip or two, or the extension of its file.

@@ -67,10 +67,10 @@ fn key(service: &Service) -> Result<Key, Error> {
 
 async fn read(service: &Service) -> Result<(Registry, Option<Version>), Error> {
     let key = key(service)?;
-    let found = service.read(Query::keys([key.clone()])).await?;
-    let registry = record::<Registry>(&found, &key, "the upgraded servers");
+    let snapshot = service.read(Query::keys([key.clone()])).await?;
+    let registry = record::<Registry>(&snapshot, &key, "the upgraded servers");
     let registry = registry.map(|registry| registry.value).unwrap_or_default();
-    let version = found.records.get(&key).map(|stored| stored.version);
+    let version = snapshot.records.get(&key).map(|stored| stored.version);
     Ok((registry, version))
 }
 

@@ -18,7 +18,7 @@ use tokio::io::AsyncSeekExt;
 use tokio_util::io::ReaderStream;
 
 const ZIP_SIGNATURE: [u8; 4] = [0x50, 0x4B, 0x03, 0x04];
-/// The most that a binary store buffers of one object: a part for S3.
+/// The maximum that a binary store buffers of one object: a part for S3.
 const STORE_BUFFER_BYTES: usize = 8 << 20;
 pub(super) const SPOOL_CHUNK_BYTES: usize = 64 * 1024;
 /// A body of unknown length is checked against its quotas at this size, and whenever it has doubled.
@@ -26,7 +26,7 @@ const FIRST_CHECK_BYTES: u64 = 1 << 20;
 
 /// What is known of an upload before its body.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Expected<'a> {
+pub(super) struct ExpectedUpload<'a> {
     pub(super) user: Option<&'a str>,
     pub(super) account: Option<&'a Account>,
     /// The binary that it is a version of.
@@ -37,7 +37,7 @@ pub(super) struct Expected<'a> {
 }
 
 /// A body on the disk of this host; the file has no name and vanishes with its handle.
-pub(super) struct Spooled {
+pub(super) struct SpooledBody {
     file: File,
     _disk: Share,
     user: Option<String>,
@@ -53,8 +53,8 @@ pub(super) struct Spooled {
 pub(super) async fn spool<E: From<Error>>(
     service: &Service,
     body: impl Stream<Item = Result<Bytes, E>>,
-    expected: Expected<'_>,
-) -> Result<Spooled, E> {
+    expected: ExpectedUpload<'_>,
+) -> Result<SpooledBody, E> {
     let account = expected.account;
     let is_archive = expected.is_archive;
     if let Some(length) = expected.length {
@@ -88,7 +88,7 @@ pub(super) async fn spool<E: From<Error>>(
     }
     let (file, disk) = file.finish().await?;
     let hash = hex(&hasher.finalize());
-    Ok(Spooled {
+    Ok(SpooledBody {
         file,
         _disk: disk,
         user: expected.user.map(str::to_owned),
@@ -104,7 +104,7 @@ pub(super) async fn spool<E: From<Error>>(
 pub(super) async fn store(
     service: &Service,
     name: &str,
-    spooled: Spooled,
+    spooled: SpooledBody,
     account: Option<&Account>,
     until: Instant,
 ) -> Result<(), Error> {
@@ -131,7 +131,7 @@ pub(super) async fn store(
             return Ok(());
         };
         let transient = matches!(&error, BinaryError::Backend(e) if is_transient(e));
-        // The next try may take as long, and its failure is to be told in time.
+        // The next try may take as long, and its failure must be reported in time.
         if !transient || Instant::now() + begun.elapsed() >= until {
             return Err(storage_failure(error.to_string()));
         }

@@ -74,7 +74,7 @@ fn owner(driver: u64) -> Value {
     json!({"intent": INTENT, "owner": {"driver": Incarnation(driver), "process": process}})
 }
 
-fn life(driver: u64) -> Value {
+fn status_record(driver: u64) -> Value {
     let phase = crate::records::context::DriverPhase::Starting;
     json!({"driver": Incarnation(driver), "phase": phase, "count": 1})
 }
@@ -87,8 +87,8 @@ fn fenced(number: u64) -> Transaction {
     transaction().check(layout().owner(&context(number)), Version(0))
 }
 
-fn status(number: u64, life: &Value) -> Transaction {
-    fenced(number).put(layout().life(&context(number)), encode(life), Version(0))
+fn status(number: u64, record: &Value) -> Transaction {
+    fenced(number).put(layout().life(&context(number)), encode(record), Version(0))
 }
 
 fn with(mut record: Value, field: &str, value: impl serde::Serialize) -> Value {
@@ -119,7 +119,7 @@ impl Site {
         for number in [OWN, OTHER] {
             site.set_context(number, &json!({}));
             site.set(layout().owner(&context(number)), &owner(number));
-            site.set(layout().life(&context(number)), &life(number));
+            site.set(layout().life(&context(number)), &status_record(number));
             site.set(job_key(number), &job(number));
             site.relay.open(&attempt(number));
         }
@@ -147,7 +147,7 @@ impl Site {
         self.set(layout().owner(&context(OWN)), &with(owner(9), "intent", 6));
     }
 
-    fn ask(&mut self, request: Request) -> Response {
+    fn request(&mut self, request: Request) -> Response {
         self.relay.request(self.now, &attempt(OWN), request);
         loop {
             match self.relay.poll_output().unwrap() {
@@ -186,8 +186,8 @@ impl Site {
 
     #[track_caller]
     fn read(&mut self, keys: impl IntoIterator<Item = Key>) -> Snapshot {
-        match self.ask(Request::Read(Query::keys(keys))) {
-            Response::Snapshot(found) => found,
+        match self.request(Request::Read(Query::keys(keys))) {
+            Response::Snapshot(snapshot) => snapshot,
             other => panic!("{other:?}"),
         }
     }
@@ -195,11 +195,11 @@ impl Site {
     #[track_caller]
     fn commits(&mut self, made: Transaction) {
         let committed = Response::Commit(CommitOutcome::Committed { stamp: STAMP });
-        assert_eq!(self.ask(Request::Commit(made)), committed);
+        assert_eq!(self.request(Request::Commit(made)), committed);
     }
 
     #[track_caller]
     fn denies(&mut self, made: Transaction, words: &str) {
-        assert_denied(&self.ask(Request::Commit(made)), words);
+        assert_denied(&self.request(Request::Commit(made)), words);
     }
 }

@@ -1,7 +1,7 @@
 //! Objects of the binary store, and data files (rule V4).
 
 use super::*;
-use crate::jobs::relay::evidence::OWNERSHIP_HOLDS;
+use crate::jobs::relay::evidence::OWNERSHIP_VALID_FOR;
 use crate::records::data::DataRecord;
 use crate::records::grants::{Grantee, Right};
 use crate::records::job::{BinaryType, ClassPathEntry, Payload};
@@ -25,7 +25,7 @@ impl Site {
     /// The limit of the object's size; `None` if the access is denied.
     #[track_caller]
     fn allows(&mut self, access: ObjectAccess, name: &str) -> Option<u64> {
-        match self.ask(Request::Object(access, name.to_owned())) {
+        match self.request(Request::Object(access, name.to_owned())) {
             Response::Allowed { bytes_max } => Some(bytes_max),
             Response::Denied(_) => None,
             other => panic!("{other:?}"),
@@ -93,7 +93,7 @@ fn a_driver_stores_and_deletes_only_objects_of_its_context() {
         assert_eq!(site.allows(Delete, &name).is_some(), deletes, "{name}");
     }
     site.end_attempt();
-    site.now = site.now.after(OWNERSHIP_HOLDS);
+    site.now = site.now.after(OWNERSHIP_VALID_FOR);
     assert_eq!(site.allows(Put, &result(OWN)), None);
 }
 
@@ -156,7 +156,7 @@ fn a_private_file_is_open_while_a_checked_request_names_it() {
     site.scanned = Ok(layout().data_file(FILE).into_iter().collect());
     assert!(site.gets_file_of("bob"));
     site.scanned = Err(Undecided::new("down".into()));
-    let response = site.ask(Request::Object(Get, object("data-1")));
+    let response = site.request(Request::Object(Get, object("data-1")));
     assert_eq!(response, Response::Unavailable("down".into()));
     site.set_context(OWN, &naming);
     assert!(site.gets_file_of("bob"));

@@ -13,7 +13,7 @@ fn report() -> Request {
 }
 
 fn renewal(number: u64) -> Request {
-    Request::Commit(status(number, &life(number)))
+    Request::Commit(status(number, &status_record(number)))
 }
 
 const fn is_busy(output: &RelayOutput) -> bool {

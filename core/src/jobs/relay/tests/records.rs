@@ -1,7 +1,7 @@
 //! Reads, watches and transactions (rules V2 to V4).
 
 use super::*;
-use crate::jobs::relay::evidence::OWNERSHIP_HOLDS;
+use crate::jobs::relay::evidence::OWNERSHIP_VALID_FOR;
 use crate::records::context::DriverPhase;
 use crate::records::job::{JobError, JobRefusal, JobState, Payload};
 use crate::records::layout::cluster_key;
@@ -87,7 +87,7 @@ fn a_query_outside_the_scope_is_denied_without_a_read() {
         .into_iter()
         .chain(listings)
     {
-        assert_denied(&site.ask(Request::Read(query)), CLOSED);
+        assert_denied(&site.request(Request::Read(query)), CLOSED);
     }
     assert_eq!(site.reads, 0);
 }
@@ -98,7 +98,7 @@ fn a_query_for_too_many_records_is_denied_without_a_read() {
     let jobs = |count| (1..=count).map(|number| layout().job(&context(OWN), &job_id(number)));
     let logs = [OWN, 3].map(|number| layout().log(job_id(number).as_str()));
     for query in [Query::keys(jobs(521)), Query::keys(logs)] {
-        assert_denied(&site.ask(Request::Read(query)), "so much at once");
+        assert_denied(&site.request(Request::Read(query)), "so much at once");
     }
     assert_eq!(site.reads, 0);
     assert_eq!(site.read(jobs(520)).records.len(), 1);
@@ -113,10 +113,10 @@ fn a_read_shows_no_secret_and_no_foreign_result() {
     let [own, other] = [OWN, OTHER].map(|number| layout().done(&job_id(number)));
     site.set(own.clone(), &job(OWN));
     site.set(other.clone(), &job(OTHER));
-    let found = site.read([cluster_key(), own.clone(), other]);
-    let keys: BTreeSet<_> = found.records.keys().cloned().collect();
+    let snapshot = site.read([cluster_key(), own.clone(), other]);
+    let keys: BTreeSet<_> = snapshot.records.keys().cloned().collect();
     assert_eq!(keys, [cluster_key(), own].into());
-    assert!(!json!(found).to_string().contains("hush"));
+    assert!(!json!(snapshot).to_string().contains("hush"));
     site.set(cluster_key(), &json!({"secret": "hush"}));
     assert!(site.read([cluster_key()]).records.is_empty());
 }
@@ -200,7 +200,7 @@ fn only_the_forms_that_drivers_make_are_committed() {
             CLOSED,
         ),
         (fenced(OWN).put(job_key(OTHER), record, Version(0)), CLOSED),
-        (status(OTHER, &life(OWN)), CLOSED),
+        (status(OTHER, &status_record(OWN)), CLOSED),
     ] {
         site.denies(made, words);
     }
@@ -214,7 +214,7 @@ fn a_driver_takes_only_a_free_context_and_only_for_itself() {
         transaction()
             .check(layout().context(&own), Version(0))
             .put(layout().owner(&own), encode(owner), Version(version))
-            .put(layout().life(&own), encode(&life(OWN)), Version(0))
+            .put(layout().life(&own), encode(&status_record(OWN)), Version(0))
     };
     site.denies(take(&owner(OWN), 0), NOT_OWNER);
     site.set(layout().owner(&own), &json!({"intent": INTENT}));
@@ -239,14 +239,23 @@ fn a_status_is_the_drivers_own_and_bounded() {
     };
     for (record, words) in [
         (json!([]), "damaged"),
-        (life(OTHER), "another driver"),
-        (with(life(OWN), "x", "x".repeat(9_000)), "too large"),
-        (with(life(OWN), "phase", ended), "too large"),
-        (with(life(OWN), "lease", lease(3_600_001)), "too long"),
+        (status_record(OTHER), "another driver"),
+        (
+            with(status_record(OWN), "x", "x".repeat(9_000)),
+            "too large",
+        ),
+        (with(status_record(OWN), "phase", ended), "too large"),
+        (
+            with(status_record(OWN), "lease", lease(3_600_001)),
+            "too long",
+        ),
     ] {
         site.denies(status(OWN, &record), words);
     }
-    site.commits(status(OWN, &with(life(OWN), "lease", lease(3_600_000))));
+    site.commits(status(
+        OWN,
+        &with(status_record(OWN), "lease", lease(3_600_000)),
+    ));
 }
 
 #[test]
@@ -317,9 +326,9 @@ fn a_write_needs_a_read_only_if_its_guard_is_not_the_known_version() {
     assert_eq!(site.reads, 2);
     let stale = Request::Commit(put_job(&job(OWN), 1));
     let refused = CommitOutcome::Refused { operation: 1 };
-    assert_eq!(site.ask(stale.clone()), Response::Commit(refused));
+    assert_eq!(site.request(stale.clone()), Response::Commit(refused));
     site.is_store_down = true;
-    assert_eq!(site.ask(stale), Response::Unavailable("down".into()));
+    assert_eq!(site.request(stale), Response::Unavailable("down".into()));
 }
 
 #[test]
@@ -341,7 +350,7 @@ fn logs_and_reports_are_of_the_own_context_and_well_formed() {
     for foreign in [job_id(OTHER).as_str(), context(OTHER).as_str()] {
         let key = layout().log(foreign);
         site.denies(create(key.clone(), &log(0, 1)), CLOSED);
-        assert_denied(&site.ask(Request::Read(Query::keys([key]))), CLOSED);
+        assert_denied(&site.request(Request::Read(Query::keys([key]))), CLOSED);
     }
     let progress = layout().report(context(OWN).as_str(), "progress");
     site.denies(create(progress.clone(), &log(0, 1)), "segments are damaged");
@@ -358,7 +367,7 @@ fn a_driver_reaches_only_the_summaries_of_its_own_jobs() {
     site.commits(create(layout().summary(job_id(OWN).as_str()), &record));
     let key = layout().summary(job_id(OTHER).as_str());
     site.denies(create(key.clone(), &record), CLOSED);
-    assert_denied(&site.ask(Request::Read(Query::keys([key]))), CLOSED);
+    assert_denied(&site.request(Request::Read(Query::keys([key]))), CLOSED);
 }
 
 #[test]
@@ -368,10 +377,10 @@ fn an_ended_attempt_reads_the_owner_and_for_a_while_stores_its_log() {
     let key = layout().log(context(OWN).as_str());
     site.read([job_key(OWN)]);
     site.end_attempt();
-    let found = site.read([owner.clone(), job_key(OWN)]);
-    assert_eq!(found.records.keys().collect::<Vec<_>>(), [&owner]);
+    let snapshot = site.read([owner.clone(), job_key(OWN)]);
+    assert_eq!(snapshot.records.keys().collect::<Vec<_>>(), [&owner]);
     assert_denied(
-        &site.ask(Request::Read(Query::keys([job_key(OWN)]))),
+        &site.request(Request::Read(Query::keys([job_key(OWN)]))),
         NOT_OWNER,
     );
     let stolen = transaction().check(owner, Version(1));
@@ -381,12 +390,12 @@ fn an_ended_attempt_reads_the_owner_and_for_a_while_stores_its_log() {
     );
     site.commits(create(key.clone(), &log(0, 1)));
     assert_eq!(site.read([key.clone()]).records.len(), 1);
-    site.now = site.now.after(OWNERSHIP_HOLDS);
+    site.now = site.now.after(OWNERSHIP_VALID_FOR);
     site.denies(
         transaction().put_any(key.clone(), encode(&log(0, 2))),
         NOT_OWNER,
     );
-    assert_denied(&site.ask(Request::Read(Query::keys([key]))), NOT_OWNER);
+    assert_denied(&site.request(Request::Read(Query::keys([key]))), NOT_OWNER);
 }
 
 #[test]
@@ -394,7 +403,7 @@ fn a_damaged_owner_record_grants_nothing_until_it_is_repaired() {
     let mut site = Site::new();
     site.set(layout().owner(&context(OWN)), &json!(7));
     assert_denied(
-        &site.ask(Request::Read(Query::keys([job_key(OWN)]))),
+        &site.request(Request::Read(Query::keys([job_key(OWN)]))),
         NOT_OWNER,
     );
     site.set(layout().owner(&context(OWN)), &owner(OWN));
@@ -403,7 +412,7 @@ fn a_damaged_owner_record_grants_nothing_until_it_is_repaired() {
 
 #[test]
 fn an_attempt_sends_only_its_own_heartbeats() {
-    let beat = |number, intent| Message::DriverBeat {
+    let heartbeat = |number, intent| Message::DriverBeat {
         sequence: 1,
         context: context(number),
         context_name: String::new(),
@@ -414,8 +423,12 @@ fn an_attempt_sends_only_its_own_heartbeats() {
         context: context(OWN),
         job: job_id(OWN),
     };
-    assert!(attempt(OWN).may_send(&beat(OWN, INTENT)));
-    for message in [beat(OTHER, INTENT), beat(OWN, IntentNumber(6)), hint] {
+    assert!(attempt(OWN).may_send(&heartbeat(OWN, INTENT)));
+    for message in [
+        heartbeat(OTHER, INTENT),
+        heartbeat(OWN, IntentNumber(6)),
+        hint,
+    ] {
         assert!(!attempt(OWN).may_send(&message), "{message:?}");
     }
 }

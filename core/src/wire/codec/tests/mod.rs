@@ -1,4 +1,4 @@
-//! Round trips, bounds and garbage of the encoding.
+//! Round trips, limits and garbage of the encoding.
 
 mod mutations;
 
@@ -21,8 +21,9 @@ fn any_identity() -> impl Strategy<Value = Identity> {
         "host_a.example-1.org",
         "a",
     ];
-    (select(hosts), any::<u16>(), any::<u64>())
-        .prop_map(|(host, port, life)| Identity::new(Address::new(host, port), Incarnation(life)))
+    (select(hosts), any::<u16>(), any::<u64>()).prop_map(|(host, port, incarnation)| {
+        Identity::new(Address::new(host, port), Incarnation(incarnation))
+    })
 }
 
 fn any_text() -> impl Strategy<Value = String> {
@@ -67,7 +68,9 @@ fn any_gossip() -> impl Strategy<Value = Gossip> {
                         generation: Generation(generation),
                         listed: listed.iter().map(at).collect(),
                     },
-                    members: members.map(|one| (one.identity.clone(), one)).collect(),
+                    members: members
+                        .map(|member| (member.identity.clone(), member))
+                        .collect(),
                     seen: seen.iter().map(at).collect(),
                     version: VectorClock::new(
                         numbers
@@ -148,7 +151,7 @@ fn any_message() -> impl Strategy<Value = Message> {
     ]
 }
 
-fn any_beat() -> impl Strategy<Value = Beat> {
+fn any_heartbeat() -> impl Strategy<Value = Beat> {
     let hears = proptest::collection::btree_set(any_identity(), 0..20);
     let numbers = (any::<u64>(), any::<u64>(), any::<u64>(), any::<u64>());
     (
@@ -179,8 +182,8 @@ proptest! {
     }
 
     #[test]
-    fn a_beat_comes_back_as_it_was(beat in any_beat()) {
-        prop_assert_eq!(decode_beat(&encode_beat(&beat)), Ok(beat));
+    fn a_beat_comes_back_as_it_was(heartbeat in any_heartbeat()) {
+        prop_assert_eq!(decode_beat(&encode_beat(&heartbeat)), Ok(heartbeat));
     }
 
     #[test]
@@ -338,11 +341,11 @@ fn more_bytes_than_the_bounds_are_refused_before_they_are_read() {
 
 #[test]
 fn a_state_at_all_of_its_bounds_is_taken() {
-    let id = |life: usize| {
+    let id = |incarnation: usize| {
         let host = "h".repeat(TEXT_BYTES_MAX);
         Identity::new(
             Address::new(host, u16::MAX),
-            Incarnation(u64::MAX - life as u64),
+            Incarnation(u64::MAX - incarnation as u64),
         )
     };
     let all: BTreeSet<Identity> = (0..MEMBERS_MAX).map(id).collect();
@@ -362,15 +365,23 @@ fn a_state_at_all_of_its_bounds_is_taken() {
             generation: Generation(u64::MAX),
             listed: by_member().collect(),
         },
-        members: by_member().map(|one| (one.clone(), member(&one))).collect(),
+        members: by_member()
+            .map(|identity| (identity.clone(), member(&identity)))
+            .collect(),
         seen: all.clone(),
-        version: VectorClock::new(by_member().map(|one| (one, u64::MAX)).collect()),
-        reachability: ReachabilityTable::new(by_member().map(|one| (one, row())).collect()),
-        tombstones: Tombstones::new(removed.map(|one| (one, Generation(u64::MAX))).collect()),
+        version: VectorClock::new(by_member().map(|identity| (identity, u64::MAX)).collect()),
+        reachability: ReachabilityTable::new(
+            by_member().map(|identity| (identity, row())).collect(),
+        ),
+        tombstones: Tombstones::new(
+            removed
+                .map(|identity| (identity, Generation(u64::MAX)))
+                .collect(),
+        ),
     };
     assert_eq!(gossip.check(), Ok(()));
     let to = id(0);
-    let beat = Beat {
+    let heartbeat = Beat {
         from: to.clone(),
         sequence: u64::MAX,
         generation: Generation(u64::MAX),
@@ -380,7 +391,7 @@ fn a_state_at_all_of_its_bounds_is_taken() {
         store_age_ms: u64::MAX,
         vacant: true,
     };
-    assert_eq!(decode_beat(&encode_beat(&beat)), Ok(beat));
+    assert_eq!(decode_beat(&encode_beat(&heartbeat)), Ok(heartbeat));
     let message = Message::Gossip {
         to,
         gossip: Arc::new(gossip),

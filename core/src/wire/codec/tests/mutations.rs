@@ -91,8 +91,8 @@ fn check(bytes: &[u8]) -> Result<u32, TestCaseError> {
         prop_assert_eq!(decode_message(&encode_message(&message)), Ok(message));
         taken += 1;
     }
-    if let Ok(beat) = decode_beat(bytes) {
-        prop_assert_eq!(decode_beat(&encode_beat(&beat)), Ok(beat));
+    if let Ok(heartbeat) = decode_beat(bytes) {
+        prop_assert_eq!(decode_beat(&encode_beat(&heartbeat)), Ok(heartbeat));
         taken += 1;
     }
     Ok(taken)
@@ -110,8 +110,8 @@ fn mutated_frames_are_refused_or_survive_a_round_trip() {
     let mut runner = TestRunner::new_with_rng(config, rng);
     let frame = || {
         prop_oneof![
-            4 => any_message().prop_map(|one| encode_message(&one)),
-            1 => any_beat().prop_map(|one| encode_beat(&one)),
+            4 => any_message().prop_map(|message| encode_message(&message)),
+            1 => any_heartbeat().prop_map(|heartbeat| encode_beat(&heartbeat)),
         ]
     };
     let mutations = proptest::collection::vec(any_mutation(), 1..8);

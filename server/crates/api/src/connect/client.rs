@@ -11,7 +11,7 @@ use axum::body::Body;
 use axum::http::HeaderMap;
 use doyen_auth::Identity;
 use doyen_auth::caller::Caller;
-use doyen_service::connect::Opened;
+use doyen_service::connect::OpenTunnel;
 use doyen_service::limits::{Pool, Share};
 use doyen_service::{self as service, Error, Overload};
 use doyen_support::lock::lock;
@@ -149,7 +149,7 @@ impl Client {
         headers: &HeaderMap,
     ) -> Result<Link, Error> {
         let tls = self.cluster_tls.as_ref();
-        let Opened {
+        let OpenTunnel {
             tunnel,
             offer,
             watch,

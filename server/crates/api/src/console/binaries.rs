@@ -7,7 +7,7 @@ use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::records::context::ContextState;
 use doyen_service::binaries::Binary;
-use doyen_service::contexts::Listed;
+use doyen_service::contexts::VisibleContext;
 use doyen_service::grants::Kind;
 use doyen_service::selection::Search;
 use doyen_service::{Error, binaries};
@@ -140,7 +140,7 @@ fn upload_form() -> Markup {
     }
 }
 
-fn submit_form(contexts: &[Listed]) -> Markup {
+fn submit_form(contexts: &[VisibleContext]) -> Markup {
     html! {
         form id="submit" class="fields" method="dialog" {
             label { "Binary" input name="appName" required; }

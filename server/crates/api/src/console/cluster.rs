@@ -12,7 +12,7 @@ use doyen_core::output::{ClusterEvent, TakenBy};
 use doyen_core::view::{ClusterView, MemberView};
 use doyen_service::Error;
 use doyen_service::cluster::ShownNames;
-use doyen_service::contexts::Listed;
+use doyen_service::contexts::VisibleContext;
 use maud::{Markup, html};
 
 const EVENTS_SHOWN: usize = 20;
@@ -153,7 +153,7 @@ fn servers(app: &App, view: &ClusterView) -> Markup {
     table(columns, members.chain(absent), "No member is known yet.")
 }
 
-fn drivers(view: &ClusterView, contexts: &[Listed], caller: &Caller) -> Markup {
+fn drivers(view: &ClusterView, contexts: &[VisibleContext], caller: &Caller) -> Markup {
     let names = ShownNames::of(contexts);
     let drivers = view.members.iter().filter_map(|member| {
         let name = member.context.as_deref()?;

@@ -12,14 +12,14 @@ use doyen_core::time::Stamp;
 use doyen_service::Error;
 use doyen_service::contexts::ended::{self, NAMES_MAX};
 use doyen_service::contexts::history::describe_end;
-use doyen_service::contexts::{self, Listed, objects, silence};
+use doyen_service::contexts::{self, VisibleContext, objects, silence};
 use doyen_service::grants::Kind;
 use doyen_service::jobs::list::{JobQuery, Load, loads};
 use doyen_service::owners::owner_name;
 use doyen_service::selection::Search;
 use maud::{Markup, html};
 
-pub(super) fn link(context: &Listed) -> Markup {
+pub(super) fn link(context: &VisibleContext) -> Markup {
     let address = address(&context.record, &context.name);
     html! { a href=(url("/console/contexts/", address)) { (context.name) } }
 }
@@ -33,7 +33,7 @@ fn address<'a>(context: &'a ContextRecord, name: &'a str) -> &'a str {
 }
 
 /// The live contexts for another page; none if the caller may not read contexts.
-pub(super) async fn live(app: &App, caller: &Caller) -> Result<Vec<Listed>, Error> {
+pub(super) async fn live(app: &App, caller: &Caller) -> Result<Vec<VisibleContext>, Error> {
     match caller.has(Permission::ContextsRead) {
         true => contexts::list(&app.service, caller).await,
         false => Ok(Vec::new()),

@@ -5,7 +5,7 @@ use super::widgets::{self, time};
 use doyen_core::jobs::end_cause::EndCause;
 use doyen_core::records::context::{ContextRecord, ContextState};
 use doyen_core::time::Stamp;
-use doyen_service::contexts::Listed;
+use doyen_service::contexts::VisibleContext;
 use doyen_service::contexts::ended::ENDED_SHOWN;
 use doyen_support::health::{Problem, Severity};
 use doyen_support::terminal::headline;
@@ -139,9 +139,9 @@ enum Trouble {
 }
 
 /// One notice for all contexts that have the same trouble for the same cause.
-pub(super) fn of_contexts(live: &[Listed], ended: &[Listed]) -> Vec<Notice> {
-    let mut groups = BTreeMap::<(Trouble, String), Vec<&Listed>>::new();
-    let is_replaced = |context: &&Listed| live.iter().any(|live| live.name == context.name);
+pub(super) fn of_contexts(live: &[VisibleContext], ended: &[VisibleContext]) -> Vec<Notice> {
+    let mut groups = BTreeMap::<(Trouble, String), Vec<&VisibleContext>>::new();
+    let is_replaced = |context: &&VisibleContext| live.iter().any(|live| live.name == context.name);
     for context in live.iter().chain(ended.iter().filter(|c| !is_replaced(c))) {
         if let Some((trouble, cause)) = trouble(&context.record) {
             let cause = without_identity(&cause, &context.record);
@@ -187,7 +187,7 @@ fn without_identity(cause: &str, context: &ContextRecord) -> String {
     cause.replace(&named, "ontext ")
 }
 
-fn of_group(trouble: Trouble, contexts: &[&Listed], at_least: bool) -> Notice {
+fn of_group(trouble: Trouble, contexts: &[&VisibleContext], at_least: bool) -> Notice {
     let (verb, remedy) = match trouble {
         Trouble::Restarting if contexts.len() == 1 => {
             ("is restarting", "If this recurs, read the log.")

@@ -9,7 +9,7 @@ use doyen_core::identity::Role;
 use doyen_core::output::ClusterEvent;
 use doyen_core::view::ClusterView;
 use doyen_service::Error;
-use doyen_service::contexts::{Listed, ended};
+use doyen_service::contexts::{VisibleContext, ended};
 use doyen_service::jobs::list::{JobQuery, Load, activity, own_load};
 use doyen_service::selection::Search;
 use doyen_support::health::{Cause, Problem, Severity};
@@ -17,8 +17,8 @@ use maud::{Markup, html};
 
 /// What the overview reads from the store.
 struct Work {
-    live: Vec<Listed>,
-    ended: Vec<Listed>,
+    live: Vec<VisibleContext>,
+    ended: Vec<VisibleContext>,
     load: Load,
     charts: Markup,
     quotas: Markup,
@@ -77,7 +77,7 @@ async fn work(app: &App, caller: &Caller) -> Result<Work, Error> {
     let ended = async {
         match caller.has(Permission::ContextsRead) {
             true => ended::list(service, caller, &Search::default()).await,
-            false => Ok(ended::Ended::default()),
+            false => Ok(ended::EndedContexts::default()),
         }
     };
     let of_jobs = Box::pin(async {

@@ -10,7 +10,7 @@ use doyen_auth::caller::Caller;
 use doyen_core::records::context::ContextState;
 use doyen_core::records::job::{JobRecord, JobState, Payload};
 use doyen_service::Error;
-use doyen_service::contexts::Listed;
+use doyen_service::contexts::VisibleContext;
 use doyen_service::jobs::{self, rows};
 use doyen_stores::records::error_of;
 use doyen_stores::rows::values::type_name;
@@ -48,7 +48,7 @@ pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Fail
 }
 
 /// It shows the job's query, so that it can be changed and run again.
-fn form(caller: &Caller, contexts: &[Listed], job: Option<&JobRecord>) -> Markup {
+fn form(caller: &Caller, contexts: &[VisibleContext], job: Option<&JobRecord>) -> Markup {
     let config = match job.map(|job| (job.sync, &job.config)) {
         Some((false, Payload::Inline(text))) => serde_json::from_str(text).unwrap_or_default(),
         _ => Value::Null,

@@ -16,7 +16,7 @@ use doyen_core::input::RequestKey;
 use doyen_core::records::orphans::UNNAMED_AFTER;
 use doyen_service::contexts::explain_missing;
 use doyen_service::jobs::application::{self, Application, Source};
-use doyen_service::jobs::submit::Taken;
+use doyen_service::jobs::submit::SubmitOutcome;
 use doyen_service::jobs::supervision;
 use doyen_service::suggestions::Names;
 use doyen_service::{Error, application_files};
@@ -166,7 +166,7 @@ async fn run(
     let prepared = application::prepare(&app.service, &request.caller, posted, key.as_ref());
     let submitted = application::submit(&app.service, &prepared.await?, key, None).await?;
     let mut response = match submitted.outcome {
-        Ok(Taken::Accepted(job) | Taken::Ended(job)) => {
+        Ok(SubmitOutcome::Accepted(job) | SubmitOutcome::Ended(job)) => {
             let mut response = reply::json(StatusCode::ACCEPTED, &JobReport::accepted(&job));
             if supervision::ends_with_its_jvm(&app.service, &job).await {
                 response.headers_mut().insert(WARNING, JVM_NOT_COVERED);

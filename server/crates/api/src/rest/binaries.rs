@@ -12,7 +12,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use doyen_auth::audit::Detail;
 use doyen_core::records::job;
-use doyen_service::binaries::{self, Format, Uploaded, Version};
+use doyen_service::binaries::{self, Format, StoredVersion, Version};
 use doyen_support::time::instant;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -159,7 +159,7 @@ pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outco
     let length = announced(&request.headers);
     let name = request.segment(1);
     let format = format_of(&request.headers)?;
-    let Uploaded { sha256, warning } =
+    let StoredVersion { sha256, warning } =
         binaries::upload(&app.service, &request.caller, name, format, length, content).await?;
     let mut response = reply::success_with(StatusCode::CREATED, None, Vec::from_iter(warning));
     response.extensions_mut().insert(Detail::Upload { sha256 });

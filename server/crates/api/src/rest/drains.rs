@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use doyen_core::jobs::drain::{DrainRequest, DrainTimeout, Fate};
 use doyen_core::records::drain;
-use doyen_service::drains::{self, Affected, REASON_CHARS_MAX, Report};
+use doyen_service::drains::{self, AffectedContext, REASON_CHARS_MAX, Report};
 use doyen_support::time::instant;
 use serde::Serialize;
 use serde_json::json;
@@ -73,8 +73,8 @@ impl Drain {
     }
 }
 
-impl From<Affected> for DrainedContext {
-    fn from(Affected { record, fate, jobs }: Affected) -> Self {
+impl From<AffectedContext> for DrainedContext {
+    fn from(AffectedContext { record, fate, jobs }: AffectedContext) -> Self {
         Self {
             id: record.id.to_string(),
             server: record.server().map(str::to_owned),

@@ -94,7 +94,7 @@ pub(super) async fn unshare(app: &App, request: &ApiRequest) -> Outcome {
 pub(super) async fn hand_over(app: &App, request: &ApiRequest) -> Outcome {
     request.query.allow_only(&["user", "role"])?;
     let owner = grantee(&request.query)?;
-    let changed = sharing::hand_over(&app.service, &request.caller, object(request), &owner);
+    let changed = sharing::transfer(&app.service, &request.caller, object(request), &owner);
     let mut response = match changed.await {
         Ok(warning) => reply::success_with(StatusCode::OK, None, Vec::from_iter(warning)),
         Err(error) => reply::of_error(error),

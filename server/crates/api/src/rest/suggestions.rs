@@ -6,7 +6,7 @@ use crate::http::reply;
 use crate::http::request::ApiRequest;
 use axum::http::StatusCode;
 use axum::response::Response;
-use doyen_service::suggestions::{self, Names, Unknown};
+use doyen_service::suggestions::{self, Names, UnknownName};
 use doyen_service::{Missing, class_path};
 
 /// For the names in the request's path and query.
@@ -39,8 +39,8 @@ pub(super) async fn add_for(
     let unknown = suggestions::unknown(&app.service, &request.caller, names, &name).await;
     let (code, meant) = match unknown {
         None => return response,
-        Some(Unknown::Binary(meant)) => (ErrorCode::UnknownBinary, meant),
-        Some(Unknown::Context(meant)) => (ErrorCode::UnknownContext, meant),
+        Some(UnknownName::Binary(meant)) => (ErrorCode::UnknownBinary, meant),
+        Some(UnknownName::Context(meant)) => (ErrorCode::UnknownContext, meant),
     };
     message.extend(meant.map(|name| format!("; did you mean {name}?")));
     let (longer, body) = reply::error(StatusCode::NOT_FOUND, &message).into_parts();

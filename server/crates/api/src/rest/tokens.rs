@@ -11,7 +11,7 @@ use doyen_auth::audit::Detail;
 use doyen_auth::tokens::{COMMENT_CHARS_MAX, NAMES_MAX, parse_time, time_text};
 use doyen_core::records::tokens::TokenRecord;
 use doyen_core::time::Stamp;
-use doyen_service::belongings::{self, Belonging, Tie};
+use doyen_service::belongings::{self, Belonging, Relation};
 use doyen_service::tokens;
 use doyen_support::time::now;
 use serde::{Deserialize, Serialize};
@@ -78,8 +78,8 @@ impl Token {
 impl From<Belonging> for UserObject {
     fn from(Belonging { kind, name, tie }: Belonging) -> Self {
         let right = match tie {
-            Tie::Right(right) => right.name(),
-            Tie::Creator => "created",
+            Relation::Right(right) => right.name(),
+            Relation::Creator => "created",
         };
         Self {
             kind: kind.to_owned(),

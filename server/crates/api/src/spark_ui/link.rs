@@ -17,7 +17,7 @@ use doyen_core::records::context::ContextState;
 use doyen_core::time::Stamp;
 use doyen_jobs::connect::has_spark;
 use doyen_service::jobs::application::application_of;
-use doyen_service::spark_ui::{Located, locate};
+use doyen_service::spark_ui::{UiLocation, locate};
 use doyen_service::{Error, all_servers_are_upgraded};
 use doyen_support::time::now;
 use maud::html;
@@ -100,7 +100,7 @@ fn is_navigation(headers: &HeaderMap) -> bool {
 }
 
 /// Issues a pass, and redirects to the UI's port.
-async fn enter(app: &App, headers: &HeaderMap, found: Located, page: &UiPage) -> Outcome {
+async fn enter(app: &App, headers: &HeaderMap, found: UiLocation, page: &UiPage) -> Outcome {
     let urls = browser::console_url(app, headers).zip(port_url(app, headers));
     let (console, port) =
         urls.ok_or_else(|| Error::Invalid("the request has no valid Host".to_owned()))?;

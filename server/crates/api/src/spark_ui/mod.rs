@@ -40,7 +40,7 @@ use doyen_core::time::Stamp;
 use doyen_service::Error;
 use doyen_service::browser_logins::LoginId;
 use doyen_service::limits::Pool;
-use doyen_service::spark_ui::{Located, locate};
+use doyen_service::spark_ui::{UiLocation, locate};
 use doyen_support::net::tunnel::{NoUi, ServerTls};
 use doyen_support::time::now;
 use keys::{BrowserKey, Proof};
@@ -218,7 +218,7 @@ impl Door {
         outcome.map_err(|_| Error::unavailable("Spark's UI did not respond in time."))?
     }
 
-    async fn forward(&self, found: &Located, caller: &Caller, visit: &Visit) -> Outcome {
+    async fn forward(&self, found: &UiLocation, caller: &Caller, visit: &Visit) -> Outcome {
         let text = |why: &NoUi| {
             format!(
                 "The UI of context {} is not available: {why}.",

@@ -36,8 +36,8 @@ struct Health {
     unreachable: Option<String>,
 }
 
-/// One object on its way.
-struct Moving {
+/// The transfer of one object.
+struct ObjectTransfer {
     reader: Reader,
     writer: Writer,
     name: String,
@@ -55,7 +55,7 @@ impl RelayedBinaries {
         }
     }
 
-    async fn begin(&self, access: ObjectAccess, name: &str) -> Result<Moving, BinaryError> {
+    async fn begin(&self, access: ObjectAccess, name: &str) -> Result<ObjectTransfer, BinaryError> {
         let turn = Arc::clone(&self.turns).acquire_owned().await;
         let turn = turn.map_err(io::Error::other)?;
         let purpose = Purpose::Object(access, name.to_owned());
@@ -63,7 +63,7 @@ impl RelayedBinaries {
         for server in self.servers() {
             match link::open(self.records.dialler(), &server, &purpose).await {
                 Ok((reader, writer)) => {
-                    return Ok(Moving {
+                    return Ok(ObjectTransfer {
                         reader,
                         writer,
                         name: name.to_owned(),
@@ -81,14 +81,14 @@ impl RelayedBinaries {
     fn servers(&self) -> Vec<Address> {
         let servers = self.records.servers();
         let has_ended = self.records.has_ended();
-        lock(&self.health).in_order(servers, has_ended)
+        lock(&self.health).by_preference(servers, has_ended)
     }
 }
 
 impl Health {
     /// The first of `servers` has the records, and needs no read to allow an object. After the
     /// attempt's end no other allows one (rule V4), so it then stays first despite a failure.
-    fn in_order(&mut self, mut servers: Vec<Address>, has_ended: bool) -> Vec<Address> {
+    fn by_preference(&mut self, mut servers: Vec<Address>, has_ended: bool) -> Vec<Address> {
         self.failed
             .retain(|_, at| !has_ended && at.elapsed() < AVOIDED_FOR);
         servers.sort_by_key(|server| self.failed.get(server).copied());
@@ -115,7 +115,7 @@ impl Health {
     }
 }
 
-impl Moving {
+impl ObjectTransfer {
     async fn ready(&mut self) -> Result<(), BinaryError> {
         match self.frame().await? {
             Frame::Message(Transfer::Ready) => Ok(()),
@@ -123,7 +123,7 @@ impl Moving {
         }
     }
 
-    /// `None` at the end, which only the server's word marks: a connection may also just break.
+    /// `None` at the end, which only the server's last frame marks: a connection may also just break.
     async fn piece(&mut self) -> Result<Option<Bytes>, BinaryError> {
         match self.frame().await? {
             Frame::Data(piece) => Ok(Some(piece)),
@@ -182,8 +182,9 @@ impl BinaryDao for RelayedBinaries {
     async fn get(&self, name: &str) -> Result<Content, BinaryError> {
         let mut moving = self.begin(ObjectAccess::Get, name).await?;
         moving.ready().await?;
-        let next =
-            |mut moving: Moving| async { Ok(moving.piece().await?.map(|piece| (piece, moving))) };
+        let next = |mut moving: ObjectTransfer| async {
+            Ok(moving.piece().await?.map(|piece| (piece, moving)))
+        };
         Ok(stream::try_unfold(moving, next).boxed())
     }
 
@@ -212,7 +213,7 @@ mod tests {
         let servers = vec![Address::new("a", 1), Address::new("b", 1)];
         let mut health = Health::default();
         health.failed(&servers[0], "log", ObjectError::Transient("slow".into()));
-        assert_eq!(health.in_order(servers.clone(), false)[0], servers[1]);
-        assert_eq!(health.in_order(servers.clone(), true), servers);
+        assert_eq!(health.by_preference(servers.clone(), false)[0], servers[1]);
+        assert_eq!(health.by_preference(servers.clone(), true), servers);
     }
 }

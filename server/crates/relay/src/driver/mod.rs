@@ -16,13 +16,13 @@ use doyen_runtime::host::Decider;
 
 /// A driver's state machine, whose store learns from its heartbeats which servers there are and
 /// which of them respond.
-pub struct Routed<D> {
+pub struct RoutedDriver<D> {
     pub process: D,
     /// `None` with direct access.
     pub store: Option<RelayedStore>,
 }
 
-impl<D: Decider> Decider for Routed<D> {
+impl<D: Decider> Decider for RoutedDriver<D> {
     fn handle(&mut self, now: Time, input: Input) {
         if let (Some(store), Input::Message { from, message }) = (&self.store, &input)
             && matches!(message, Message::DriverHeard { .. })

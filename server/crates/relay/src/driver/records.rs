@@ -26,17 +26,17 @@ const WAITING_MAX: usize = 1_024;
 
 /// Cheap to clone. It stays connected until the process ends.
 #[derive(Clone)]
-pub struct RelayedStore(Arc<Shared>);
+pub struct RelayedStore(Arc<StoreState>);
 
-struct Shared {
+struct StoreState {
     dialler: StoreDialler,
     clock: Clock,
     state: Mutex<State>,
     changes: broadcast::Sender<Change>,
-    /// The route is due before the timer rings.
+    /// The route is due before the timer fires.
     sooner: Notify,
     quiet: Quiet,
-    /// What the first server has said.
+    /// The count of lost commits that the first server reported.
     losses: OnceLock<u64>,
     rolled_back: Notify,
 }
@@ -56,7 +56,7 @@ impl RelayedStore {
     /// Returns before a server is reached. `route` is made at the time that it is given.
     pub fn open(dialler: StoreDialler, route: impl FnOnce(Time) -> Route) -> Self {
         let clock = Clock::start();
-        let store = Self(Arc::new(Shared {
+        let store = Self(Arc::new(StoreState {
             dialler,
             clock,
             state: Mutex::new(State {

@@ -24,7 +24,7 @@ const RECORDS_MAX: u32 = 64;
 pub(super) type Respond = Box<dyn FnOnce(Response) + Send>;
 
 /// A request on its way to the relay.
-pub(super) struct Ask {
+pub(super) struct DriverRequest {
     pub(super) attempt: AttemptId,
     pub(super) request: Request,
     pub(super) respond: Respond,
@@ -33,13 +33,13 @@ pub(super) struct Ask {
 /// What the connections of one attempt share.
 pub(super) struct Peer {
     attempt: AttemptId,
-    asks: mpsc::Sender<Ask>,
+    requests: mpsc::Sender<DriverRequest>,
     changes: broadcast::Sender<Change>,
     records: Arc<Semaphore>,
     transfers: Semaphore,
 }
 
-type Unsent = (Event, OwnedSemaphorePermit);
+type UnsentEvent = (Event, OwnedSemaphorePermit);
 
 /// `losses` is `None` while this server has no connection to the metadata store.
 pub(super) async fn serve(
@@ -80,10 +80,10 @@ pub(super) async fn serve(
 }
 
 impl Peer {
-    pub(super) fn new(attempt: AttemptId, asks: mpsc::Sender<Ask>) -> Self {
+    pub(super) fn new(attempt: AttemptId, requests: mpsc::Sender<DriverRequest>) -> Self {
         Self {
             attempt,
-            asks,
+            requests,
             changes: broadcast::Sender::new(CHANGES_MAX),
             records: Arc::new(Semaphore::new(RECORDS_MAX as usize)),
             transfers: Semaphore::new(TRANSFERS_PER_DRIVER),
@@ -98,7 +98,7 @@ impl Peer {
     async fn take_requests(
         &self,
         mut reader: Reader,
-        responses: mpsc::Sender<Unsent>,
+        responses: mpsc::Sender<UnsentEvent>,
     ) -> io::Result<()> {
         loop {
             let (ticket, request): (Ticket, Request) = reader.request().await?;
@@ -116,7 +116,7 @@ impl Peer {
             let place = place.map_err(io::Error::other)?;
             let respond =
                 move |response| drop(place.send((Event::Response(ticket, response), held)));
-            self.ask(request, Box::new(respond)).await?;
+            self.send(request, Box::new(respond)).await?;
         }
     }
 
@@ -124,7 +124,7 @@ impl Peer {
     async fn right_to(&self, access: ObjectAccess, name: &str) -> Result<u64, ObjectError> {
         let (respond, response) = oneshot::channel();
         let respond = Box::new(|response| drop(respond.send(response)));
-        self.ask(Request::Object(access, name.to_owned()), respond)
+        self.send(Request::Object(access, name.to_owned()), respond)
             .await?;
         match response.await.map_err(io::Error::other)? {
             Response::Allowed { bytes_max } => Ok(bytes_max),
@@ -134,14 +134,14 @@ impl Peer {
         }
     }
 
-    async fn ask(&self, request: Request, respond: Respond) -> io::Result<()> {
-        let ask = Ask {
+    async fn send(&self, request: Request, respond: Respond) -> io::Result<()> {
+        let request = DriverRequest {
             attempt: self.attempt.clone(),
             request,
             respond,
         };
-        self.asks
-            .send(ask)
+        self.requests
+            .send(request)
             .await
             .map_err(|_| io::Error::other("this server is stopping"))
     }
@@ -149,7 +149,7 @@ impl Peer {
 
 async fn send_events(
     mut writer: Writer,
-    mut unsent: mpsc::Receiver<Unsent>,
+    mut unsent: mpsc::Receiver<UnsentEvent>,
     mut changes: broadcast::Receiver<Change>,
 ) -> io::Result<()> {
     loop {

@@ -3,7 +3,7 @@
 mod connection;
 mod objects;
 
-use connection::{Ask, Peer, Respond};
+use connection::{DriverRequest, Peer, Respond};
 use doyen_core::config::Times;
 use doyen_core::input::Ticket;
 use doyen_core::jobs::relay::{AttemptId, NamedFiles, Relay, RelayOutput, Response};
@@ -42,7 +42,7 @@ pub struct Setup {
 }
 
 /// The result of a task.
-enum Done {
+enum Completion {
     Commit(Ticket, CommitOutcome),
     Read(Ticket, ReadOutcome),
     Scan(Ticket, NamedFiles),
@@ -59,15 +59,15 @@ struct Host {
     /// With the number of each one's connections.
     peers: BTreeMap<AttemptId, (Arc<Peer>, usize)>,
     waiting: BTreeMap<Ticket, (AttemptId, Respond)>,
-    asks: mpsc::Sender<Ask>,
-    tasks: JoinSet<Done>,
+    requests: mpsc::Sender<DriverRequest>,
+    tasks: JoinSet<Completion>,
     quiet: Quiet,
 }
 
 /// Serves the `first` connection and all later ones, until the cluster port is closed.
 pub async fn serve(setup: Setup, first: Accepted, mut later: mpsc::Receiver<Accepted>) {
     let layout = Layout::new(&first.cluster);
-    let (asks, mut asked) = mpsc::channel(WAITING_MAX);
+    let (requests, mut incoming) = mpsc::channel(WAITING_MAX);
     let (changes, mut changed) = mpsc::channel::<Change>(WAITING_MAX);
     tokio::spawn(watch_store(Arc::clone(&setup.metadata), changes));
     let mut host = Host {
@@ -79,7 +79,7 @@ pub async fn serve(setup: Setup, first: Accepted, mut later: mpsc::Receiver<Acce
         objects: Arc::new(Objects::new(setup.binaries, setup.spool_dir)),
         peers: BTreeMap::new(),
         waiting: BTreeMap::new(),
-        asks,
+        requests,
         tasks: JoinSet::new(),
         quiet: Quiet::default(),
     };
@@ -94,7 +94,7 @@ pub async fn serve(setup: Setup, first: Accepted, mut later: mpsc::Receiver<Acce
                 Some(accepted) => host.accept(accepted),
                 None => return,
             },
-            Some(ask) = asked.recv() => host.ask(ask),
+            Some(request) = incoming.recv() => host.on_request(request),
             () = sleep(pause.unwrap_or_default()), if pause.is_some() => {
                 host.relay.step(host.clock.now());
             }
@@ -108,7 +108,12 @@ pub async fn serve(setup: Setup, first: Accepted, mut later: mpsc::Receiver<Acce
 impl Host {
     fn accept(&mut self, accepted: Accepted) {
         let attempt = accepted.attempt.clone();
-        let new = || (Arc::new(Peer::new(attempt.clone(), self.asks.clone())), 0);
+        let new = || {
+            (
+                Arc::new(Peer::new(attempt.clone(), self.requests.clone())),
+                0,
+            )
+        };
         let (peer, connections) = self.peers.entry(attempt.clone()).or_insert_with(new);
         if *connections >= CONNECTIONS_MAX {
             return self.warn(&attempt, "it has too many connections");
@@ -125,27 +130,28 @@ impl Host {
             if let Ok(Err(error)) = AssertUnwindSafe(serve).catch_unwind().await {
                 tracing::debug!(context = %attempt.context, %error, "a driver's connection ended");
             }
-            Done::Connection(attempt)
+            Completion::Connection(attempt)
         });
     }
 
-    fn ask(&mut self, ask: Ask) {
+    fn on_request(&mut self, incoming: DriverRequest) {
         // Its connection may have ended meanwhile.
-        if self.peers.contains_key(&ask.attempt) {
+        if self.peers.contains_key(&incoming.attempt) {
             let ticket = self
                 .relay
-                .request(self.clock.now(), &ask.attempt, ask.request);
-            self.waiting.insert(ticket, (ask.attempt, ask.respond));
+                .request(self.clock.now(), &incoming.attempt, incoming.request);
+            self.waiting
+                .insert(ticket, (incoming.attempt, incoming.respond));
         }
     }
 
-    fn done(&mut self, done: Done) {
+    fn done(&mut self, done: Completion) {
         let now = self.clock.now();
         match done {
-            Done::Commit(ticket, outcome) => self.relay.committed(now, ticket, outcome),
-            Done::Read(ticket, outcome) => self.relay.was_read(now, ticket, outcome),
-            Done::Scan(ticket, named) => self.relay.scanned(now, ticket, named),
-            Done::Connection(attempt) => {
+            Completion::Commit(ticket, outcome) => self.relay.committed(now, ticket, outcome),
+            Completion::Read(ticket, outcome) => self.relay.was_read(now, ticket, outcome),
+            Completion::Scan(ticket, named) => self.relay.scanned(now, ticket, named),
+            Completion::Connection(attempt) => {
                 self.relay.close(&attempt);
                 if let Some((peer, connections @ 2..)) = self.peers.remove(&attempt) {
                     self.peers.insert(attempt, (peer, connections - 1));
@@ -161,7 +167,7 @@ impl Host {
             RelayOutput::Commit(ticket, transaction) => {
                 self.tasks.spawn(async move {
                     let outcome = timeout(limit, store.commit(transaction)).await;
-                    Done::Commit(ticket, outcome.unwrap_or(CommitOutcome::Unknown))
+                    Completion::Commit(ticket, outcome.unwrap_or(CommitOutcome::Unknown))
                 });
             }
             RelayOutput::Read(ticket, query) => {
@@ -170,13 +176,14 @@ impl Host {
                     let late = |_| ReadOutcome::Failed {
                         reason: "the store did not respond in time".to_owned(),
                     };
-                    Done::Read(ticket, outcome.unwrap_or_else(late))
+                    Completion::Read(ticket, outcome.unwrap_or_else(late))
                 });
             }
             RelayOutput::Scan(ticket, name) => {
                 let objects = Arc::clone(&self.objects);
                 let layout = self.layout.clone();
-                let scan = async move { Done::Scan(ticket, objects.scan(&layout, &name).await) };
+                let scan =
+                    async move { Completion::Scan(ticket, objects.scan(&layout, &name).await) };
                 self.tasks.spawn(scan);
             }
             RelayOutput::Respond(ticket, response) => {

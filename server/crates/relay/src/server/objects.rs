@@ -26,7 +26,7 @@ const TRANSFERS_MAX: usize = 64;
 const PUTS_MAX: usize = 8;
 /// An upload holds a place and a file for at most this long before it is complete.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
-/// After so long without a place, a driver is sent to another server.
+/// After this long without a place, a driver is sent to another server.
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 /// More than the end of a data file's name, which may lie across two pieces.

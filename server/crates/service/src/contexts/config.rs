@@ -25,13 +25,13 @@ pub struct Config {
     pub name: String,
     /// The request's settings, merged with the server's.
     pub settings: Value,
-    pub reported: Reported,
+    pub reported: SparkReport,
 }
 
 /// What the driver has reported of its Spark; empty until it has.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Reported {
+pub struct SparkReport {
     pub spark_version: Option<String>,
     pub scala_version: Option<String>,
     pub spark_conf: Option<BTreeMap<String, Value>>,
@@ -76,14 +76,14 @@ pub(super) async fn table_warnings(service: &Service, id: &ContextId) -> Vec<Str
     }
 }
 
-async fn reported(service: &Service, id: &ContextId) -> Result<Reported, Error> {
+async fn reported(service: &Service, id: &ContextId) -> Result<SparkReport, Error> {
     let text = payload::load(service, &Payload::Object(settings_object(id))).await?;
     let Some(text) = text else {
-        return Ok(Reported::default());
+        return Ok(SparkReport::default());
     };
     // The error may quote a secret.
-    Ok(serde_json::from_str(&text).unwrap_or_else(|_| Reported {
+    Ok(serde_json::from_str(&text).unwrap_or_else(|_| SparkReport {
         warnings: vec![DAMAGED_REPORT.to_owned()],
-        ..Reported::default()
+        ..SparkReport::default()
     }))
 }

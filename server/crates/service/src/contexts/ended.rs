@@ -1,6 +1,6 @@
 //! The contexts that ended last.
 
-use super::Listed;
+use super::VisibleContext;
 use crate::selection::Search;
 use crate::{Error, Service};
 use doyen_auth::Permission;
@@ -13,26 +13,30 @@ use doyen_core::time::Stamp;
 use doyen_stores::records::record;
 use std::cmp::Reverse;
 
-/// So many names of ended contexts are searched for the latest ones.
+/// This many names of ended contexts are searched for the latest ones.
 pub const NAMES_MAX: usize = 5_000;
 const NAMES_PER_READ: usize = 500;
-/// So many of the latest are read, to find those that the caller may see.
+/// This many of the latest are read, to find those that the caller may see.
 const ENDED_READ_MAX: usize = 200;
 pub const ENDED_SHOWN: usize = 20;
 
 #[derive(Default)]
-pub struct Ended {
+pub struct EndedContexts {
     /// The last context of each name, latest end first.
-    pub contexts: Vec<Listed>,
+    pub contexts: Vec<VisibleContext>,
     /// There were too many names to search them all.
     pub is_partial: bool,
 }
 
-pub async fn list(service: &Service, caller: &Caller, search: &Search) -> Result<Ended, Error> {
+pub async fn list(
+    service: &Service,
+    caller: &Caller,
+    search: &Search,
+) -> Result<EndedContexts, Error> {
     caller.require(Permission::ContextsRead)?;
     let layout = service.layout()?;
     let found = last_by_name(service, NAMES_MAX, |name| search.matches(name)).await?;
-    let latest_first = |last: Last| (Reverse(last.ended), last.context);
+    let latest_first = |last: LastContext| (Reverse(last.ended), last.context);
     let mut names: Vec<_> = found.contexts.into_iter().map(latest_first).collect();
     names.sort();
     names.truncate(ENDED_READ_MAX);
@@ -44,27 +48,27 @@ pub async fn list(service: &Service, caller: &Caller, search: &Search) -> Result
             .iter()
             .filter_map(|key| record::<ContextRecord>(&snapshot, key, "a context"));
         let found = found.map(|context| context.value).collect();
-        contexts.extend(Listed::of_ended(service, caller, found).await?);
+        contexts.extend(VisibleContext::of_ended(service, caller, found).await?);
         if contexts.len() >= ENDED_SHOWN {
             break;
         }
     }
     contexts.truncate(ENDED_SHOWN);
-    Ok(Ended {
+    Ok(EndedContexts {
         contexts,
         is_partial: found.is_partial,
     })
 }
 
 /// The last ended context of a name.
-pub(super) struct Last {
+pub(super) struct LastContext {
     pub(super) name: String,
     context: ContextId,
     ended: Stamp,
 }
 
 pub(super) struct LastByName {
-    pub(super) contexts: Vec<Last>,
+    pub(super) contexts: Vec<LastContext>,
     is_partial: bool,
 }
 
@@ -91,7 +95,7 @@ pub(super) async fn last_by_name(
         contexts.extend(page.into_iter().filter_map(|(key, stored)| {
             let name = unescape(key.name()).filter(|name| is_wanted(name))?;
             let last = record::<NameRecord>(&snapshot, key, "a context's name")?;
-            Some(Last {
+            Some(LastContext {
                 name,
                 context: last.value.context,
                 ended: stored.modified,

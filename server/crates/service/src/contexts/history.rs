@@ -1,6 +1,6 @@
 //! Why contexts have ended: in words, and for the earlier contexts of a name.
 
-use super::Listed;
+use super::VisibleContext;
 use crate::{Error, Service};
 use doyen_auth::caller::Caller;
 use doyen_auth::{ANONYMOUS, Permission};
@@ -12,7 +12,7 @@ use doyen_stores::records::record;
 use doyen_support::terminal;
 use std::time::Duration;
 
-/// So many earlier contexts of a name are read, one after the other.
+/// This many earlier contexts of a name are read, one after the other.
 const EARLIER_MAX: usize = 10;
 const CAUSE_CHARACTERS_MAX: usize = 200;
 
@@ -30,12 +30,15 @@ pub fn describe_end(context: &ContextRecord) -> Option<String> {
         EndCause::Livy => "Its Livy session or batch ended".to_owned(),
         EndCause::AdHoc => "It was ad hoc, and had no job left".to_owned(),
         EndCause::IdleTimeout(limit) => {
-            format!("It was idle for {} (doyen.idle-timeout)", words(limit))
+            format!(
+                "It was idle for {} (doyen.idle-timeout)",
+                describe_duration(limit)
+            )
         }
         EndCause::MaxAge(limit) => {
             format!(
                 "It reached its maximum age of {} (doyen.max-age)",
-                words(limit)
+                describe_duration(limit)
             )
         }
         EndCause::StartFailed => format!("It failed to start: {error}"),
@@ -50,7 +53,7 @@ pub fn stopped_by(context: &ContextRecord) -> Option<String> {
 }
 
 /// A duration in the largest unit that divides it.
-fn words(duration: Duration) -> String {
+fn describe_duration(duration: Duration) -> String {
     let millis = duration.as_millis();
     let units = [(3_600_000, "h"), (60_000, "min"), (1_000, "s")];
     let unit = units
@@ -65,7 +68,7 @@ pub async fn earlier(
     service: &Service,
     caller: &Caller,
     context: &ContextRecord,
-) -> Result<Vec<Listed>, Error> {
+) -> Result<Vec<VisibleContext>, Error> {
     caller.require(Permission::ContextsRead)?;
     let newest = match context.state.is_final() {
         true => context.previous(),
@@ -79,8 +82,8 @@ pub async fn earlier(
 
 pub(super) async fn last_ended(service: &Service, name: &str) -> Result<Option<ContextId>, Error> {
     let key = service.layout()?.last_context(name);
-    let found = service.read(Query::keys([key.clone()])).await?;
-    Ok(record::<NameRecord>(&found, &key, "a context's name").map(|last| last.value.context))
+    let snapshot = service.read(Query::keys([key.clone()])).await?;
+    Ok(record::<NameRecord>(&snapshot, &key, "a context's name").map(|last| last.value.context))
 }
 
 /// An ended context and those that had its name before, as far as the caller may see them.
@@ -88,18 +91,18 @@ pub(super) async fn back_from(
     service: &Service,
     caller: &Caller,
     mut next: Option<ContextId>,
-) -> Result<Vec<Listed>, Error> {
+) -> Result<Vec<VisibleContext>, Error> {
     let layout = service.layout()?;
     let mut earlier: Vec<ContextRecord> = Vec::new();
     while earlier.len() < EARLIER_MAX
         && let Some(id) = next.take()
     {
         let key = layout.ended(&id);
-        let found = service.read(Query::keys([key.clone()])).await?;
-        if let Some(found) = record::<ContextRecord>(&found, &key, "a context") {
-            next = found.value.previous();
-            earlier.push(found.value);
+        let snapshot = service.read(Query::keys([key.clone()])).await?;
+        if let Some(context) = record::<ContextRecord>(&snapshot, &key, "a context") {
+            next = context.value.previous();
+            earlier.push(context.value);
         }
     }
-    Listed::of_ended(service, caller, earlier).await
+    VisibleContext::of_ended(service, caller, earlier).await
 }

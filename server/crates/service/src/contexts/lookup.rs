@@ -1,7 +1,7 @@
 //! Finds a context for a reader, also after its name has passed to another one.
 
 use super::names::{self, Usage};
-use super::{Listed, history};
+use super::{VisibleContext, history};
 use crate::reads::first_record;
 use crate::{Error, Service};
 use doyen_auth::caller::Caller;
@@ -52,8 +52,8 @@ pub(crate) async fn read(
     let layout = service.layout()?;
     // A read is no snapshot, and a record moves from the first key to the second.
     for key in [layout.context(id), layout.ended(id)] {
-        let found = service.read(Query::keys([key.clone()])).await?;
-        if let Some(context) = first_record::<ContextRecord>(&found, &[key], "a context")? {
+        let snapshot = service.read(Query::keys([key.clone()])).await?;
+        if let Some(context) = first_record::<ContextRecord>(&snapshot, &[key], "a context")? {
             return Ok(Some(context.value));
         }
     }
@@ -69,7 +69,7 @@ async fn by_id(
         return Ok(None);
     };
     if context.state.is_final() {
-        let mut visible = Listed::of_ended(service, caller, vec![context]).await?;
+        let mut visible = VisibleContext::of_ended(service, caller, vec![context]).await?;
         return Ok(visible.pop().map(|listed| (listed.record, None)));
     }
     match names::find(service, caller, &context.name, Usage::Read).await {

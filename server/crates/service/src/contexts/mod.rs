@@ -41,13 +41,13 @@ use settings::Layer;
 use std::time::Duration;
 
 /// A context that the caller may see, under the name that the caller uses.
-pub struct Listed {
+pub struct VisibleContext {
     pub name: String,
     pub record: ContextRecord,
     pub owner: Grantee,
 }
 
-impl Listed {
+impl VisibleContext {
     /// Those of a few ended contexts that the caller may see. Grants have ended with them.
     async fn of_ended(
         service: &Service,
@@ -81,33 +81,36 @@ pub struct Context {
     pub url: Option<String>,
     /// What its start waits for.
     pub waiting_for: Option<String>,
-    /// The last sign of life of its driver, if that is silent.
+    /// The last heartbeat of its driver, if that is silent.
     pub silent_since: Option<Stamp>,
 }
 
 /// The result of a request to stop a context.
-pub enum Stopped {
+pub enum StopOutcome {
     Done,
     InProgress,
 }
 
 /// The contexts that the caller may see and that have not ended, newest first.
-pub async fn list(service: &Service, caller: &Caller) -> Result<Vec<Listed>, Error> {
+pub async fn list(service: &Service, caller: &Caller) -> Result<Vec<VisibleContext>, Error> {
     caller.require(Permission::ContextsRead)?;
     visible(service, caller).await
 }
 
 /// The same without the permission. A context of another user has its stored name.
-pub(super) async fn visible(service: &Service, caller: &Caller) -> Result<Vec<Listed>, Error> {
+pub(super) async fn visible(
+    service: &Service,
+    caller: &Caller,
+) -> Result<Vec<VisibleContext>, Error> {
     let (mut all, shared) = tokio::try_join!(
         all_live(service),
         SharedContexts::with_owners(service, caller)
     )?;
     all.sort_by(|a, b| (b.started, &b.id).cmp(&(a.started, &a.id)));
     let listed = |record: ContextRecord| {
-        let name = listed_name(&record, caller, &shared)?.to_owned();
+        let name = visible_name(&record, caller, &shared)?.to_owned();
         let owner = shared.owners.of(&record);
-        Some(Listed {
+        Some(VisibleContext {
             name,
             record,
             owner,
@@ -117,7 +120,7 @@ pub(super) async fn visible(service: &Service, caller: &Caller) -> Result<Vec<Li
 }
 
 /// The name under which the caller sees a context, if they may.
-pub(super) fn listed_name<'a>(
+pub(super) fn visible_name<'a>(
     record: &'a ContextRecord,
     caller: &Caller,
     shared: &SharedContexts,
@@ -204,27 +207,27 @@ async fn find(
     let ids: Vec<ContextId> = [live, last]
         .into_iter()
         .flatten()
-        .map(|found| found.value.context)
+        .map(|name| name.value.context)
         .collect();
-    // A context may have become final between the two reads: it is asked for in both places.
+    // A context may have ended between the two reads: it is asked for in both places.
     let keys = ids
         .iter()
         .flat_map(|id| [layout.context(id), layout.ended(id), layout.life(id)]);
     if ids.is_empty() {
         return Ok(None);
     }
-    let found = service.read(Query::keys(keys)).await?;
+    let snapshot = service.read(Query::keys(keys)).await?;
     for id in &ids {
         let places = [layout.ended(id), layout.context(id)];
-        if let Some(context) = first_record::<ContextRecord>(&found, &places, "a context")? {
-            let life = record::<LifeRecord>(&found, &layout.life(id), "a driver's status");
-            return Ok(Some((context.value, life.map(|life| life.value))));
+        if let Some(context) = first_record::<ContextRecord>(&snapshot, &places, "a context")? {
+            let status = record::<LifeRecord>(&snapshot, &layout.life(id), "a driver's status");
+            return Ok(Some((context.value, status.map(|status| status.value))));
         }
     }
     Ok(None)
 }
 
-/// The stored name for a new context. A door may call this before it reads the settings.
+/// The stored name for a new context. An API may call this before it reads the settings.
 pub async fn check_name(service: &Service, caller: &Caller, name: &str) -> Result<NewName, Error> {
     caller.require(Permission::ContextsStart)?;
     if !name.starts_with(char::is_alphabetic) {
@@ -310,7 +313,7 @@ pub async fn stop(
     caller: &Caller,
     name: &str,
     how: DeletionMode,
-) -> Result<Stopped, Error> {
+) -> Result<StopOutcome, Error> {
     caller.require(Permission::ContextsDelete)?;
     let named = names::resolve(service, caller, name, Usage::Stop).await?;
     let call = deletion(service, caller.owner(), &named.name, how);
@@ -319,9 +322,9 @@ pub async fn stop(
         pin: named.pin(),
     });
     match service.unless_full(answer).await {
-        Answer::Call(CallOutcome::ContextStopped { .. }) => Ok(Stopped::Done),
+        Answer::Call(CallOutcome::ContextStopped { .. }) => Ok(StopOutcome::Done),
         Answer::Call(CallOutcome::StopInProgress { .. }) | Answer::CallInProgress { .. } => {
-            Ok(Stopped::InProgress)
+            Ok(StopOutcome::InProgress)
         }
         other => Err(failure(service, &named.name, other)),
     }

@@ -79,7 +79,7 @@ impl Usage {
     }
 
     /// How long the check waits for a store that is unavailable: as long as the request would.
-    const fn patience(self, service: &Service) -> Duration {
+    const fn store_timeout(self, service: &Service) -> Duration {
         match self {
             Self::Read => service.settings.read_deadline,
             Self::Write | Self::Stop => service.settings.operation_timeout,
@@ -89,15 +89,15 @@ impl Usage {
 
 /// A stored name that a caller may use. A context's name can pass to another user at any time, so
 /// whatever uses it later must keep to the context that was checked.
-pub(crate) struct Named {
+pub(crate) struct CheckedName {
     pub(crate) name: String,
     /// The id and the creator of that context, unless the caller may use all.
     checked: Option<(ContextId, Arc<str>)>,
-    /// The caller relies on a grant or a hand-over, which holds for no other context of that creator.
+    /// The caller relies on a grant or a transfer, which holds for no other context of that creator.
     is_granted: bool,
 }
 
-impl Named {
+impl CheckedName {
     fn unchecked(name: &str) -> Self {
         Self {
             name: name.into(),
@@ -151,10 +151,10 @@ pub(crate) async fn of_job(
     caller: &Caller,
     name: &str,
     key: Option<&RequestKey>,
-) -> Result<Named, Error> {
+) -> Result<CheckedName, Error> {
     let found = resolve(service, caller, name, Usage::Write).await.map(Some);
     match idempotency::unless_known(service, key, found).await {
-        Ok(found) => Ok(found.unwrap_or_else(|| Named::unchecked(NO_CONTEXT))),
+        Ok(found) => Ok(found.unwrap_or_else(|| CheckedName::unchecked(NO_CONTEXT))),
         Err(error) => Err(explain_missing(service, caller, name, error).await),
     }
 }
@@ -193,20 +193,20 @@ pub(super) async fn resolve(
     caller: &Caller,
     name: &str,
     usage: Usage,
-) -> Result<Named, Error> {
+) -> Result<CheckedName, Error> {
     if is_slot_name(name) {
         return Err(usage.not_found(name));
     }
     if caller.has(Permission::AllUsers) && !caller.is_proxied {
-        return Ok(Named::unchecked(name));
+        return Ok(CheckedName::unchecked(name));
     }
-    let patience = usage.patience(service);
-    let respelled = service.patiently(patience, || live_in_any_case(service, caller, name));
+    let store_timeout = usage.store_timeout(service);
+    let respelled = service.patiently(store_timeout, || live_in_any_case(service, caller, name));
     let own = caller.context_prefix().map(|prefix| prefix + name);
     let prefixed = [respelled.await?, own, caller.typed_stored_name(name)];
     let mut missing = usage.not_found(name);
     for name in prefixed.into_iter().flatten().chain([name.to_owned()]) {
-        let found = service.patiently(patience, || access_to(service, &name, usage));
+        let found = service.patiently(store_timeout, || access_to(service, &name, usage));
         let Some(access) = found.await? else {
             continue;
         };
@@ -220,7 +220,7 @@ pub(super) async fn resolve(
         match own.or(granted.flatten()) {
             Some(right) if right >= usage.needs() => {
                 let checked = Some((access.id, access.creator));
-                return Ok(Named {
+                return Ok(CheckedName {
                     name,
                     checked,
                     is_granted,
@@ -240,7 +240,7 @@ pub(super) async fn to_create(
     caller: &Caller,
     name: &str,
 ) -> Result<String, Error> {
-    let live = service.patiently(Usage::Write.patience(service), || {
+    let live = service.patiently(Usage::Write.store_timeout(service), || {
         live_in_any_case(service, caller, name)
     });
     Ok(live.await?.unwrap_or_else(|| caller.stored_name(name)))
@@ -282,9 +282,9 @@ async fn access_to(service: &Service, name: &str, usage: Usage) -> Result<Option
     keys.extend((usage == Usage::Read).then(|| layout.last_context(name)));
     let cached_grants = cached.iter().map(|(id, _)| layout.context_grants(id));
     let query = Query::keys(keys.iter().cloned().chain(cached_grants));
-    let mut found = service.read(query).await?;
-    let is_live = found.records.contains_key(&live);
-    let named = first_record::<NameRecord>(&found, &keys, "a context's name")?;
+    let mut snapshot = service.read(query).await?;
+    let is_live = snapshot.records.contains_key(&live);
+    let named = first_record::<NameRecord>(&snapshot, &keys, "a context's name")?;
     let Some(id) = named.map(|name| name.value.context) else {
         return Ok(None);
     };
@@ -294,14 +294,14 @@ async fn access_to(service: &Service, name: &str, usage: Usage) -> Result<Option
     } else {
         let keys = [layout.context(&id), layout.ended(&id)];
         let query = Query::keys(keys.iter().cloned().chain([grants.clone()]));
-        found = service.read(query).await?;
-        let context = first_record::<ContextRecord>(&found, &keys, "a context")?;
+        snapshot = service.read(query).await?;
+        let context = first_record::<ContextRecord>(&snapshot, &keys, "a context")?;
         match context.filter(|context| !context.value.is_spare()) {
             Some(context) => cache.insert(name, &id, &context.value.user),
             None => return Ok(None),
         }
     };
-    let shared = record::<ContextGrants>(&found, &grants, "a context's grants");
+    let shared = record::<ContextGrants>(&snapshot, &grants, "a context's grants");
     Ok(Some(Access {
         id,
         creator,

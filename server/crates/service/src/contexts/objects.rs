@@ -21,7 +21,7 @@ const DROP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const DROPS_MAX: usize = 32;
 
 /// The result of a request to drop an object.
-pub enum Dropped {
+pub enum DropOutcome {
     Done,
     /// The request is stored, and the driver has not confirmed it yet.
     Requested,
@@ -51,7 +51,7 @@ pub async fn delete(
     caller: &Caller,
     context: &str,
     object: &str,
-) -> Result<Dropped, Error> {
+) -> Result<DropOutcome, Error> {
     caller.require(Permission::ObjectsDelete)?;
     let key = request_drop(service, caller, context, object).await?;
     let missing = || Error::not_found(format!("context {context} has no named object {object}"));
@@ -68,8 +68,8 @@ pub async fn delete(
     };
     let limit = DROP_TIMEOUT.min(service.settings.request_timeout / 2);
     Ok(match timeout(limit, confirmed).await {
-        Ok(()) => Dropped::Done,
-        Err(_) => Dropped::Requested,
+        Ok(()) => DropOutcome::Done,
+        Err(_) => DropOutcome::Requested,
     })
 }
 
@@ -124,6 +124,6 @@ async fn find(
 }
 
 async fn read(service: &Service, key: &Key) -> Result<Option<Versioned<ObjectsRecord>>, Error> {
-    let found = service.read(Query::keys([key.clone()])).await?;
-    first_record(&found, &[key], "named objects")
+    let snapshot = service.read(Query::keys([key.clone()])).await?;
+    first_record(&snapshot, &[key], "named objects")
 }

@@ -30,7 +30,7 @@ struct LastEnd {
 }
 
 impl PoolFailures {
-    /// A line for each failing pool of this server. While its spares are well, a pool costs one read.
+    /// A line for each failing pool of this server. While its spares are healthy, a pool costs one read.
     pub(crate) async fn evidence(&mut self, service: &Service) -> Result<Vec<String>, Error> {
         let pools = service.extras.spares.pools.get();
         let mut lines = Vec::new();
@@ -65,7 +65,7 @@ impl PoolFailures {
         for ended in read::<ContextRecord>(service, keys, "a context").await? {
             let end = LastEnd {
                 spare: ended.id,
-                failure: ended.error.as_ref().and_then(in_public_words),
+                failure: ended.error.as_ref().and_then(public_description),
             };
             self.0.insert(ended.name, end);
         }
@@ -94,7 +94,7 @@ impl PoolFailures {
 
 /// `None` if the spare was only stopped. Anybody can read `/readyz`: a refusal holds no value of a
 /// setting, but another error may.
-fn in_public_words(error: &JobError) -> Option<String> {
+fn public_description(error: &JobError) -> Option<String> {
     if error.is_refusal_of_spare() {
         return Some(format!(
             "{} (after {REFUSALS_MAX} such refusals in a row, a spare is not started again)",
@@ -114,8 +114,8 @@ async fn read<T: Record>(
     if keys.is_empty() {
         return Ok(Vec::new());
     }
-    let found = service.read(Query::keys(keys.clone())).await?;
-    let records = keys.iter().filter_map(|key| record(&found, key, what));
+    let snapshot = service.read(Query::keys(keys.clone())).await?;
+    let records = keys.iter().filter_map(|key| record(&snapshot, key, what));
     Ok(records.map(|record| record.value).collect())
 }
 
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_stopped_spare_has_not_failed() {
-        let words = |class| in_public_words(&JobError::new(class, "hunter2"));
+        let words = |class| public_description(&JobError::new(class, "hunter2"));
         assert_eq!(words(TERMINATED), None);
         assert!(!words("doyen.EngineFailed").unwrap().contains("hunter2"));
     }

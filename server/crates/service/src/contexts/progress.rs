@@ -10,8 +10,8 @@ use std::time::Duration;
 use tokio::task::futures::TaskLocalFuture;
 use tokio::time::{sleep, timeout};
 
-/// The seconds between the looks at a starting context. A compilation begins early or never.
-const LOOK_PAUSES: [u64; 5] = [1, 1, 2, 4, 8];
+/// The seconds between the checks of a starting context. A compilation begins early or never.
+const CHECK_PAUSES: [u64; 5] = [1, 1, 2, 4, 8];
 /// A request is near its own timeout when it describes the wait.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,7 +43,7 @@ pub(crate) async fn unless_compiling<T>(
 }
 
 async fn until_compiling(service: &Service, id: ContextId) -> Option<Error> {
-    for seconds in LOOK_PAUSES {
+    for seconds in CHECK_PAUSES {
         sleep(Duration::from_secs(seconds)).await;
         if let Some((context, what)) = look(service, &id).await
             && what == compilation::WAITING_FOR
@@ -80,9 +80,9 @@ pub(super) async fn waiting_for(
 async fn look(service: &Service, id: &ContextId) -> Option<(ContextRecord, String)> {
     let layout = service.layout().ok()?;
     let query = Query::keys([layout.context(id), layout.life(id)]);
-    let found = service.read(query).await.ok()?;
-    let context = record::<ContextRecord>(&found, &layout.context(id), "a context")?.value;
-    let status = record::<LifeRecord>(&found, &layout.life(id), "a driver's status");
+    let snapshot = service.read(query).await.ok()?;
+    let context = record::<ContextRecord>(&snapshot, &layout.context(id), "a context")?.value;
+    let status = record::<LifeRecord>(&snapshot, &layout.life(id), "a driver's status");
     let status = status.map(|status| status.value);
     let what = waiting_for(service, &context, status.as_ref()).await?;
     Some((context, what))

@@ -32,7 +32,7 @@ pub struct Silences {
 }
 
 impl Silences {
-    /// The last sign of life of the context's driver, if that is silent.
+    /// The last heartbeat of the context's driver, if that is silent.
     pub fn since(&self, context: &ContextRecord) -> Option<Stamp> {
         self.list.as_ref()?.since(context)
     }
@@ -40,8 +40,8 @@ impl Silences {
 
 pub async fn read(service: &Service) -> Result<Silences, Error> {
     let key = SilentDrivers::key(&service.layout()?);
-    let found = service.read(Query::keys([key.clone()])).await?;
-    let list = record::<SilentDrivers>(&found, &key, "the silent drivers");
+    let snapshot = service.read(Query::keys([key.clone()])).await?;
+    let list = record::<SilentDrivers>(&snapshot, &key, "the silent drivers");
     let view = service.gateway.view();
     let is_current = |list: &SilentDrivers| {
         let holder = view.holder.as_ref();
@@ -49,7 +49,7 @@ pub async fn read(service: &Service) -> Result<Silences, Error> {
     };
     Ok(Silences {
         list: list.map(|list| list.value).filter(is_current),
-        read_at: found.stamp,
+        read_at: snapshot.stamp,
     })
 }
 

@@ -114,12 +114,12 @@ pub(crate) fn start(service: &Arc<Service>) {
 async fn keep(service: Arc<Service>) {
     let mut resolve_at = Instant::now();
     let mut pools = None;
-    let mut told = None;
+    let mut sent = None;
     let mut settings = service.extras.spares.pools.subscribe();
     loop {
         if settings.borrow_and_update().has_changed() {
             // Also unchanged pools: core then tries those again that it has stopped (rule P7).
-            (resolve_at, told) = (Instant::now(), None);
+            (resolve_at, sent) = (Instant::now(), None);
         }
         if Instant::now() >= resolve_at
             && let Some(resolved) = resolve(&service).await
@@ -128,9 +128,9 @@ async fn keep(service: Arc<Service>) {
         }
         if let Some(pools) = &pools {
             let current = Some((service.gateway.view().identity.clone(), pools.clone()));
-            if told != current {
+            if sent != current {
                 service.gateway.keep_pools(pools.clone()).await;
-                told = current;
+                sent = current;
             }
         }
         sleep(POLL_INTERVAL).await;
@@ -222,9 +222,10 @@ pub(crate) async fn of_contexts(
     let layout = service.layout()?;
     if !spares.is_empty() {
         let keys = spares.iter().map(|(_, spare)| layout.life(&spare.id));
-        let found = service.read(Query::keys(keys)).await?;
+        let snapshot = service.read(Query::keys(keys)).await?;
         for (pool, spare) in spares {
-            let status = record::<LifeRecord>(&found, &layout.life(&spare.id), "a driver's status");
+            let status =
+                record::<LifeRecord>(&snapshot, &layout.life(&spare.id), "a driver's status");
             let status = status_of(spare, status.map(|status| status.value));
             pools.entry(pool).or_default().spares.push(status);
         }
@@ -270,14 +271,14 @@ async fn last_failure(
     if keys.is_empty() {
         return Ok(None);
     }
-    let found = service.read(Query::keys(keys.clone())).await?;
+    let snapshot = service.read(Query::keys(keys.clone())).await?;
     let names = keys.iter();
-    let names = names.filter_map(|key| record::<NameRecord>(&found, key, "a context's name"));
+    let names = names.filter_map(|key| record::<NameRecord>(&snapshot, key, "a context's name"));
     let Some(latest) = names.max_by_key(|name| name.modified) else {
         return Ok(None);
     };
     let key = layout.ended(&latest.value.context);
-    let found = service.read(Query::keys([key.clone()])).await?;
-    let ended = record::<ContextRecord>(&found, &key, "a context");
+    let snapshot = service.read(Query::keys([key.clone()])).await?;
+    let ended = record::<ContextRecord>(&snapshot, &key, "a context");
     Ok(ended.and_then(|ended| Some((ended.value.ended, ended.value.error?))))
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long it waits for the store.
-const PATIENCE: Duration = Duration::from_secs(3_600);
+const STORE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 pub(crate) fn start(service: &Arc<Service>) {
     let warehouses = service.extras.warehouses.clone();
@@ -34,7 +34,7 @@ async fn claim_all(service: &Service, warehouses: &Warehouses) -> Result<(), Err
     let unclaimed = warehouses.unclaimed().map_err(failed)?;
     if !unclaimed.is_empty() {
         super::configured::joined(service).await;
-        let owners = service.patiently(PATIENCE, || last_owners(service, &unclaimed));
+        let owners = service.patiently(STORE_TIMEOUT, || last_owners(service, &unclaimed));
         for (name, owner) in owners.await? {
             warehouses.claim(&name, &owner).map_err(failed)?;
         }

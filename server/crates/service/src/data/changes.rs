@@ -14,11 +14,11 @@ use doyen_support::time::instant;
 pub(super) async fn check_room(service: &Service) -> Result<(), Error> {
     let layout = service.layout()?;
     let query = Query::keys([layout.data_index()]);
-    let found = service
+    let snapshot = service
         .read_within(query, service.settings.operation_timeout)
         .await?;
     let index =
-        DataIndex::read(&layout, &found).map_err(|error| Error::Internal(error.to_string()))?;
+        DataIndex::read(&layout, &snapshot).map_err(|error| Error::Internal(error.to_string()))?;
     index.next_upload().map(drop).ok_or_else(full)
 }
 

@@ -42,7 +42,7 @@ pub async fn describe(service: &Service, caller: &Caller, name: &str) -> Result<
     Ok(find(service, caller, name, Right::See).await?.1)
 }
 
-/// Stores a file, and returns its name. `E` is the door's error, for content that does not arrive.
+/// Stores a file, and returns its name. `E` is the API's error, for content that does not arrive.
 pub async fn upload<E: From<Error>>(
     service: &Service,
     caller: &Caller,
@@ -58,7 +58,7 @@ pub async fn upload<E: From<Error>>(
     service.check_budget()?;
     changes::check_room(service).await?;
     let account = quotas::account(service, caller).await?;
-    let expected = upload::Expected {
+    let expected = upload::ExpectedUpload {
         user: caller.name(),
         account: account.as_ref(),
         binary: None,
@@ -154,10 +154,11 @@ pub(super) async fn find(
     let missing = || Error::not_found(format!("No such data file {name}"));
     let key = service.layout()?.data_file(name).ok_or_else(missing)?;
     let query = Query::keys([key.clone()]);
-    let found = service
+    let snapshot = service
         .read_within(query, service.settings.short_timeout)
         .await?;
-    let file = first_record::<DataRecord>(&found, &[&key], "a data file")?.map(|file| file.value);
+    let file =
+        first_record::<DataRecord>(&snapshot, &[&key], "a data file")?.map(|file| file.value);
     let file = file.filter(|file| file.name == name).ok_or_else(missing)?;
     check_right(caller, &file, needed, missing)?;
     Ok((key, file))
@@ -193,12 +194,12 @@ async fn all(
     let mut files = Vec::new();
     let mut next = Some(Query::default().with_page(folder.clone(), PAGE_RECORDS));
     while let Some(query) = next {
-        let found = service.read(query.clone()).await?;
-        for (key, _) in found.in_folder(&folder) {
-            let file = record::<DataRecord>(&found, key, "a data file");
+        let snapshot = service.read(query.clone()).await?;
+        for (key, _) in snapshot.in_folder(&folder) {
+            let file = record::<DataRecord>(&snapshot, key, "a data file");
             files.extend(file.map(|file| (key.clone(), file.value)));
         }
-        next = query.next_pages(&found);
+        next = query.next_pages(&snapshot);
     }
     files.retain(|(_, file)| right_to(caller, file) >= Some(needed));
     Ok(files)

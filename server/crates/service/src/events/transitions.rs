@@ -30,9 +30,9 @@ const MESSAGE_BYTES_MAX: usize = 2_048;
 const KEYS_PER_READ: usize = 32;
 /// With more unread records than this, it is cheaper to list everything again.
 const CHANGED_MAX: usize = 20_000;
-/// So many ended jobs and contexts are remembered, since their records can be written once more.
+/// This many ended jobs and contexts are remembered, since their records can be written once more.
 const ENDED_MAX: usize = 4_096;
-/// A final record that is written again after so long has been read before.
+/// A terminal record that is written again after this long has been read before.
 const REWRITE_AGE_MS: u64 = 5_000;
 /// How often the task checks whether anybody listens, and tries again after a failure.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -79,10 +79,10 @@ struct Tracker {
     service: Arc<Service>,
     layout: Layout,
     channel: Channel,
-    /// The last status of what has not ended, by the key that its final record will have.
+    /// The last status of what has not ended, by the key that its terminal record will have.
     live: BTreeMap<Key, &'static str>,
     ended: VecDeque<Key>,
-    /// What ended before is no news, even if its record is written now.
+    /// What ended before this is not reported, even if its record is written now.
     since: Stamp,
     /// Records to read, in the order of their notifications, and the same as a set.
     changed: VecDeque<Key>,
@@ -167,24 +167,24 @@ impl Tracker {
         if keys.is_empty() {
             return Ok(());
         }
-        let found = self.service.read(Query::keys(keys.iter().cloned())).await?;
+        let snapshot = self.service.read(Query::keys(keys.iter().cloned())).await?;
         self.changed.drain(..keys.len());
         for key in &keys {
             self.is_changed.remove(key);
             if matches!(self.folder_of(key), Some("job" | "done")) {
-                if let Some(job) = record(&found, key, "a job")
+                if let Some(job) = record(&snapshot, key, "a job")
                     && !self.is_rewrite(key, &job)
                 {
                     self.see_job(job.value);
                 }
-            } else if let Some(context) = record(&found, key, "a context") {
+            } else if let Some(context) = record(&snapshot, key, "a context") {
                 self.see_context(context.value);
             }
         }
         Ok(())
     }
 
-    /// Whether this is a final record that was written again, as by a callback, long after its end.
+    /// Whether this is a terminal record that was written again, as by a callback, long after its end.
     fn is_rewrite(&self, key: &Key, job: &Versioned<JobRecord>) -> bool {
         let age = job.modified.0.saturating_sub(job.created.0);
         job.value.state.is_final() && age > REWRITE_AGE_MS && !self.live.contains_key(key)
@@ -213,7 +213,7 @@ impl Tracker {
         Ok(())
     }
 
-    /// Remembers a status, and says whether subscribers have not heard of it.
+    /// Remembers a status, and says whether subscribers have not received it.
     fn is_news(&mut self, key: Key, status: &'static str, ended: Option<Stamp>) -> bool {
         let is_news = match ended {
             None => self.live.insert(key, status) != Some(status),

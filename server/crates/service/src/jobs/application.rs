@@ -3,12 +3,12 @@
 //! [`prepare`] checks one for a caller and fixes all that it will run with. [`submit()`] makes a job of
 //! that, at once or later and on any server. [`spark_application`] tells what became of it.
 
-use super::submit::{self, Checked, Submitted};
+use super::submit::{self, CheckedSubmission, Receipt};
 use super::supervision;
-use crate::binaries::Absent;
+use crate::binaries::Absence;
 use crate::contexts::names;
 use crate::contexts::settings::{self, Layer};
-use crate::upload::Expected;
+use crate::upload::ExpectedUpload;
 use crate::{
     Error, Service, binaries, class_path, idempotency, payload, private_uploads, quotas, upload,
 };
@@ -92,7 +92,7 @@ pub enum Source {
     /// reads a `file:` or `local:` URI where it runs, with the engine's rights.
     Named(String),
     /// A file on this server's disk, which [`prepare`] copies into the binary store with the server's
-    /// rights. **The door must have checked that the caller may read this path.**
+    /// rights. **The API must have checked that the caller may read this path.**
     Disk {
         path: PathBuf,
         /// The base name that the application sees; `path` may be the target of a link.
@@ -111,7 +111,7 @@ impl Default for Source {
 ///
 /// Submit it within a day: until a job names its files, the sweep may take them after that time.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Prepared {
+pub struct PreparedApplication {
     /// The owner of the job.
     pub(crate) user: String,
     /// The quotas that it must fit.
@@ -148,7 +148,7 @@ pub async fn prepare(
     caller: &Caller,
     application: Application,
     key: Option<&RequestKey>,
-) -> Result<Prepared, Error> {
+) -> Result<PreparedApplication, Error> {
     caller.require(Permission::JobsStart)?;
     service.check_ready()?;
     application.check_lengths()?;
@@ -198,7 +198,7 @@ pub async fn prepare(
     }
     let data_files = private_uploads::check_config(service, caller, &config).await;
     idempotency::unless_known(service, key, data_files).await?;
-    Ok(Prepared {
+    Ok(PreparedApplication {
         user: caller.owner().to_owned(),
         account: quotas::account(service, caller).await?,
         proxy_user,
@@ -227,10 +227,10 @@ fn config_of(spec: &Spec, mut requested: BTreeMap<String, String>) -> String {
 /// same `key`, any number of calls on any servers make one job.
 pub async fn submit(
     service: &Service,
-    application: &Prepared,
+    application: &PreparedApplication,
     key: Option<RequestKey>,
     timeout: Option<Duration>,
-) -> Result<Submitted, Error> {
+) -> Result<Receipt, Error> {
     service.check_ready()?;
     let (context_name, pin, adhoc) = match &application.place {
         Place::Shared { name, pin } => (name.clone(), pin.clone(), None),
@@ -240,7 +240,7 @@ pub async fn submit(
             (name, None, Some(adhoc))
         }
     };
-    let job = Checked {
+    let job = CheckedSubmission {
         main_class: &application.main_class,
         class_path: application.class_path.clone(),
         config: application.config.clone(),
@@ -273,7 +273,7 @@ pub async fn upload<E: From<Error>>(
     service.check_budget()?;
     check_name(name).map_err(|error| Error::Invalid(format!("{error:#}")))?;
     let account = quotas::account(service, caller).await?;
-    let expected = Expected {
+    let expected = ExpectedUpload {
         user: caller.name(),
         account: account.as_ref(),
         binary: None,
@@ -313,10 +313,10 @@ pub async fn application_of(
     }
     let layout = service.layout()?;
     let keys = [layout.context(id), layout.ended(id)];
-    let found = service.read(Query::keys(keys.clone())).await?;
+    let snapshot = service.read(Query::keys(keys.clone())).await?;
     let context = keys
         .iter()
-        .find_map(|key| record::<ContextRecord>(&found, key, "a context"));
+        .find_map(|key| record::<ContextRecord>(&snapshot, key, "a context"));
     Ok(
         context.map_or_else(SparkApplication::default, |context| SparkApplication {
             application_id: context.value.application_id,
@@ -409,18 +409,18 @@ async fn own_place(
     caller: &Caller,
     conf: &BTreeMap<String, String>,
 ) -> Result<(Place, Option<String>), Error> {
-    if let (Some(own), Some(asked)) = (caller.proxy_user(), conf.get(PROXY_USER))
-        && own != asked
+    if let (Some(own), Some(requested)) = (caller.proxy_user(), conf.get(PROXY_USER))
+        && own != requested
     {
         return Err(Error::Invalid(format!(
-            "this server runs your applications as {own}, so the proxy user cannot be {asked}"
+            "this server runs your applications as {own}, so the proxy user cannot be {requested}"
         )));
     }
     let pairs = conf
         .iter()
         .map(|(key, value)| (key.as_str(), value.as_str()));
-    let asked = Layer::of_query(pairs)?.for_caller(caller);
-    let resolved = settings::resolve(service, asked.for_application()).await?;
+    let requested = Layer::of_query(pairs)?.for_caller(caller);
+    let resolved = settings::resolve(service, requested.for_application()).await?;
     let place = Place::Own {
         prefix: submit::context_prefix(caller, resolved.proxy_user.as_deref()),
         settings: resolved.text,
@@ -496,11 +496,11 @@ impl<'a> Files<'a> {
             )));
         }
         let content = ReaderStream::with_capacity(file, upload::SPOOL_CHUNK_BYTES);
-        let expected = Expected {
+        let expected = ExpectedUpload {
             user: self.caller.name(),
             length: Some(length),
             is_of_application: true,
-            ..Expected::default()
+            ..ExpectedUpload::default()
         };
         let (hash, _) = store(self.service, content.map_err(unreadable), expected).await?;
         Ok(hash)
@@ -549,7 +549,7 @@ impl<'a> Files<'a> {
     /// The newest version of a binary. Its name gets the ending of its type.
     async fn binary(&mut self, binary: &str) -> Result<Resource, Error> {
         let missing =
-            |absent: Absent| {
+            |absent: Absence| {
                 absent.error(binary, format!(
                 "binary {binary} not found: upload it, or give a URI such as hdfs:///{binary}"
             ))
@@ -615,7 +615,7 @@ fn too_many_files() -> Error {
 async fn store<E: From<Error>>(
     service: &Service,
     content: impl Stream<Item = Result<Bytes, E>>,
-    expected: Expected<'_>,
+    expected: ExpectedUpload<'_>,
 ) -> Result<(String, u64), E> {
     let spooled = upload::spool(service, content, expected).await?;
     let hash = spooled.hash.clone();
@@ -653,8 +653,9 @@ mod tests {
         };
         let name = "tokenize day=3";
         for length in [1, INLINE_BYTES_MAX] {
-            let asked = json!({NAME_SETTING: name, "password": "sesame", "a": "x".repeat(length)});
-            assert_eq!(described(&stored(asked)).1, name);
+            let requested =
+                json!({NAME_SETTING: name, "password": "sesame", "a": "x".repeat(length)});
+            assert_eq!(described(&stored(requested)).1, name);
         }
         for (policy, end) in [
             ("on-failure", "--supervise"),

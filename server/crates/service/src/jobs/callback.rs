@@ -94,8 +94,8 @@ pub(super) async fn state(
     let layout = service.layout()?;
     let key = layout.callback(&job.id);
     let done = layout.done(&job.id);
-    let found = match read {
-        Some(found) => found,
+    let snapshot = match read {
+        Some(snapshot) => snapshot,
         // Delivery may have ended since the job was read.
         None => {
             service
@@ -103,11 +103,11 @@ pub(super) async fn state(
                 .await?
         }
     };
-    if let Some(pending) = record::<CallbackRecord>(&found, &key, "a callback") {
+    if let Some(pending) = record::<CallbackRecord>(&snapshot, &key, "a callback") {
         return Ok(Some(pending.value.report));
     }
-    // Only the end of a delivery rewrites a final job.
+    // Only the end of a delivery rewrites an ended job.
     let is_rewritten = |job: &&Arc<Stored>| job.version > Version(0);
-    let job = found.records.get(&done).filter(is_rewritten);
+    let job = snapshot.records.get(&done).filter(is_rewritten);
     Ok(job.and_then(|job| job.value.read::<JobRecord>().ok()?.callback()))
 }

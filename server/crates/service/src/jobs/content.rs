@@ -188,10 +188,10 @@ pub(super) async fn with_payloads(
     if places.is_empty() {
         return Ok(Vec::new());
     }
-    let found = service.read(Query::keys(places.concat())).await?;
+    let snapshot = service.read(Query::keys(places.concat())).await?;
     let jobs = places.iter().filter_map(|keys| {
         keys.iter()
-            .find_map(|key| record::<JobRecord>(&found, key, "a job"))
+            .find_map(|key| record::<JobRecord>(&snapshot, key, "a job"))
     });
     Ok(jobs.map(|job| job.value).collect())
 }

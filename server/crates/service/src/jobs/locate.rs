@@ -69,7 +69,7 @@ impl JobPlaces {
 }
 
 /// A job as the store holds it.
-pub(super) struct Found {
+pub(super) struct LocatedJob {
     key: Key,
     pub(super) stored: Arc<Stored>,
     /// A read on the way to it that asked for its callback too.
@@ -80,7 +80,7 @@ pub(super) struct Found {
     pub(super) progress: Option<Arc<Stored>>,
 }
 
-impl Found {
+impl LocatedJob {
     fn done(key: Key, stored: &Arc<Stored>) -> Self {
         Self {
             key,
@@ -100,7 +100,7 @@ impl Found {
 }
 
 /// The record of a job that has ended wins over the live one.
-pub(super) async fn locate(service: &Service, id: &str) -> Result<Option<Found>, Error> {
+pub(super) async fn locate(service: &Service, id: &str) -> Result<Option<LocatedJob>, Error> {
     let mut place = lock(&service.places.0).get(id).cloned();
     let mut read = None;
     if place.is_none() {
@@ -111,7 +111,7 @@ pub(super) async fn locate(service: &Service, id: &str) -> Result<Option<Found>,
         let query = Query::keys([context_key.clone(), done.clone(), layout.callback(&job)]);
         let first = service.read(query).await?;
         if let Some(stored) = first.records.get(&done) {
-            let mut found = Found::done(done, stored);
+            let mut found = LocatedJob::done(done, stored);
             found.read = Some(first);
             return Ok(Some(found));
         }
@@ -124,7 +124,7 @@ pub(super) async fn locate(service: &Service, id: &str) -> Result<Option<Found>,
         let second = service.read(Query::keys(keys)).await?;
         if let Some(stored) = second.records.get(&place.live) {
             service.places.remember(id, &place);
-            return Ok(Some(Found {
+            return Ok(Some(LocatedJob {
                 key: place.live.clone(),
                 read,
                 stored: Arc::clone(stored),
@@ -147,7 +147,7 @@ pub(super) async fn locate(service: &Service, id: &str) -> Result<Option<Found>,
         last = service.read(Query::keys([done.clone()])).await?;
     }
     let stored = last.records.get(&done);
-    Ok(stored.map(|stored| Found::done(done.clone(), stored)))
+    Ok(stored.map(|stored| LocatedJob::done(done.clone(), stored)))
 }
 
 #[cfg(test)]

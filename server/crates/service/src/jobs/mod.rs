@@ -13,7 +13,7 @@ pub mod supervision;
 
 pub(super) use locate::JobPlaces;
 
-use super::limits::Parsed;
+use super::limits::ParsedText;
 use super::{Error, GatewayRequest, Service, TextStream, grants, payload};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
@@ -57,11 +57,11 @@ pub enum JobResult<'a> {
 pub enum JobConfig {
     Stored(TextStream),
     /// That of another user's job, without its secrets.
-    Masked(Parsed<String>),
+    Masked(ParsedText<String>),
 }
 
 /// The result of a kill.
-pub enum Killed {
+pub enum KillResult {
     Done,
     /// The job had ended before, or ended by itself meanwhile.
     TooLate(Box<JobRecord>),
@@ -170,7 +170,7 @@ fn shown_to(caller: &Caller, job: &JobRecord, config: String) -> Result<String, 
 }
 
 /// The return value of a job that the caller has got from this service. The error is
-/// [`Error::Internal`] if the job had one that is lost for good.
+/// [`Error::Internal`] if the job had one that is lost permanently.
 pub async fn result<'a>(
     service: &Service,
     job: &'a JobRecord,
@@ -241,14 +241,14 @@ pub async fn may_kill(service: &Service, caller: &Caller, job: &JobRecord) -> bo
         && check_right(service, caller, job, Right::Own).await.is_ok()
 }
 
-pub async fn kill(service: &Service, caller: &Caller, id: &str) -> Result<Killed, Error> {
+pub async fn kill(service: &Service, caller: &Caller, id: &str) -> Result<KillResult, Error> {
     caller.require(Permission::JobsDelete)?;
     let job = service.patiently(service.settings.operation_timeout, || {
         find_own(service, caller, id)
     });
     let job = job.await?;
     if job.state.is_final() {
-        return Ok(Killed::TooLate(Box::new(job)));
+        return Ok(KillResult::TooLate(Box::new(job)));
     }
     let user = caller.owner();
     let kill = || {
@@ -269,8 +269,8 @@ pub async fn kill(service: &Service, caller: &Caller, id: &str) -> Result<Killed
         }
     }
     match answer {
-        Answer::JobDone(job) if job.state == JobState::Killed => Ok(Killed::Done),
-        Answer::JobDone(job) => Ok(Killed::TooLate(job)),
+        Answer::JobDone(job) if job.state == JobState::Killed => Ok(KillResult::Done),
+        Answer::JobDone(job) => Ok(KillResult::TooLate(job)),
         Answer::JobNotFound | Answer::JobRefused(_) => Err(not_found(id)),
         Answer::JobWaiting { job } => Err(Error::TimedOut(format!(
             "Ask timed out: job {job} is still running, and its kill goes on; ask GET \

@@ -3,7 +3,7 @@
 //! Whatever is gone is named in a refusal; nothing newer takes its place. Only the job's owner may do
 //! it, because the new job could print the secrets in the configuration or in the context's settings.
 
-use super::submit::{self, Callback, Checked, Submitted};
+use super::submit::{self, Callback, CheckedSubmission, Receipt};
 use crate::contexts::{lookup, names, settings};
 use crate::limits::Share;
 use crate::reads::first_record;
@@ -35,7 +35,7 @@ pub struct Options<'a> {
 }
 
 pub struct Rerun {
-    pub submitted: Submitted,
+    pub submitted: Receipt,
     /// Whether the job has files by URI, whose content may have changed.
     pub has_uris: bool,
 }
@@ -84,7 +84,7 @@ pub async fn rerun(
         &plan.class_path,
         &plan.config,
     );
-    let job = Checked {
+    let job = CheckedSubmission {
         main_class: &plan.main_class,
         class_path: plan.class_path,
         config: plan.config,
@@ -280,9 +280,9 @@ async fn check_entry(
         };
     }
     let key = service.layout()?.binary(name);
-    let found = service.read(Query::keys([key.clone()])).await?;
+    let snapshot = service.read(Query::keys([key.clone()])).await?;
     let versions =
-        first_record::<BinaryRecord>(&found, &[key], "a binary")?.map(|b| b.value.versions);
+        first_record::<BinaryRecord>(&snapshot, &[key], "a binary")?.map(|b| b.value.versions);
     if !versions
         .iter()
         .flatten()

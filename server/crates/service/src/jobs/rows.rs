@@ -41,12 +41,12 @@ pub struct Rows {
     pub range: Range<u64>,
     job: JobId,
     /// The rest of the piece at the start of `range`, if that is loaded.
-    loaded: Option<Loaded>,
+    loaded: Option<LoadedPiece>,
     /// `None` for a result in its job's record.
     pieces: Option<Pieces>,
 }
 
-struct Loaded {
+struct LoadedPiece {
     batch: RecordBatch,
     memory: Option<Share>,
 }
@@ -84,7 +84,7 @@ pub async fn open(
             let bytes = BASE64_STANDARD.decode(text);
             let bytes = bytes.map_err(|error| unreadable(&job.id, error))?;
             let batch = blocking(&job.id, move || piece::decode(bytes, row_count)).await?;
-            (Loaded::part(&batch, 0, &range, None), None)
+            (LoadedPiece::part(&batch, 0, &range, None), None)
         }
         Storage::Objects(objects) => {
             let pieces = Pieces::open(service, caller, &job.id, objects, row_count).await?;
@@ -168,7 +168,11 @@ impl Rows {
         Ok(table)
     }
 
-    async fn write_some(&mut self, loaded: Loaded, mut encoder: Encoder) -> Result<Encoder, Error> {
+    async fn write_some(
+        &mut self,
+        loaded: LoadedPiece,
+        mut encoder: Encoder,
+    ) -> Result<Encoder, Error> {
         let batch = loaded.batch.clone();
         let before = loaded.batch.num_rows();
         let is_last_piece = self.range.start + before as u64 == self.range.end;
@@ -181,11 +185,11 @@ impl Rows {
         };
         let (encoder, left) = blocking(&self.job, write).await?;
         self.range.start += (before - left.as_ref().map_or(0, RecordBatch::num_rows)) as u64;
-        self.loaded = left.map(|batch| Loaded { batch, ..loaded });
+        self.loaded = left.map(|batch| LoadedPiece { batch, ..loaded });
         Ok(encoder)
     }
 
-    async fn next_piece(&mut self) -> Result<Loaded, Error> {
+    async fn next_piece(&mut self) -> Result<LoadedPiece, Error> {
         let loaded = match (self.loaded.take(), &self.pieces) {
             (Some(loaded), _) => loaded,
             (None, Some(pieces)) => pieces.load(&self.range, pieces.timeout).await?,
@@ -213,7 +217,7 @@ fn in_chunks(
     stream::iter(chunks)
 }
 
-impl Loaded {
+impl LoadedPiece {
     /// The rows in `range` of a piece that begins with the row `first`.
     fn part(batch: &RecordBatch, first: u64, range: &Range<u64>, memory: Option<Share>) -> Self {
         let [start, end] = [range.start, range.end].map(|row| {
@@ -267,7 +271,7 @@ impl Pieces {
     }
 
     /// The first rows of a range; for an empty range, none with the schema.
-    async fn load(&self, range: &Range<u64>, patience: Duration) -> Result<Loaded, Error> {
+    async fn load(&self, range: &Range<u64>, timeout: Duration) -> Result<LoadedPiece, Error> {
         let after = self
             .index
             .partition_point(|(first, _)| *first <= range.start);
@@ -277,7 +281,7 @@ impl Pieces {
         let name = self.objects.piece(&self.job, number);
         // The piece, and its encoded form.
         let share = 2 * entry.bytes as usize + CHUNK_BYTES;
-        let memory = self.memory.take(Some(&self.reader), share, patience).await;
+        let memory = self.memory.take(Some(&self.reader), share, timeout).await;
         let memory = memory.ok_or(Overload::Memory.retry_after(1))?;
         let bytes = read(&*self.binaries, job, &name, entry.bytes as usize).await?;
         let decode = move || match IndexEntry::of(&bytes, entry.rows) == entry {
@@ -285,7 +289,7 @@ impl Pieces {
             false => Err(format!("the object {name} is damaged")),
         };
         let batch = blocking(job, decode).await?;
-        Ok(Loaded::part(&batch, first, range, Some(memory)))
+        Ok(LoadedPiece::part(&batch, first, range, Some(memory)))
     }
 }
 

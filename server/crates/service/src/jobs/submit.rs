@@ -33,7 +33,7 @@ pub struct Submission<'a> {
     pub class_path: &'a [String],
     /// JSON.
     pub config: String,
-    /// The door's share of memory for `config`. It is released before the wait for the job.
+    /// The API's share of memory for `config`. It is released before the wait for the job.
     pub memory: Option<Share>,
     pub context: Target<'a>,
     /// Whether to wait for the job's end, and not only for its acceptance.
@@ -44,7 +44,7 @@ pub struct Submission<'a> {
 }
 
 /// A submission that its caller may make, with its class path and its context resolved.
-pub(crate) struct Checked<'a> {
+pub(crate) struct CheckedSubmission<'a> {
     pub(crate) main_class: &'a str,
     pub(crate) class_path: Vec<ClassPathEntry>,
     pub(crate) config: String,
@@ -77,7 +77,7 @@ pub enum Target<'a> {
 }
 
 /// A submission that has reached core.
-pub struct Submitted {
+pub struct Receipt {
     /// The stored name of its context, for the audit log.
     pub context: String,
     /// Its job, also if the wait for that has timed out.
@@ -86,10 +86,10 @@ pub struct Submitted {
     pub earlier: Option<Stamp>,
     /// Why its ad-hoc context got no spare, on a site with pools.
     pub cold_start: Option<String>,
-    pub outcome: Result<Taken, Error>,
+    pub outcome: Result<SubmitOutcome, Error>,
 }
 
-impl Submitted {
+impl Receipt {
     fn without_job(context: &str, error: Error) -> Self {
         Self {
             context: context.to_owned(),
@@ -101,7 +101,7 @@ impl Submitted {
     }
 }
 
-pub enum Taken {
+pub enum SubmitOutcome {
     /// It is stored, and is validated or queued.
     Accepted(Box<JobRecord>),
     Ended(Box<JobRecord>),
@@ -111,7 +111,7 @@ pub async fn submit(
     service: &Service,
     caller: &Caller,
     job: Submission<'_>,
-) -> Result<Submitted, Error> {
+) -> Result<Receipt, Error> {
     caller.require(Permission::JobsStart)?;
     class_path::check(job.main_class, job.class_path)?;
     service.check_ready()?;
@@ -138,7 +138,7 @@ async fn check<'a>(
     service: &Service,
     caller: &'a Caller,
     job: Submission<'a>,
-) -> Result<Checked<'a>, Error> {
+) -> Result<CheckedSubmission<'a>, Error> {
     let key = job.key.as_ref();
     let locks = query::check_locks(
         service,
@@ -156,7 +156,7 @@ async fn check<'a>(
     let (context_name, pin, adhoc) = context?;
     let data_files = private_uploads::check_config(service, caller, &job.config).await;
     idempotency::unless_known(service, key, data_files).await?;
-    Ok(Checked {
+    Ok(CheckedSubmission {
         main_class: job.main_class,
         class_path,
         config: job.config,
@@ -174,7 +174,7 @@ async fn check<'a>(
 }
 
 /// Stores a job's configuration and callback, and hands the job to core.
-pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitted, Error> {
+pub(crate) async fn send(service: &Service, job: CheckedSubmission<'_>) -> Result<Receipt, Error> {
     idempotency::unless_known(service, job.key.as_ref(), service.check_space()).await?;
     let wait = timeout(service, &job);
     let context_name = job.context_name;
@@ -221,7 +221,7 @@ pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitte
     let answered = Box::pin(run_task(&mut task, service, submit));
     let answered = match progress::unless_compiling(service, repeatable, answered).await {
         Ok(answered) => answered.map_err(Error::StoreUnavailable)?,
-        Err(in_progress) => return Ok(Submitted::without_job(&context_name, in_progress)),
+        Err(in_progress) => return Ok(Receipt::without_job(&context_name, in_progress)),
     };
     if let Some(name) = answered.released {
         delete_config(service, name);
@@ -236,7 +236,7 @@ pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitte
         Answer::JobAccepted(job) | Answer::JobDone(job) if job.id != id => Some(job.started),
         _ => None,
     };
-    Ok(Submitted {
+    Ok(Receipt {
         earlier,
         context: context.clone(),
         job: job.cloned(),
@@ -245,7 +245,7 @@ pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitte
     })
 }
 
-fn timeout(service: &Service, job: &Checked<'_>) -> Duration {
+fn timeout(service: &Service, job: &CheckedSubmission<'_>) -> Duration {
     // A job is accepted at once, unless its driver is unreachable: then a longer wait may succeed.
     let default = match job.sync {
         true => service.settings.sync_timeout,
@@ -329,7 +329,7 @@ impl Request<'_> {
         job.context.as_str() == call.as_str()
     }
 
-    fn outcome(&self, service: &Service, answer: Answer) -> Result<Taken, Error> {
+    fn outcome(&self, service: &Service, answer: Answer) -> Result<SubmitOutcome, Error> {
         let name = self.context_name;
         Err(match (answer, &self.adhoc) {
             (Answer::JobAccepted(job) | Answer::JobDone(job), _) if job.is_expired() => {
@@ -340,8 +340,8 @@ impl Request<'_> {
                     job.status()
                 ))
             }
-            (Answer::JobAccepted(job), _) => return Ok(Taken::Accepted(job)),
-            (Answer::JobDone(job), _) => return Ok(Taken::Ended(job)),
+            (Answer::JobAccepted(job), _) => return Ok(SubmitOutcome::Accepted(job)),
+            (Answer::JobDone(job), _) => return Ok(SubmitOutcome::Ended(job)),
             // The client named no context, and a retry gets a new one. The job has not run.
             (
                 Answer::ContextNotFound

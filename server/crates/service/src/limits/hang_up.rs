@@ -9,7 +9,7 @@ tokio::task_local! {
     static ABANDONED: Option<CancellationToken>;
 }
 
-/// Runs a request. Its door cancels the token when the client hangs up.
+/// Runs a request. Its API cancels the token when the client hangs up.
 pub fn watch<F: Future>(
     abandoned: Option<CancellationToken>,
     request: F,

@@ -16,7 +16,7 @@ mod pool;
 mod spool;
 mod worker;
 
-pub use parsing::Parsed;
+pub use parsing::ParsedText;
 pub use pool::{Pool, Share};
 pub(super) use spool::SpoolFile;
 
@@ -125,7 +125,7 @@ impl Limits {
         share.ok_or(Overload::Memory.retry_after(1))
     }
 
-    /// The same for a read, whose client gives up sooner and can repeat it at no cost.
+    /// The same for a read, whose client times out sooner and can repeat it at no cost.
     pub async fn reserve_briefly(&self, user: Option<&str>, bytes: usize) -> Result<Share, Error> {
         let share = self
             .memory
@@ -144,7 +144,7 @@ impl Limits {
         self.worker.run(caller.owner(), work).await
     }
 
-    /// Refuses what could wait for ever.
+    /// Refuses what could wait forever.
     fn check_size(&self, bytes: usize) -> Result<(), Error> {
         if bytes > self.memory.claim_max() {
             return Err(Error::Invalid(format!(

@@ -21,7 +21,7 @@ const SMALL_TREE_BYTES: usize = 128 * 1024;
 const FIRST_TREE_BYTES: usize = 1 << 20;
 const TREE_GROWTH: usize = 4;
 
-pub struct Parsed<T> {
+pub struct ParsedText<T> {
     pub value: T,
     /// Keep it for as long as the value, or anything large that is made of it. A small text has none.
     pub memory: Option<Share>,
@@ -45,7 +45,7 @@ impl Limits {
         text: BoxStream<'_, Result<Bytes, E>>,
         copies: usize,
         parse: impl Fn(Vec<u8>) -> Result<T, E> + Send + Sync + 'static,
-    ) -> Result<Parsed<T>, E>
+    ) -> Result<ParsedText<T>, E>
     where
         T: Send + 'static,
         E: From<Error> + Send + 'static,
@@ -57,7 +57,7 @@ impl Limits {
                 Text::Small(bytes) => {
                     match allowance::within(SMALL_TREE_BYTES, |_| false, || parse(bytes.clone())) {
                         (_, Some(value)) => {
-                            return Ok(Parsed {
+                            return Ok(ParsedText {
                                 value: value?,
                                 memory: None,
                             });
@@ -85,7 +85,7 @@ impl Limits {
             let (needed, value) = outcome.map_err(|error| self.spool_failure(&error))?;
             if let Some(value) = value {
                 memory.correct(text_bytes + needed);
-                return Ok(Parsed {
+                return Ok(ParsedText {
                     value: value?,
                     memory: Some(memory),
                 });

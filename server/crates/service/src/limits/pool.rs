@@ -201,7 +201,7 @@ impl State {
                 blocked.insert(user.clone());
             } else if let Some(waiter) = self.waiters.remove(&ticket) {
                 self.set(ticket, &waiter.user, waiter.amount);
-                // If it has just given up, its claim returns the amount.
+                // If it has just stopped waiting, its claim returns the amount.
                 let _ = waiter.granted.send(());
             }
         }

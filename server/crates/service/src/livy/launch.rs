@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 const PROXY_USER: &str = "spark.proxy.user";
-/// The most local files of one request: each stays open until it is copied.
+/// The maximum number of local files of one request: each stays open until it is copied.
 const FILES_MAX: usize = 256;
 /// How many settings a note names.
 const NAMED_MAX: usize = 10;
@@ -69,17 +69,21 @@ impl Launch {
         file: Option<String>,
     ) -> Result<(Application, OpenFiles), Error> {
         let of_conf = self.take_setting(PROXY_USER).pop();
-        let asked = client.do_as.map(str::to_owned).or(self.proxy_user.take());
-        if let Some((asked, other)) = asked.as_ref().zip(of_conf.as_ref()).filter(|(a, b)| a != b) {
+        let requested = client.do_as.map(str::to_owned).or(self.proxy_user.take());
+        if let Some((requested, other)) = requested
+            .as_ref()
+            .zip(of_conf.as_ref())
+            .filter(|(a, b)| a != b)
+        {
             return Err(Error::Invalid(format!(
-                "the proxy user is {asked}, and {PROXY_USER} in `conf` is {other}: leave out one"
+                "the proxy user is {requested}, and {PROXY_USER} in `conf` is {other}: leave out one"
             )));
         }
-        let asked = asked.or(of_conf);
-        asked
+        let requested = requested.or(of_conf);
+        requested
             .as_deref()
             .map_or(Ok(()), |user| client.check_proxy_user(user))?;
-        self.proxy_user = client.caller.proxy_user().map(str::to_owned).or(asked);
+        self.proxy_user = client.caller.proxy_user().map(str::to_owned).or(requested);
         let settings = service.extras.livy.as_ref();
         let folders = settings.map(|livy| livy.local_folders.clone());
         let check = move || self.check_files(LocalFiles::new(&folders.unwrap_or_default()), file);

@@ -43,23 +43,23 @@ use std::time::{Duration, Instant};
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Records that a server remembers, so that a poll is one read.
 const KNOWN_MAX: usize = 256;
-/// The most objects of one page of a list.
+/// The maximum number of objects of one page of a list.
 const PAGE_MAX: usize = 1_000;
 
 /// What a server keeps for Livy's API.
-pub(crate) struct Shared {
+pub(crate) struct LivyState {
     known: Mutex<BTreeMap<ObjectId, ObjectRecord>>,
-    turns: Turns<Contended>,
+    turns: Turns<ContendedRecord>,
     reconciler: Once,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Contended {
+enum ContendedRecord {
     Counter(Kind),
     Object(ObjectId),
 }
 
-impl Default for Shared {
+impl Default for LivyState {
     fn default() -> Self {
         Self {
             known: Mutex::default(),
@@ -69,7 +69,7 @@ impl Default for Shared {
     }
 }
 
-impl Shared {
+impl LivyState {
     fn known(&self, id: ObjectId) -> Option<ObjectRecord> {
         lock(&self.known).get(&id).cloned()
     }
@@ -90,7 +90,7 @@ pub struct Client<'a> {
     /// What it creates runs as this user, and it sees only what does.
     do_as: Option<&'a str>,
     deadline: Instant,
-    /// What it has again once it has copied its local files.
+    /// The timeout that restarts once it has copied its local files.
     timeout: Duration,
     /// It also reaches the sessions that others have attached to these contexts.
     owned_contexts: Vec<ContextId>,
@@ -114,7 +114,7 @@ impl<'a> Client<'a> {
         Ok(client)
     }
 
-    /// Repeats what changes nothing while it fails for a passing reason.
+    /// Repeats what changes nothing while it fails with a transient error.
     pub async fn patiently<T, R>(&self, work: impl Fn() -> R) -> Result<T, Error>
     where
         R: Future<Output = Result<T, Error>>,
@@ -153,7 +153,7 @@ impl<'a> Client<'a> {
 
     fn time_left(&self) -> Duration {
         let left = self.deadline.saturating_duration_since(Instant::now());
-        // A proxy that has given up on a long copy has told its client that the request failed.
+        // A proxy that timed out during a long copy has reported to its client that the request failed.
         match hang_up::is_abandoned() {
             true => left,
             false => left.max(Copying::current().left_of(self.timeout)),
@@ -247,9 +247,13 @@ pub(crate) async fn create(
         .within(client.time_left() / 3)
         .start();
     let report = loop {
-        let turn = service.livy.turns.take(Contended::Counter(kind)).await;
+        let turn = service
+            .livy
+            .turns
+            .take(ContendedRecord::Counter(kind))
+            .await;
         if client.time_left().is_zero() {
-            // Its client is about to be told that the request has timed out.
+            // The request is about to be answered with a timeout.
             return Err(Error::unavailable(
                 "the request took too long; nothing was started",
             ));
@@ -296,8 +300,9 @@ pub(crate) async fn find(
                 let private = names::private(service, client.caller, id);
                 let private = private.map(|name| layout.livy_name(kind, &name));
                 let keys = Vec::from_iter(private.into_iter().chain([layout.livy_name(kind, id)]));
-                let found = service.read(Query::keys(keys.clone())).await?;
-                first_record::<NumberRecord>(&found, &keys, "a name")?.map(|name| name.value.number)
+                let snapshot = service.read(Query::keys(keys.clone())).await?;
+                first_record::<NumberRecord>(&snapshot, &keys, "a name")?
+                    .map(|name| name.value.number)
             }
         };
         let Some(id) = number.map(|number| kind.id(number)) else {
@@ -307,8 +312,8 @@ pub(crate) async fn find(
             return Ok(Some(known));
         }
         let key = layout.livy_object(id);
-        let found = read(key.clone()).await?;
-        let object = first_record::<ObjectRecord>(&found, &[key], "a batch or session")?;
+        let snapshot = read(key.clone()).await?;
+        let object = first_record::<ObjectRecord>(&snapshot, &[key], "a batch or session")?;
         Ok(object.map(|object| object.value))
     };
     match client.patiently(look_up).await? {
@@ -350,7 +355,7 @@ pub(crate) async fn operate(
     let (account, _turn) = match action {
         Action::Post(_) => (
             quotas::account_of(service, client.caller, &object.owner).await?,
-            Some(shared.turns.take(Contended::Object(id)).await),
+            Some(shared.turns.take(ContendedRecord::Object(id)).await),
         ),
         _ => (None, None),
     };

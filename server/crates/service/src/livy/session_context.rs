@@ -71,9 +71,9 @@ pub(super) async fn check_attached(
         return Ok(());
     }
     let key = service.layout()?.context(&session.context);
-    let found = service.read(Query::keys([key.clone()])).await?;
+    let snapshot = service.read(Query::keys([key.clone()])).await?;
     // The session itself reports the end of its context.
-    let Some(stored) = found.records.get(&key) else {
+    let Some(stored) = snapshot.records.get(&key) else {
         return Ok(());
     };
     let context = decode::<ContextRecord>(&key, "a context", stored);
@@ -139,7 +139,7 @@ async fn own(
     for (key, value) in FIXED {
         if conf
             .insert(key.to_owned(), value.to_owned())
-            .is_some_and(|asked| asked != value)
+            .is_some_and(|requested| requested != value)
         {
             return Err(Error::Invalid(format!(
                 "in the context of a session, {key} is always {value}: leave it out of `conf`"
@@ -159,9 +159,9 @@ async fn own(
     }
     let class_path = add_files(service, client.caller, &application, &mut conf).await?;
     let pairs = conf.iter().map(|(key, value)| (&**key, &**value));
-    let asked = Layer::of_query(pairs)?.for_caller(client.caller);
-    let asked = asked.with_incidental_name(application.name.is_some());
-    let resolved = settings::resolve(service, asked.with_class_path(class_path)).await?;
+    let requested = Layer::of_query(pairs)?.for_caller(client.caller);
+    let requested = requested.with_incidental_name(application.name.is_some());
+    let resolved = settings::resolve(service, requested.with_class_path(class_path)).await?;
     let context = NewContext::Own {
         prefix: context_prefix(client.caller, resolved.proxy_user.as_deref()),
         settings: resolved.text,

@@ -2,7 +2,7 @@
 
 use super::sessions::{self, Details, SessionState};
 use super::{Client, Page};
-use crate::jobs::submit::{self, Checked, Taken};
+use crate::jobs::submit::{self, CheckedSubmission, SubmitOutcome};
 use crate::jobs::{self, JobResult};
 use crate::limits::{SMALL_BYTES, Share};
 use crate::{Error, Service, TextStream, payload, private_uploads, quotas};
@@ -233,7 +233,7 @@ pub async fn complete(
     let kind = language(&Details::read(&session)?, kind)?;
     let action = statement::Action::Complete { kind, code };
     let (config, _) = checked_config(service, client, &session, action).await?;
-    let job = Checked {
+    let job = CheckedSubmission {
         main_class: &JobKind::Statement.encode(),
         class_path: Vec::new(),
         config,
@@ -248,7 +248,8 @@ pub async fn complete(
         key: None,
         callback: None,
     };
-    let (Taken::Accepted(job) | Taken::Ended(job)) = submit::send(service, job).await?.outcome?;
+    let (SubmitOutcome::Accepted(job) | SubmitOutcome::Ended(job)) =
+        submit::send(service, job).await?.outcome?;
     let result = result_of(service, &job).await?.unwrap_or_default();
     let found = serde_json::from_str::<Completion>(&result).map_err(|_| {
         let why = error_of(&job).map_or(result, |error| error.message);
@@ -394,7 +395,7 @@ async fn encode(
     }
 }
 
-/// Adds what [`describe`] leaves out.
+/// Adds what [`describe`] omits.
 async fn open(
     service: &Service,
     report: &Report,
@@ -423,7 +424,7 @@ async fn open(
     Ok(whole)
 }
 
-/// Long code and large outputs are left out.
+/// Long code and large outputs are omitted.
 async fn describe(
     service: &Service,
     report: &Report,

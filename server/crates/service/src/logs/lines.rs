@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// A longer line is cut.
 const LINE_BYTES_MAX: usize = 64 * 1024;
-/// A read ends early after so many bytes. Ten lines always fit.
+/// A read ends early after this many bytes. Ten lines always fit.
 const READ_BYTES_MAX: usize = 10 * LINE_BYTES_MAX;
 /// What an empty line counts against that limit.
 const LINE_OVERHEAD: usize = size_of::<String>();

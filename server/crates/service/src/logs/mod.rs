@@ -32,8 +32,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use view::LogView;
 
-/// After so long without the store, a follower is better off at another server.
-const STORE_PATIENCE: Duration = Duration::from_secs(30);
+/// After this long without the store, a follower is better off at another server.
+const STORE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The part of a log that a client asks for.
 #[derive(Clone, Copy)]
@@ -281,7 +281,7 @@ impl Reader {
         let owner = &self.owner;
         let begun = Instant::now();
         let polled = async {
-            while begun.elapsed() < STORE_PATIENCE {
+            while begun.elapsed() < STORE_TIMEOUT {
                 if let Some(view) = subscription.next(service, owner).await {
                     return Some(view);
                 }
@@ -293,8 +293,9 @@ impl Reader {
             () = follower.stopped() => None,
             view = polled => view,
         };
-        let away = || Error::StoreUnavailable("the server stops, or has lost the store".into());
-        self.view = view.ok_or_else(away)?;
+        let unavailable =
+            || Error::StoreUnavailable("the server stops, or has lost the store".into());
+        self.view = view.ok_or_else(unavailable)?;
         Ok(())
     }
 }

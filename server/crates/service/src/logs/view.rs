@@ -114,13 +114,13 @@ pub(super) async fn view(service: &Service, owner: &Owner) -> Result<Arc<LogView
         Owner::Context(id) => end_of_context(service, id).await?,
     };
     let key = service.layout()?.log(owner.id());
-    let found = service.read(Query::keys([key.clone()])).await?;
-    let stored = found.records.get(&key);
+    let snapshot = service.read(Query::keys([key.clone()])).await?;
+    let stored = snapshot.records.get(&key);
     let log = stored.map(|stored| decode::<LogRecord>(&key, "a log", stored));
     let log = log
         .transpose()
         .map_err(|error| damaged(&error.to_string()))?;
-    let is_recent = |at: Stamp| found.stamp.0.saturating_sub(at.0) < CLOSE_GRACE_MS;
+    let is_recent = |at: Stamp| snapshot.stamp.0.saturating_sub(at.0) < CLOSE_GRACE_MS;
     let state = match (end, &log) {
         (None, _) => LogState::Open,
         (Some(end), None) if end.was_abrupt => LogState::Truncated,
@@ -156,12 +156,12 @@ async fn end_of_context(service: &Service, id: &ContextId) -> Result<Option<End>
     let layout = service.layout()?;
     let live = layout.context(id);
     let ended = layout.ended(id);
-    let found = service.read(Query::keys([live.clone()])).await?;
-    if found.records.contains_key(&live) {
+    let snapshot = service.read(Query::keys([live.clone()])).await?;
+    if snapshot.records.contains_key(&live) {
         return Ok(None);
     }
-    let found = service.read(Query::keys([ended.clone()])).await?;
-    let context = record::<ContextRecord>(&found, &ended, "a context");
+    let snapshot = service.read(Query::keys([ended.clone()])).await?;
+    let context = record::<ContextRecord>(&snapshot, &ended, "a context");
     Ok(Some(context.map_or_else(End::default, |context| {
         End {
             at: context

@@ -81,8 +81,8 @@ impl SlotRecord {
         Ok(Self { ends, tokens })
     }
 
-    fn of(found: &Snapshot, key: &Key) -> Option<Versioned<Self>> {
-        record(found, key, "a browser's login")
+    fn of(snapshot: &Snapshot, key: &Key) -> Option<Versioned<Self>> {
+        record(snapshot, key, "a browser's login")
     }
 
     const fn is_obsolete(&self, now: Stamp) -> bool {
@@ -105,13 +105,16 @@ impl Slot {
         let keys = (0..SLOTS_PER_USER).map(|index| key(service, &name(index)));
         let keys = keys.collect::<Result<Vec<_>, _>>()?;
         let attempt = || async {
-            let found = service.read(Query::keys(keys.clone())).await?;
+            let snapshot = service.read(Query::keys(keys.clone())).await?;
             let now = now();
             let end = |index: &usize| {
-                SlotRecord::of(&found, &keys[*index]).map_or(now, |slot| slot.value.ends)
+                SlotRecord::of(&snapshot, &keys[*index]).map_or(now, |slot| slot.value.ends)
             };
             let index = (0..SLOTS_PER_USER).min_by_key(end).unwrap_or_default();
-            let version = found.records.get(&keys[index]).map(|stored| stored.version);
+            let version = snapshot
+                .records
+                .get(&keys[index])
+                .map(|stored| stored.version);
             write(service, &keys[index], version, Some(&new)).await?;
             Ok(index)
         };
@@ -122,14 +125,14 @@ impl Slot {
     /// `None` if it was freed, or another login has taken it.
     pub(crate) async fn read(&self, service: &Service) -> Result<Option<OpenSlot>, Error> {
         let key = key(service, &self.name)?;
-        let found = service.read(Query::keys([key.clone()])).await?;
-        Ok(SlotRecord::of(&found, &key).and_then(|slot| {
+        let snapshot = service.read(Query::keys([key.clone()])).await?;
+        Ok(SlotRecord::of(&snapshot, &key).and_then(|slot| {
             let SlotContent(tokens) = Seal::of(&self.secret).open(&slot.value.tokens)?;
             Some(OpenSlot {
                 tokens,
                 record: slot.value,
                 version: slot.version,
-                age: Duration::from_millis(found.stamp.0.saturating_sub(slot.modified.0)),
+                age: Duration::from_millis(snapshot.stamp.0.saturating_sub(slot.modified.0)),
             })
         }))
     }
@@ -190,17 +193,17 @@ async fn clean(service: &Service) -> Result<(), Error> {
     };
     let mut next = Some(Query::default().with_page(folder.clone(), PAGE_RECORDS));
     while let Some(query) = next {
-        let found = service.read(query.clone()).await?;
-        for key in found.records.keys() {
+        let snapshot = service.read(query.clone()).await?;
+        for key in snapshot.records.keys() {
             if key.is_in(&folder)
                 && *key != servers
-                && let Some(slot) = SlotRecord::of(&found, key)
-                && slot.value.is_obsolete(found.stamp)
+                && let Some(slot) = SlotRecord::of(&snapshot, key)
+                && slot.value.is_obsolete(snapshot.stamp)
             {
                 write::<SlotRecord>(service, key, Some(slot.version), None).await?;
             }
         }
-        next = query.next_pages(&found);
+        next = query.next_pages(&snapshot);
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 /// The default timeout of a provider. A renewal that takes longer still stores its tokens.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-pub(crate) struct Renewed {
+pub(crate) struct RenewedLogin {
     pub(crate) tokens: Tokens,
     pub(crate) is_stored: bool,
 }
@@ -25,14 +25,14 @@ impl Slot {
         service: &Service,
         sign_on: &SignOn,
         old: &Tokens,
-    ) -> Result<Renewed, Rejection> {
+    ) -> Result<RenewedLogin, Rejection> {
         let unavailable = |error: Error| Rejection::Unavailable(error.to_string());
         let deadline = Instant::now() + WAIT_MAX;
         loop {
             let found = self.read(service).await.map_err(unavailable)?;
             let found = found.ok_or(Rejection::Missing)?;
             if found.tokens.differ_from(old) {
-                return Ok(Renewed {
+                return Ok(RenewedLogin {
                     tokens: found.tokens,
                     is_stored: true,
                 });
@@ -86,7 +86,7 @@ impl Slot {
         sign_on: &SignOn,
         found: &OpenSlot,
         left: &SlotRecord,
-    ) -> Result<Renewed, Rejection> {
+    ) -> Result<RenewedLogin, Rejection> {
         let mut tokens = found.tokens.clone();
         if let Err(why) = sign_on.renew(&mut tokens).await {
             // Puts the latest refresh token back. If this fails too, the user logs in again.
@@ -96,7 +96,7 @@ impl Slot {
             return Err(why);
         }
         let is_stored = self.update(service, &tokens, left.ends).await.is_ok();
-        Ok(Renewed { tokens, is_stored })
+        Ok(RenewedLogin { tokens, is_stored })
     }
 
     async fn swap(

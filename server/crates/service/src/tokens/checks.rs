@@ -21,13 +21,17 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 pub(crate) fn start(service: &Arc<Service>) {
     let logins = service.extras.logins.as_ref();
     if let Some(stored) = logins.and_then(|logins| logins.stored_tokens.clone()) {
-        let memory = Memory::open(service.extras.revocations_file.clone());
+        let memory = RevocationFile::open(service.extras.revocations_file.clone());
         let task = keep_checking(Arc::downgrade(service), stored, memory);
         service.extras.tasks.spawn("the check of tokens", task);
     }
 }
 
-async fn keep_checking(service: Weak<Service>, stored: Arc<StoredTokens>, mut memory: Memory) {
+async fn keep_checking(
+    service: Weak<Service>,
+    stored: Arc<StoredTokens>,
+    mut memory: RevocationFile,
+) {
     let mut known = Arc::new(TokenList::remembering(memory.revoked.clone()));
     while let Some(service) = service.upgrade() {
         let began = since_boot();
@@ -86,12 +90,12 @@ fn log_news(before: &TokenList, list: &TokenList) {
 }
 
 /// The revocations that this server has seen, in a file that outlasts a store which goes back (T4).
-struct Memory {
+struct RevocationFile {
     file: Option<PathBuf>,
     revoked: Vec<TokenRecord>,
 }
 
-impl Memory {
+impl RevocationFile {
     fn open(file: Option<PathBuf>) -> Self {
         let revoked = file.as_deref().and_then(|file| {
             let read = std::fs::read(file).and_then(|text| Ok(serde_json::from_slice(&text)?));

@@ -16,7 +16,7 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use doyen_config::{BODY_MAX, Hidden, body_to_json, hidden_in_body};
 use doyen_core::input::RequestKey;
-use doyen_service::limits::Parsed;
+use doyen_service::limits::ParsedText;
 use doyen_service::{Error, NAME_BYTES_MAX};
 use doyen_support::allowance;
 use doyen_support::encoding::Encoding;
@@ -185,7 +185,7 @@ pub(crate) async fn parse<T: Send + 'static>(
     body: Body,
     limit: Limit,
     read: impl Fn(&ApiRequest, Vec<u8>) -> Result<T, Failure> + Send + Sync + 'static,
-) -> Result<Parsed<T>, Failure> {
+) -> Result<ParsedText<T>, Failure> {
     encoding(&request.headers)?;
     // The request timeout begins when this is dropped, so the wait for memory does not shorten it.
     let mut bounded = Bounded::new(
@@ -238,7 +238,7 @@ pub(crate) async fn configuration(
     app: &App,
     request: &ApiRequest,
     body: Body,
-) -> Result<Parsed<Configuration>, Failure> {
+) -> Result<ParsedText<Configuration>, Failure> {
     let parse_body = app.settings.parse_body;
     let read = move |request: &ApiRequest, bytes: Vec<u8>| {
         let key = request.key("POST /contexts", &bytes)?;
@@ -261,7 +261,7 @@ pub(crate) async fn job_configuration(
     app: &App,
     request: &ApiRequest,
     body: Body,
-) -> Result<Parsed<(Configuration, String)>, Failure> {
+) -> Result<ParsedText<(Configuration, String)>, Failure> {
     let parse_body = app.settings.parse_body;
     let defaults = app.extras.job_defaults.clone();
     let read = move |request: &ApiRequest, bytes: Vec<u8>| {

@@ -16,9 +16,9 @@ use doyen_core::jobs::end_cause::EndCause;
 use doyen_core::records::call::DeletionMode;
 use doyen_core::records::context::ContextState as State;
 use doyen_service::Error;
-use doyen_service::contexts::objects::{self, Dropped};
+use doyen_service::contexts::objects::{self, DropOutcome};
 use doyen_service::contexts::settings::{Layer, fit};
-use doyen_service::contexts::{self, Listed, Stopped, history, reset, silence};
+use doyen_service::contexts::{self, StopOutcome, VisibleContext, history, reset, silence};
 use doyen_service::owners::owner_name;
 use doyen_support::time::instant;
 use serde::{Deserialize, Serialize};
@@ -193,7 +193,7 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     if has_details {
         let silences = silence::read(&app.service).await?;
         let listed = all.iter().map(
-            |Listed {
+            |VisibleContext {
                  name,
                  record,
                  owner,
@@ -321,8 +321,8 @@ pub(super) async fn delete(app: &App, request: &ApiRequest) -> Outcome {
     };
     Ok(
         match contexts::stop(&app.service, &request.caller, request.segment(1), how).await {
-            Ok(Stopped::Done) => reply::success(StatusCode::OK, Some("Context stopped")),
-            Ok(Stopped::InProgress) => stopping(app, request),
+            Ok(StopOutcome::Done) => reply::success(StatusCode::OK, Some("Context stopped")),
+            Ok(StopOutcome::InProgress) => stopping(app, request),
             Err(Error::ContextFailed(cause)) => reply::exception(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "CONTEXT DELETE ERROR",
@@ -387,8 +387,8 @@ pub(super) async fn drop_object(app: &App, request: &ApiRequest) -> Outcome {
     let object = request.segment(3);
     Ok(
         match objects::delete(&app.service, &request.caller, context, object).await? {
-            Dropped::Done => reply::success(StatusCode::OK, Some("Object dropped")),
-            Dropped::Requested => {
+            DropOutcome::Done => reply::success(StatusCode::OK, Some("Object dropped")),
+            DropOutcome::Requested => {
                 let text = "The object will be dropped when the context's driver responds";
                 reply::success(StatusCode::ACCEPTED, Some(text))
             }

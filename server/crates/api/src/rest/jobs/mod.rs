@@ -18,7 +18,7 @@ use doyen_core::records::job::JobState;
 use doyen_service::Error;
 use doyen_service::jobs::application::spark_application;
 use doyen_service::jobs::content::{Content, has_description};
-use doyen_service::jobs::{self, JobConfig, Killed};
+use doyen_service::jobs::{self, JobConfig, KillResult};
 use doyen_service::logs::output_report;
 use doyen_support::gather::{Gathered, gather};
 use report::{JobDescription, JobReport, with_result};
@@ -101,8 +101,8 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
 pub(super) async fn kill(app: &App, request: &ApiRequest) -> Outcome {
     let id = request.segment(1);
     let (status, error) = match jobs::kill(&app.service, &request.caller, id).await? {
-        Killed::Done => ("KILLED", None),
-        Killed::TooLate(job) => match (job.state, job.error) {
+        KillResult::Done => ("KILLED", None),
+        KillResult::TooLate(job) => match (job.state, job.error) {
             (JobState::Error, Some(error)) => ("ERROR", Some(error.into())),
             (JobState::Finished | JobState::Killed, _) => {
                 return Err(Error::not_found(format!("No running job with ID {id}")).into());

@@ -15,7 +15,7 @@ use axum::response::Response;
 use doyen_core::records::job::{JobRecord, JobState};
 use doyen_core::time::Stamp;
 use doyen_service::contexts::settings::{Layer, has_block, is_context_setting};
-use doyen_service::jobs::submit::{self, Callback, Submission, Taken, Target};
+use doyen_service::jobs::submit::{self, Callback, Submission, SubmitOutcome, Target};
 use doyen_service::jobs::{self, JobResult};
 use doyen_service::{Error, class_path};
 use doyen_stores::records::error_of;
@@ -96,10 +96,12 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
 }
 
 /// The response to a submission of any kind of job.
-pub(super) async fn respond(app: &App, submitted: submit::Submitted) -> Response {
+pub(super) async fn respond(app: &App, submitted: submit::Receipt) -> Response {
     let mut response = match submitted.outcome {
-        Ok(Taken::Accepted(job)) => reply::json(StatusCode::ACCEPTED, &JobReport::accepted(&job)),
-        Ok(Taken::Ended(job)) => ended(app, &job).await,
+        Ok(SubmitOutcome::Accepted(job)) => {
+            reply::json(StatusCode::ACCEPTED, &JobReport::accepted(&job))
+        }
+        Ok(SubmitOutcome::Ended(job)) => ended(app, &job).await,
         Err(error) => reply::of_error(error),
     };
     if let Some(warning) = submitted.cold_start.as_deref().and_then(warning) {

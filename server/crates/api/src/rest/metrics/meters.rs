@@ -153,7 +153,7 @@ pub(crate) fn read(app: &App) -> Vec<Metric> {
     for (name, count) in [
         ("delivered", &callbacks.delivered),
         ("failed-attempts", &callbacks.failed_attempts),
-        ("given-up", &callbacks.given_up),
+        ("given-up", &callbacks.abandoned),
     ] {
         add("callbacks", name, Reading::Counter(count.load(Relaxed)));
     }

@@ -220,7 +220,7 @@ fn callbacks(out: &mut Exposition, app: &App) {
     let help = "Callbacks that this server delivered or gave up.";
     out.counter("doyen_callbacks_total", help);
     out.sample(&[("outcome", "delivered")], counts.delivered.load(Relaxed));
-    out.sample(&[("outcome", "given-up")], counts.given_up.load(Relaxed));
+    out.sample(&[("outcome", "given-up")], counts.abandoned.load(Relaxed));
     let help = "This server's failed attempts to deliver a callback.";
     out.counter("doyen_callback_failed_attempts_total", help)
         .value(counts.failed_attempts.load(Relaxed));

@@ -7,10 +7,10 @@ use doyen_core::records::restart::RestartPolicy;
 use doyen_jobs::application::ENGINE;
 use std::collections::BTreeMap;
 
-/// Refuses what the client asked for in vain, and names the engine.
-pub(super) fn adapt(asked: &Layer, settings: &mut Layer) -> Result<(), Error> {
+/// Refuses settings that would have no effect, and names the engine.
+pub(super) fn adapt(requested: &Layer, settings: &mut Layer) -> Result<(), Error> {
     let names = ["doyen.engine", FACTORY];
-    if let Some(name) = names.iter().find(|name| asked.get(name).is_some()) {
+    if let Some(name) = names.iter().find(|name| requested.get(name).is_some()) {
         return Err(Error::Invalid(format!(
             "an application starts Spark itself: leave out the setting {name}"
         )));
@@ -21,11 +21,11 @@ pub(super) fn adapt(asked: &Layer, settings: &mut Layer) -> Result<(), Error> {
 
 /// The server's file gives the limits, but only its own request makes an application run twice.
 pub(super) fn policy(
-    asked: &Layer,
+    requested: &Layer,
     settings: &Layer,
 ) -> Result<Option<RestartPolicy>, SettingError> {
-    let selected = restart::resolve(&asked.flat(), &asked.flat())?;
-    Ok(selected.and(restart::resolve(&asked.flat(), &settings.flat())?))
+    let selected = restart::resolve(&requested.flat(), &requested.flat())?;
+    Ok(selected.and(restart::resolve(&requested.flat(), &settings.flat())?))
 }
 
 /// The same for an application in a shared context, from its `conf`.
@@ -34,7 +34,7 @@ pub(crate) fn shared_policy(
     conf: &BTreeMap<String, String>,
 ) -> Result<Option<RestartPolicy>, Error> {
     let pairs = conf.iter().filter(|(name, _)| restart::reads(name));
-    let asked = Layer::of_query(pairs.map(|(name, value)| (name.as_str(), value.as_str())))?;
-    let settings = merged(&asked, &service.settings.context_defaults);
-    policy(&asked, &settings).map_err(|error| Error::Invalid(error.to_string()))
+    let requested = Layer::of_query(pairs.map(|(name, value)| (name.as_str(), value.as_str())))?;
+    let settings = merged(&requested, &service.settings.context_defaults);
+    policy(&requested, &settings).map_err(|error| Error::Invalid(error.to_string()))
 }

@@ -13,7 +13,7 @@ pub(super) const KEYS: [&str; 2] = ["cp", "dependent-jar-uris"];
 /// The class path as the driver takes it: URIs, and names with the hashes of their newest versions, so
 /// that an upload meanwhile changes nothing.
 ///
-/// What the server's own configuration names and nobody can have is left out: a file of spark-jobserver
+/// What the server's own configuration names and nobody can have is omitted: a file of spark-jobserver
 /// must not keep everybody from making contexts.
 ///
 /// # Errors
@@ -21,15 +21,15 @@ pub(super) const KEYS: [&str; 2] = ["cp", "dependent-jar-uris"];
 pub(super) async fn resolve(
     service: &Service,
     settings: &Layer,
-    asked: &Layer,
+    requested: &Layer,
 ) -> Result<Vec<ClassPathItem>, Error> {
-    let mut path = asked.class_path.clone();
+    let mut path = requested.class_path.clone();
     for key in KEYS {
         let entries = texts(settings.get(key));
-        let is_asked = asked.get(key).is_some();
+        let is_asked = requested.get(key).is_some();
         // The server's own file may name any user's binary.
         let caller = match is_asked {
-            true => asked.caller.clone(),
+            true => requested.caller.clone(),
             false => Caller::default(),
         };
         // Each name is a read.
@@ -66,9 +66,12 @@ pub(super) async fn resolve(
 
 /// The resolved class path names objects by their checksums, which a user who may only see a binary
 /// knows too. So with private uploads, a client that gives it is refused, and not only warned.
-pub(super) fn refuse_resolved(service: &Service, asked: &Layer) -> Result<(), Error> {
-    let is_given = asked.values.keys().any(|path| path.starts_with(CLASS_PATH));
-    match is_given && private_uploads::are_checked_for(service, &asked.caller) {
+pub(super) fn refuse_resolved(service: &Service, requested: &Layer) -> Result<(), Error> {
+    let is_given = requested
+        .values
+        .keys()
+        .any(|path| path.starts_with(CLASS_PATH));
+    match is_given && private_uploads::are_checked_for(service, &requested.caller) {
         true => Err(Error::NotAllowed(format!(
             "only the server sets {CLASS_PATH}: name binaries in the setting cp"
         ))),

@@ -3,7 +3,7 @@
 //! Its *fit* is a digest of all that is fixed when a context starts. The singleton holder compares only
 //! fits, so servers with different templates never hand out a wrong spare (rule P2).
 
-use super::{Layer, PROXY_USER, bounded, class_path};
+use super::{Layer, PROXY_USER, class_path, encode_within_limit};
 use crate::class_path::texts;
 use crate::{Error, Service};
 use doyen_config::context_settings::spare::{
@@ -35,11 +35,11 @@ pub(crate) type Templates = Mutex<BTreeMap<String, Result<Template, Error>>>;
 pub(crate) struct Template {
     pub(crate) pool: Pool,
     kind: PoolKind,
-    fixed: Fixed,
+    fixed: FixedSettings,
 }
 
 /// The settings that are fixed at the start, with one name for all spellings.
-struct Fixed(BTreeMap<String, Setting>);
+struct FixedSettings(BTreeMap<String, Setting>);
 
 struct Setting {
     spelling: String,
@@ -62,7 +62,7 @@ impl Template {
         settings
             .values
             .retain(|path, _| !is_applied_at_hand_out(path));
-        let fixed = Fixed::of(&settings, pool.kind);
+        let fixed = FixedSettings::of(&settings, pool.kind);
         if let Some(obstacle) = fixed.obstacle(&settings, pool.kind) {
             return Err(Error::Invalid(format!(
                 "with these settings a spare is of no use: {obstacle}"
@@ -77,13 +77,13 @@ impl Template {
             size: pool.size,
             max_age: pool.max_age,
             fit: fixed.fit(service),
-            settings: bounded(&settings.to_json())?,
+            settings: encode_within_limit(&settings.to_json())?,
         };
         Ok(Self { pool, kind, fixed })
     }
 }
 
-impl Fixed {
+impl FixedSettings {
     /// The `doyen.engine` of an application is among them, so no context has an application's fit.
     fn of(settings: &Layer, kind: PoolKind) -> Self {
         let mut found = Vec::new();
@@ -172,8 +172,8 @@ impl Fixed {
 
 /// On a site with pools of its kind, adds to a new context's settings their fit, and the reason to show
 /// if it gets no spare. Returns that reason if it is certain already.
-pub(super) fn mark(service: &Service, asked: &Layer, settings: &mut Layer) -> Option<String> {
-    let kind = match asked.is_for_application {
+pub(super) fn mark(service: &Service, requested: &Layer, settings: &mut Layer) -> Option<String> {
+    let kind = match requested.is_for_application {
         true => PoolKind::Applications,
         false => PoolKind::Contexts,
     };
@@ -181,8 +181,8 @@ pub(super) fn mark(service: &Service, asked: &Layer, settings: &mut Layer) -> Op
     if !pools.iter().any(|pool| pool.kind == kind) {
         return None;
     }
-    let mut fixed = Fixed::of(settings, kind);
-    if asked.has_incidental_name {
+    let mut fixed = FixedSettings::of(settings, kind);
+    if requested.has_incidental_name {
         fixed.0.remove("passthrough.spark.app.name");
     }
     let (reason, is_certain) = if let Some(obstacle) = fixed.obstacle(settings, kind) {
@@ -197,7 +197,7 @@ pub(super) fn mark(service: &Service, asked: &Layer, settings: &mut Layer) -> Op
 }
 
 /// Why these settings would get no spare of the nearest pool, and whether they differ from it.
-fn explain(service: &Service, fixed: &Fixed, kind: PoolKind) -> (String, bool) {
+fn explain(service: &Service, fixed: &FixedSettings, kind: PoolKind) -> (String, bool) {
     let templates = lock(&service.templates);
     let of_kind = templates.values().flatten().filter(|it| it.kind == kind);
     let compared = of_kind.map(|template| {
@@ -246,7 +246,7 @@ mod tests {
     fn a_class_path_fits_spares_as_a_list_or_with_commas() {
         let fixed = |cp: Value, hash: &str| {
             let settings = json!({"cp": cp, "doyen": {"class-path": [{"hash": hash}]}});
-            Fixed::of(&Layer::of_stored(settings), PoolKind::Contexts)
+            FixedSettings::of(&Layer::of_stored(settings), PoolKind::Contexts)
         };
         let template = fixed(json!(["a", "b"]), "1");
         for (cp, hash, expected) in [

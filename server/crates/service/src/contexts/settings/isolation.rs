@@ -5,10 +5,10 @@ use crate::Error;
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_jobs::host_path::HostPath;
 
-/// `asked` is what a client gave; `settings` is all of the context's, as JSON.
-pub(super) fn check(asked: &Layer, settings: &str) -> Result<(), Error> {
+/// `requested` is what a client gave; `settings` is all of the context's, as JSON.
+pub(super) fn check(requested: &Layer, settings: &str) -> Result<(), Error> {
     let names = HostPath::ALL.map(HostPath::key);
-    if let Some(name) = names.iter().find(|name| asked.get(name).is_some()) {
+    if let Some(name) = names.iter().find(|name| requested.get(name).is_some()) {
         return Err(Error::Invalid(format!(
             "this server runs jobs as doyen.engine-user, so only its configuration may set {name}"
         )));

@@ -1,4 +1,4 @@
-//! Enforces `doyen.locks`: refuses what a request sets against a rule, and sets what it leaves out.
+//! Enforces `doyen.locks`: refuses what a request sets against a rule, and sets what it omits.
 //!
 //! A role's rule replaces the default rule of that setting. A user whose roles fix different values
 //! may name either, and otherwise gets that of the role that is first by name. A rerun gets today's
@@ -44,20 +44,21 @@ impl<'a> Policy<'a> {
         Self(rules)
     }
 
-    /// `settings` is `asked` over the server's defaults. What the operator's own contexts and pools set stays.
-    pub(super) fn enforce(&self, asked: &Layer, settings: &mut Layer) -> Result<(), Error> {
+    /// `settings` is `requested` over the server's defaults. What the operator's own contexts and
+    /// pools set stays.
+    pub(super) fn enforce(&self, requested: &Layer, settings: &mut Layer) -> Result<(), Error> {
         settings.state.supplied.clear();
         if self.0.is_empty() {
             return Ok(());
         }
-        if !asked.is_configured {
-            for (path, text) in values(asked) {
+        if !requested.is_configured {
+            for (path, text) in values(requested) {
                 self.check(path, &text)?;
             }
         }
         for (key, rules) in &self.0 {
-            let is_asked = values(asked).any(|(path, _)| is_spelling(path, key));
-            if !(asked.is_configured && is_asked) {
+            let is_asked = values(requested).any(|(path, _)| is_spelling(path, key));
+            if !(requested.is_configured && is_asked) {
                 complete(key, rules, settings);
             }
             if !is_asked && settings.get(key).is_some() {

@@ -20,12 +20,12 @@ use doyen_support::text::cut;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
-/// The most parts of a dotted name: deeper values could not be written or dropped safely.
+/// The maximum number of parts of a dotted name: deeper values could not be written or dropped safely.
 const DEPTH_MAX: usize = 32;
-/// The most bytes of a context's settings as records hold them, quotes escaped: some transactions of
-/// 256 KiB carry them twice, with an error (rule W6).
+/// The maximum number of bytes of a context's settings as records hold them, quotes escaped: some
+/// transactions of 256 KiB carry them twice, with an error (rule W6).
 const SETTINGS_BYTES_MAX: usize = 96 * 1024;
-/// The least that a key adds to those bytes: two escaped quotes and a colon.
+/// The minimum that a key adds to those bytes: two escaped quotes and a colon.
 const KEY_OVERHEAD: usize = 5;
 /// The dotted names of all settings together. Each repeats the keys above it.
 const NAMES_BYTES_MAX: usize = 1024 * 1024;
@@ -50,7 +50,7 @@ pub struct Layer {
     warnings: Vec<String>,
     /// The user that the context runs as, whatever any layer says.
     proxy_user: Option<String>,
-    /// Who asks, and must have the right to the uploads that it names.
+    /// The requesting user, who must have the right to the uploads that it names.
     caller: Caller,
     /// Whether the context is for one application, which starts Spark itself.
     is_for_application: bool,
@@ -64,7 +64,7 @@ pub struct Layer {
 
 /// A context's settings as its record holds them.
 #[derive(Debug, Default)]
-pub(crate) struct Resolved {
+pub(crate) struct ResolvedSettings {
     /// JSON, with the [`ServerState`].
     pub(crate) text: String,
     pub(crate) proxy_user: Option<String>,
@@ -81,7 +81,7 @@ impl Layer {
     pub fn of_block(body: &Map<String, Value>) -> Result<Self, Error> {
         let mut layer = Self::default();
         for block in blocks(body) {
-            bounded(block)?;
+            encode_within_limit(block)?;
             if names_bytes(block, 0) > NAMES_BYTES_MAX {
                 return Err(Error::Invalid(format!(
                     "context settings are too large: their dotted names have more than {NAMES_BYTES_MAX} bytes"
@@ -216,7 +216,7 @@ impl Layer {
             .collect()
     }
 
-    /// The least that its keys take in a record, where neighbours share their common beginning.
+    /// The minimum size of its keys in a record, where neighbours share their common beginning.
     fn keys_bytes(&self) -> usize {
         let mut previous: &[String] = &[];
         let mut bytes = 0;
@@ -341,22 +341,29 @@ pub fn has_block(body: &Map<String, Value>) -> bool {
 ///
 /// # Errors
 /// A setting is invalid, or the store is unavailable.
-pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved, Error> {
-    refuse_beyond_record(asked.keys_bytes())?;
-    let asked = asked.reviewed();
-    class_path::refuse_resolved(service, &asked)?;
-    let mut settings = merged(&asked, &service.settings.context_defaults);
+pub(crate) async fn resolve(
+    service: &Service,
+    requested: Layer,
+) -> Result<ResolvedSettings, Error> {
+    refuse_beyond_record(requested.keys_bytes())?;
+    let requested = requested.reviewed();
+    class_path::refuse_resolved(service, &requested)?;
+    let mut settings = merged(&requested, &service.settings.context_defaults);
     let locks = service.extras.locks.get();
-    let rules = locks::Policy::of(&locks, &asked.caller);
-    rules.enforce(&asked, &mut settings)?;
-    submission::check(service.extras.allowed_settings.as_deref(), &rules, &asked)?;
+    let rules = locks::Policy::of(&locks, &requested.caller);
+    rules.enforce(&requested, &mut settings)?;
+    submission::check(
+        service.extras.allowed_settings.as_deref(),
+        &rules,
+        &requested,
+    )?;
     let invalid = |error: SettingError| Error::Invalid(error.to_string());
     context_settings::check(&settings.flat()).map_err(invalid)?;
-    let policy = if asked.is_for_application {
-        application::adapt(&asked, &mut settings)?;
-        application::policy(&asked, &settings)
+    let policy = if requested.is_for_application {
+        application::adapt(&requested, &mut settings)?;
+        application::policy(&requested, &settings)
     } else {
-        restart::resolve(&asked.flat(), &settings.flat())
+        restart::resolve(&requested.flat(), &settings.flat())
     };
     if let Some(policy) = policy.map_err(invalid)? {
         let key = RestartPolicy::SETTING.to_owned();
@@ -364,24 +371,24 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
         settings.values.insert(key, value);
     }
     if settings.get("doyen.engine") != Some(&Value::from("process")) {
-        settings.state.class_path = class_path::resolve(service, &settings, &asked).await?;
+        settings.state.class_path = class_path::resolve(service, &settings, &requested).await?;
     }
-    let misfit = fit::mark(service, &asked, &mut settings);
+    let misfit = fit::mark(service, &requested, &mut settings);
     let proxy_user = settings.get(PROXY_USER).and_then(Value::as_str);
-    let text = bounded(&settings.to_json())?;
-    private_uploads::check_settings(service, &asked.caller, &text).await?;
+    let text = encode_within_limit(&settings.to_json())?;
+    private_uploads::check_settings(service, &requested.caller, &text).await?;
     if service.extras.has_engine_user {
-        let of_client = if asked.is_configured {
+        let of_client = if requested.is_configured {
             &Layer::default()
         } else {
-            &asked
+            &requested
         };
         isolation::check(of_client, &text)?;
     }
-    Ok(Resolved {
+    Ok(ResolvedSettings {
         text,
         proxy_user: proxy_user.map(str::to_owned),
-        warnings: asked.warnings,
+        warnings: requested.warnings,
         misfit,
     })
 }
@@ -393,19 +400,19 @@ fn blocks(body: &Map<String, Value>) -> impl Iterator<Item = &Value> {
 }
 
 /// Every source of a new context's settings passes here, and loses what it says of the server's state.
-fn merged(asked: &Layer, defaults: &Value) -> Layer {
+fn merged(requested: &Layer, defaults: &Value) -> Layer {
     let below = Layer::of_stored(defaults.clone());
     let mut defaulted = below.state.defaulted.clone();
     // The factory of the server's file is no choice of this client either.
     defaulted.extend(below.get(FACTORY).map(|_| FACTORY.to_owned()));
-    defaulted.retain(|name| asked.get(name).is_none());
-    let mut settings = asked.clone().over(below);
+    defaulted.retain(|name| requested.get(name).is_none());
+    let mut settings = requested.clone().over(below);
     settings
         .values
         .retain(|path, _| !server_state::is_reserved(path));
     settings.state.defaulted = defaulted;
-    settings.state.warnings.clone_from(&asked.warnings);
-    if let Some(user) = &asked.proxy_user {
+    settings.state.warnings.clone_from(&requested.warnings);
+    if let Some(user) = &requested.proxy_user {
         settings.values.retain(|path, _| !names_proxy_user(path));
         settings.set(PROXY_USER, user.as_str().into());
     }
@@ -455,7 +462,7 @@ fn names_bytes(value: &Value, above: usize) -> usize {
 }
 
 /// The settings as text, if they fit into a record.
-fn bounded(settings: &Value) -> Result<String, Error> {
+fn encode_within_limit(settings: &Value) -> Result<String, Error> {
     let text = settings.to_string();
     let length = Value::from(text.as_str()).to_string().len();
     if length > SETTINGS_BYTES_MAX {
@@ -581,9 +588,13 @@ mod tests {
                 // `spark.contexts`, which an import writes, and the template of a pool.
                 sources.push(Layer::of_configured(&block));
             }
-            for asked in sources {
-                assert_eq!(merged(&asked, &json!({})).to_json(), json!({}), "{asked:?}");
-                let warnings = asked.reviewed().warnings;
+            for requested in sources {
+                assert_eq!(
+                    merged(&requested, &json!({})).to_json(),
+                    json!({}),
+                    "{requested:?}"
+                );
+                let warnings = requested.reviewed().warnings;
                 assert!(warnings[0].ends_with("only the server sets it"), "{name}");
             }
         }
@@ -599,10 +610,10 @@ mod tests {
 
     #[test]
     fn a_leading_dot_does_not_choose_another_proxy_user() {
-        let mut asked = Layer::of_query(pairs(".passthrough.spark.proxy.user=bob")).unwrap();
-        asked.proxy_user = Some("ann".into());
+        let mut requested = Layer::of_query(pairs(".passthrough.spark.proxy.user=bob")).unwrap();
+        requested.proxy_user = Some("ann".into());
         let expected = json!({"spark": {"proxy": {"user": "ann"}}});
-        assert_eq!(merged(&asked, &json!({})).to_json(), expected);
+        assert_eq!(merged(&requested, &json!({})).to_json(), expected);
     }
 
     #[test]
@@ -623,7 +634,7 @@ mod tests {
         assert!(Layer::of_query(pairs(&query)).is_err());
         for (text, fits) in [("x", true), ("\"", false)] {
             let large = json!({"a": text.repeat(SETTINGS_BYTES_MAX / 3)});
-            assert_eq!(bounded(&large).is_ok(), fits, "{text}");
+            assert_eq!(encode_within_limit(&large).is_ok(), fits, "{text}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::class_path::KEYS;
 use super::locks::{Policy, is_spelling};
-use super::{Layer, PROXY_USER, bounded, isolation, names_proxy_user, submission};
+use super::{Layer, PROXY_USER, encode_within_limit, isolation, names_proxy_user, submission};
 use crate::class_path::texts;
 use crate::{Error, Service};
 use doyen_auth::caller::Caller;
@@ -11,7 +11,7 @@ use doyen_core::records::server_state::ClassPathItem;
 use serde_json::Value;
 
 /// What the settings name.
-pub(crate) struct Reused {
+pub(crate) struct ReusedSettings {
     /// The settings, with what the current locks add.
     pub(crate) text: String,
     pub(crate) proxy_user: Option<String>,
@@ -20,7 +20,11 @@ pub(crate) struct Reused {
 }
 
 /// Refuses settings that this caller would not get today.
-pub(crate) fn check(service: &Service, caller: &Caller, text: &str) -> Result<Reused, Error> {
+pub(crate) fn check(
+    service: &Service,
+    caller: &Caller,
+    text: &str,
+) -> Result<ReusedSettings, Error> {
     let settings: Value = serde_json::from_str(text)
         .map_err(|error| Error::Internal(format!("a context's settings are damaged: {error}")))?;
     let stored = Layer::of_stored(settings);
@@ -38,14 +42,14 @@ pub(crate) fn check(service: &Service, caller: &Caller, text: &str) -> Result<Re
     }
     let class_path = stored.state.class_path.iter().filter_map(jar).collect();
     let defaults = Layer::of_stored(service.settings.context_defaults.clone());
-    let mut asked = stored.clone();
-    asked
+    let mut requested = stored.clone();
+    requested
         .values
         .retain(|path, (_, value)| defaults.get(path) != Some(&*value));
     // What the rules of that time supplied follows today's.
     let supplied = &stored.state.supplied;
     let is_supplied = |path: &str| supplied.iter().any(|key| is_spelling(path, key));
-    asked.values.retain(|path, _| !is_supplied(path));
+    requested.values.retain(|path, _| !is_supplied(path));
     let mut locked = stored.clone();
     locked.values.retain(|path, _| !is_supplied(path));
     locked.values.extend(
@@ -56,19 +60,23 @@ pub(crate) fn check(service: &Service, caller: &Caller, text: &str) -> Result<Re
     );
     let locks = service.extras.locks.get();
     let rules = Policy::of(&locks, caller);
-    rules.enforce(&asked, &mut locked)?;
-    submission::check(service.extras.allowed_settings.as_deref(), &rules, &asked)?;
+    rules.enforce(&requested, &mut locked)?;
+    submission::check(
+        service.extras.allowed_settings.as_deref(),
+        &rules,
+        &requested,
+    )?;
     let text = if locked.values == stored.values && locked.state == stored.state {
         text.to_owned()
     } else {
         // The spares that fitted the old settings do not fit these.
         locked.state.clear_spare_notes();
-        bounded(&locked.to_json())?
+        encode_within_limit(&locked.to_json())?
     };
     if service.extras.has_engine_user {
-        isolation::check(&asked, &text)?;
+        isolation::check(&requested, &text)?;
     }
-    Ok(Reused {
+    Ok(ReusedSettings {
         text,
         proxy_user,
         class_path,

@@ -66,13 +66,14 @@ const DEFAULT_FILE_SYSTEM: &str = "hdfs:///";
 pub(super) fn check(
     allowed: Option<&[String]>,
     policy: &Policy<'_>,
-    asked: &Layer,
+    requested: &Layer,
 ) -> Result<(), Error> {
-    let Some(allowed) = allowed.filter(|_| !asked.is_configured && policy.requires_cluster_mode())
+    let Some(allowed) =
+        allowed.filter(|_| !requested.is_configured && policy.requires_cluster_mode())
     else {
         return Ok(());
     };
-    for (path, text) in values(asked) {
+    for (path, text) in values(requested) {
         let is_allowed = match canonical(path.trim_start_matches('.')) {
             Some(key) => policy.has_rule(&key) || is_harmless(allowed, &key, &text),
             None => !HostPath::is_used_by_servers(path.trim_start_matches('.')),

@@ -127,7 +127,7 @@ async fn count(service: &Service) -> Result<Count, Error> {
         is_out_of_memory: false,
         census: Some(census),
     };
-    history::add_final(service, &mut page, &live).await?;
+    history::add_ended(service, &mut page, &live).await?;
     let mut census = page.census.unwrap_or_default();
     let mut jobs = BTreeMap::new();
     // The last minute also has the jobs of servers whose clocks are ahead.

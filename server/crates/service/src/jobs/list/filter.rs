@@ -21,7 +21,7 @@ const START_DELAY_MS_MAX: u64 = 3_600_000;
 /// How far a server's clock, which makes ids, may be ahead of the store's, which stamps starts.
 const CLOCK_SKEW_MS_MAX: u64 = 300_000;
 
-/// What filters know of a final job without its whole record. Many jobs have the same.
+/// What filters know of an ended job without its whole record. Many jobs have the same.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct JobClass {
     state: StateName,
@@ -165,7 +165,7 @@ impl JobFilter {
         self.positions.end > Uuid::try_parse(name).unwrap_or_default()
     }
 
-    pub(super) fn admits_final_jobs(&self) -> bool {
+    pub(super) fn admits_ended_jobs(&self) -> bool {
         let finals = ["FINISHED", "ERROR", "KILLED"];
         finals
             .iter()

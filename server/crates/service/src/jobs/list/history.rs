@@ -2,7 +2,7 @@
 
 use super::JobPage;
 use super::filter::{JobClass, position_at};
-use super::index::{self, ENTRIES_MAX, HistoryIndex, Scanned, Step};
+use super::index::{self, ENTRIES_MAX, HistoryIndex, ScannedRange, Step};
 use crate::reads::Listing;
 use crate::{Error, Service};
 use doyen_core::identity::{JobId, hour_of};
@@ -20,20 +20,20 @@ use uuid::Uuid;
 
 /// How many jobs are read by their keys at once: a record may have 256 KiB.
 const KEYS_PER_READ: usize = 40;
-/// Of how many hours a read asks what lived for long: of most nothing did.
+/// How many hours of pointers to long-lived jobs one read covers. Most hours have none.
 const LONG_LIVED_PER_READ: usize = 100;
-/// How many final jobs one read asks for: one that takes long keeps the store from everybody else.
-const FINAL_PER_READ: usize = 2_000;
+/// How many ended jobs one read asks for: one that takes long keeps the store from everybody else.
+const ENDED_PER_READ: usize = 2_000;
 /// How many hours of history one read asks for at most; a list that is filled early reads less.
 const HOURS_PER_READ_MAX: usize = 24;
-/// Up to so many hours are read one by one. With more, a list asks which of them exist.
+/// Up to this many hours are read one by one. With more, a list asks which of them exist.
 const HOURS_UNLISTED_MAX: usize = 6;
 /// The first read waits for no such listing. It has the current hour and the next.
 const FIRST_HOURS: usize = 2;
 const HOUR_MS: u64 = 3_600_000;
 
-/// Adds final jobs until the page is full or the retention is over. `live` was read just before.
-pub(super) async fn add_final(
+/// Adds ended jobs until the page is full or the retention is over. `live` was read just before.
+pub(super) async fn add_ended(
     service: &Service,
     page: &mut JobPage,
     live: &BTreeSet<Uuid>,
@@ -49,7 +49,7 @@ pub(super) async fn add_final(
     let recent = index::recent();
     let layout = service.layout()?;
     let is_long = hours_of(&(floor..position)).count() > HOURS_UNLISTED_MAX;
-    let mut walk = Walk {
+    let mut walk = HistoryScan {
         service,
         index: page.filter.is_selective().then_some(&*service.history),
         live,
@@ -101,8 +101,8 @@ pub(super) async fn add_final(
     Ok(())
 }
 
-/// One request's way down the history.
-struct Walk<'a> {
+/// One request's scan of the history, newest first.
+struct HistoryScan<'a> {
     service: &'a Service,
     layout: Layout,
     page: &'a mut JobPage,
@@ -113,7 +113,7 @@ struct Walk<'a> {
     recent: Uuid,
     is_from_top: bool,
     /// What has been scanned, and is not in the index yet.
-    scanned: Option<Scanned>,
+    scanned: Option<ScannedRange>,
     /// The hours that have ended jobs, if the list spans many. Like the jobs themselves, they must be
     /// read after `live`.
     used_hours: Option<Listing<'a>>,
@@ -124,7 +124,7 @@ struct Walk<'a> {
     records_per_read: usize,
 }
 
-impl Walk<'_> {
+impl HistoryScan<'_> {
     /// Reads the jobs that the index has named.
     async fn read(&mut self, positions: &[Uuid]) -> Result<(), Error> {
         self.scanned = None;
@@ -133,9 +133,9 @@ impl Walk<'_> {
         }
         let key = |position: &Uuid| self.layout.done(&JobId::new(position.to_string()));
         let keys: Vec<Key> = positions.iter().map(key).collect();
-        let found = self.service.read(Query::keys(keys.iter().cloned())).await?;
+        let snapshot = self.service.read(Query::keys(keys.iter().cloned())).await?;
         for (position, key) in positions.iter().zip(&keys) {
-            let class = self.page.see_final(&found, key);
+            let class = self.page.see_ended(&snapshot, key);
             if let Some(index) = self.index
                 && (class.is_some() || !self.live.contains(position))
             {
@@ -164,7 +164,7 @@ impl Walk<'_> {
             .iter()
             .map(|hour| self.layout.hour("done", *hour))
             .collect();
-        let each = self.page.limit.min(FINAL_PER_READ / folders.len());
+        let each = self.page.limit.min(ENDED_PER_READ / folders.len());
         let newest = self
             .service
             .read(backwards(&folders, range.end, each))
@@ -181,7 +181,7 @@ impl Walk<'_> {
                 if position == floor {
                     break;
                 }
-                self.records_per_read = (self.records_per_read * 2).min(FINAL_PER_READ);
+                self.records_per_read = (self.records_per_read * 2).min(ENDED_PER_READ);
                 let query = backwards(
                     std::slice::from_ref(folder),
                     position,
@@ -194,12 +194,12 @@ impl Walk<'_> {
     }
 
     /// Takes the records of a folder's page that lie in this range. Returns the position reached.
-    fn see_page(&mut self, found: &Snapshot, folder: &Key, range: Range<Uuid>) -> Uuid {
-        let below = || Scanned::below(range.end.min(self.recent));
+    fn see_page(&mut self, snapshot: &Snapshot, folder: &Key, range: Range<Uuid>) -> Uuid {
+        let below = || ScannedRange::below(range.end.min(self.recent));
         let mut scanned = self.scanned.take().unwrap_or_else(below);
-        let keys: Vec<&Key> = found.in_folder(folder).map(|(key, _)| key).collect();
+        let keys: Vec<&Key> = snapshot.in_folder(folder).map(|(key, _)| key).collect();
         let mut reached = range.end;
-        let mut has_more = found.more.contains(folder);
+        let mut has_more = snapshot.more.contains(folder);
         for key in keys.into_iter().rev() {
             let Ok(position) = Uuid::try_parse(key.name()) else {
                 continue;
@@ -208,7 +208,7 @@ impl Walk<'_> {
                 has_more = position >= range.start;
                 break;
             }
-            if let Some(class) = self.page.see_final(found, key) {
+            if let Some(class) = self.page.see_ended(snapshot, key) {
                 scanned.push(position, &class);
             }
             reached = position;
@@ -224,14 +224,14 @@ impl Walk<'_> {
         reached
     }
 
-    /// Adds final jobs that began before these hours and ended within them.
+    /// Adds ended jobs that began before these hours and ended within them.
     async fn add_long_lived(&mut self, hours: Range<u64>) -> Result<(), Error> {
         let earlier = self.layout.hour("done", 0)..self.layout.hour("done", hours.start);
         let hours = used_among(hours, self.long_lived.as_mut()).await;
         let folders: Vec<Key> = hours.map(|hour| self.layout.long_lived(hour)).collect();
         let mut keys = BTreeSet::new();
         for some in folders.chunks(LONG_LIVED_PER_READ) {
-            let named = |one: LongLivedRecord| one.record;
+            let named = |pointer: LongLivedRecord| pointer.record;
             keys.extend(
                 self.service
                     .read_pages(some.to_vec(), "what lived for long", named)
@@ -244,16 +244,16 @@ impl Walk<'_> {
             if self.page.is_full() {
                 break;
             }
-            let found = self.service.read(Query::keys(some.iter().cloned())).await?;
+            let snapshot = self.service.read(Query::keys(some.iter().cloned())).await?;
             for key in some {
-                self.page.see_final(&found, key);
+                self.page.see_ended(&snapshot, key);
             }
         }
         Ok(())
     }
 }
 
-/// Those of these hours that have a folder, newest first; all of them if the store does not tell.
+/// Those of these hours that have a folder, newest first; all of them if the store cannot list them.
 async fn used_among(
     hours: Range<u64>,
     listing: Option<&mut Listing<'_>>,

@@ -4,7 +4,7 @@
 //! every job a write. So a filtered list leaves the status, context, user and names of the jobs that it
 //! scanned here. The index covers one range of positions, which later scans extend at either end.
 //!
-//! A final job never changes these fields, but a job can become final within the range. Such a job
+//! An ended job never changes these fields, but a job can end within the range. Such a job
 //! was live before, so a list of live jobs or a notification has made it *pending*, and lists read
 //! it by its key. The newest [`RECENT`] is never covered, so nothing depends on a prompt notification.
 
@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 const RECENT: Duration = Duration::from_secs(60);
-/// An index that no list has used for so long is freed.
+/// An index that no list has used for this long is freed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// An entry has 24 bytes, and a class about as many as [`CLASS_WEIGHT`] entries.
 pub(super) const ENTRIES_MAX: usize = 400_000;
@@ -33,14 +33,14 @@ const PENDING_MAX: usize = 4_096;
 
 type Entry = (Uuid, Arc<JobClass>);
 
-/// All final jobs of a range of positions, newest first, as one scan found them.
-pub(super) struct Scanned {
+/// All ended jobs of a range of positions, newest first, as one scan found them.
+pub(super) struct ScannedRange {
     pub(super) range: Range<Uuid>,
     entries: Vec<Entry>,
     classes: Classes,
 }
 
-impl Scanned {
+impl ScannedRange {
     pub(super) fn below(end: Uuid) -> Self {
         Self {
             range: end..end,
@@ -98,7 +98,7 @@ struct State {
     /// Oldest first.
     entries: VecDeque<Entry>,
     classes: Classes,
-    /// Each with the time of the last news of it.
+    /// Each with the time of its last notification.
     pending: BTreeMap<Uuid, Instant>,
 }
 
@@ -140,7 +140,7 @@ impl HistoryIndex {
                 };
             }
         };
-        let index = |bound: Uuid| state.entries.partition_point(|(at, _)| *at < bound);
+        let index = |position: Uuid| state.entries.partition_point(|(at, _)| *at < position);
         let known = state.entries.range(index(start)..index(range.end)).rev();
         let known = known.filter(|(_, class)| is_wanted(class));
         let pending = state.pending.range(start..range.end).rev().take(count);
@@ -160,7 +160,7 @@ impl HistoryIndex {
         let state = self.state();
         let covers =
             |covered: &Range<Uuid>| covered.start <= range.start && range.end <= covered.end;
-        let index = |bound: Uuid| state.entries.partition_point(|(at, _)| *at < bound);
+        let index = |position: Uuid| state.entries.partition_point(|(at, _)| *at < position);
         to.extend(
             state
                 .entries
@@ -174,7 +174,7 @@ impl HistoryIndex {
     /// after these jobs were found live. Returns whether it was added.
     pub(super) fn add(
         &self,
-        scanned: &Scanned,
+        scanned: &ScannedRange,
         may_be_first: bool,
         begun: Instant,
         live: &BTreeSet<Uuid>,
@@ -215,7 +215,7 @@ impl HistoryIndex {
         true
     }
 
-    /// Settles a job that was read by its key: it is final, or is neither live nor final. It stays
+    /// Settles a job that was read by its key: it has ended, or has no record at all. It stays
     /// pending if there was news of it after the list had `begun`.
     pub(super) fn settle(&self, position: Uuid, class: Option<&JobClass>, begun: Instant) {
         let mut state = self.state();
@@ -283,7 +283,7 @@ impl State {
     }
 }
 
-/// The position of a record, if it is that of a live or a final job.
+/// The position of a record, if it is that of a live or an ended job.
 fn job_of(layout: &Layout, key: &Key) -> Option<Uuid> {
     let path = key.as_str().strip_prefix(layout.root().as_str())?;
     let is_job = path.starts_with("/job/") || path.starts_with("/done/");

@@ -48,5 +48,8 @@ async fn folders(service: &Service, layout: &Layout) -> Result<Vec<Key>, Error> 
     } else {
         records(&few, &folder, "a context")
     };
-    Ok(contexts.iter().map(|one| layout.jobs(&one.id)).collect())
+    Ok(contexts
+        .iter()
+        .map(|context| layout.jobs(&context.id))
+        .collect())
 }

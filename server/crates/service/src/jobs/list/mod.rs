@@ -30,12 +30,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use uuid::Uuid;
 
-/// The most jobs of one answer, whatever `limit` says.
+/// The maximum number of jobs of one answer, whatever `limit` says.
 const LIMIT_MAX: usize = 10_000;
 /// The memory of a listed job and of each entry of its class path, without their texts.
 const JOB_BYTES: usize = 1_500;
 const ENTRY_BYTES: usize = 200;
-/// The door has reserved so much for any list.
+/// The API has reserved this much for any list.
 const UNCHARGED_BYTES_MAX: usize = 1 << 20;
 
 /// What the last list found. Unless that had no use for a listing of folders, the next one begins it
@@ -122,7 +122,7 @@ struct JobPage {
     finals: usize,
     /// For a count: every job that was passed, wanted or not.
     census: Option<BTreeMap<Uuid, Arc<JobClass>>>,
-    /// For the final jobs, once they are more than a usual page.
+    /// For the ended jobs, once they are more than a usual page.
     memory: Share,
     uncharged: usize,
     is_out_of_memory: bool,
@@ -142,12 +142,12 @@ impl JobPage {
             uncharged: 0,
             is_out_of_memory: false,
         };
-        let reads_history = page.filter.admits_final_jobs();
+        let reads_history = page.filter.admits_ended_jobs();
         if reads_history && page.filter.is_selective() {
             service.history.touch(service, &service.layout()?);
         }
         let mut live = BTreeSet::new();
-        // Live ones first: a job that becomes final between the two reads is seen twice, never missed.
+        // Live ones first: a job that ends between the two reads is seen twice, never missed.
         let (jobs, shared) =
             tokio::try_join!(all_live(service), SharedContexts::of(service, caller))?;
         page.filter.selection.shared = shared;
@@ -159,10 +159,10 @@ impl JobPage {
         }
         // Otherwise a job that was live a moment ago is shown as it was then.
         if reads_history {
-            history::add_final(service, &mut page, &live).await?;
+            history::add_ended(service, &mut page, &live).await?;
         }
         if page.is_out_of_memory {
-            // The next charge, and what the door has reserved.
+            // The next charge, and what the API has reserved.
             if page.memory.could_ever_grow(4 * UNCHARGED_BYTES_MAX) {
                 return Err(Overload::Memory.retry_after(1));
             }
@@ -212,15 +212,15 @@ impl JobPage {
         }
     }
 
-    /// Takes a final job if it is wanted, in place of what it was a moment ago. Returns its class.
-    fn see_final(&mut self, found: &Snapshot, key: &Key) -> Option<JobClass> {
-        let class = record::<JobClass>(found, key, "a job")?.value;
+    /// Takes an ended job if it is wanted, in place of what it was a moment ago. Returns its class.
+    fn see_ended(&mut self, snapshot: &Snapshot, key: &Key) -> Option<JobClass> {
+        let class = record::<JobClass>(snapshot, key, "a job")?.value;
         self.jobs.remove(key.name());
         if let (Some(census), Ok(position)) = (&mut self.census, Uuid::try_parse(key.name())) {
             census.insert(position, Arc::new(class.clone()));
         }
         if self.filter.admits_class(&class)
-            && let Some(job) = record::<JobRecord>(found, key, "a job")
+            && let Some(job) = record::<JobRecord>(snapshot, key, "a job")
             && self.filter.admits(&job.value)
         {
             self.charge(&job.value);

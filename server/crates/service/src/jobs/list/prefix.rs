@@ -6,7 +6,7 @@ use std::str::FromStr;
 use uuid::Uuid;
 
 const FORM: &str = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx";
-/// So many hexadecimal digits of an id are its millisecond.
+/// This many hexadecimal digits of an id are its millisecond.
 const TIME_DIGITS: usize = 12;
 
 /// The first characters of a UUID, in lower case.

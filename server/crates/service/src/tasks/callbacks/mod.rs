@@ -59,7 +59,7 @@ pub struct Counts {
     pub pending: AtomicUsize,
     pub delivered: AtomicU64,
     pub failed_attempts: AtomicU64,
-    pub given_up: AtomicU64,
+    pub abandoned: AtomicU64,
 }
 
 struct Sender {
@@ -118,14 +118,14 @@ pub(crate) fn origin(url: &Url) -> String {
 }
 
 /// The task of each pending callback, by the id of its job.
-struct Followed {
+struct Deliveries {
     sender: Arc<Sender>,
     layout: Layout,
     wakers: BTreeMap<String, Arc<Notify>>,
     tasks: JoinSet<String>,
 }
 
-impl Followed {
+impl Deliveries {
     fn wake_or_start(&mut self, job: &str) {
         if let Some(waker) = self.wakers.get(job) {
             return waker.notify_one();
@@ -164,7 +164,7 @@ async fn follow_all(sender: Arc<Sender>) {
     };
     let folder = layout.callbacks();
     let mut changes = sender.metadata.watch().await;
-    let mut followed = Followed {
+    let mut followed = Deliveries {
         sender: Arc::clone(&sender),
         layout,
         wakers: BTreeMap::new(),
@@ -288,7 +288,7 @@ impl Sender {
 
     fn recorded(&self, job: &JobId, report: &CallbackReport) {
         if report.status == CallbackStatus::Failed {
-            self.counts.given_up.fetch_add(1, Relaxed);
+            self.counts.abandoned.fetch_add(1, Relaxed);
             tracing::warn!(
                 event = "callback-failed",
                 %job,
@@ -322,20 +322,20 @@ impl Sender {
         let mut jobs = Vec::new();
         let mut next = Some(Query::default().with_page(folder.clone(), PAGE_RECORDS));
         while let Some(query) = next {
-            let found = self.read(query.clone()).await?;
+            let snapshot = self.read(query.clone()).await?;
             jobs.extend(
-                found
+                snapshot
                     .in_folder(folder)
                     .map(|(key, _)| key.name().to_owned()),
             );
-            next = query.next_pages(&found);
+            next = query.next_pages(&snapshot);
         }
         Some(jobs)
     }
 
     async fn read(&self, query: Query) -> Option<Snapshot> {
         match self.metadata.read(query).await {
-            ReadOutcome::Snapshot(found) => Some(found),
+            ReadOutcome::Snapshot(snapshot) => Some(snapshot),
             ReadOutcome::Failed { .. } => None,
         }
     }

@@ -8,7 +8,7 @@ mod folder;
 mod tap;
 mod writer;
 
-pub use tap::Recorded;
+pub use tap::RecordedServer;
 
 use doyen_config::features::recorder::RecorderSettings;
 use doyen_core::cluster::{Founding, Watermark};
@@ -57,7 +57,7 @@ impl Recorder {
         founding: Founding,
         watermark: Watermark,
         now: Time,
-    ) -> Recorded {
+    ) -> RecordedServer {
         let tap = self.settings.is_enabled.then(|| {
             let start = Step::new(now, wall_clock(), None);
             let mut encoder = Encoder::new(config, &identity, &founding, now, start.wall);
@@ -67,7 +67,7 @@ impl Recorder {
         });
         let mut server = ServerProcess::new(config.clone(), identity, founding, now);
         server.remember(watermark);
-        Recorded::new(server, tap)
+        RecordedServer::new(server, tap)
     }
 
     fn spawn_writer(&self, path: PathBuf, encoder: Encoder) -> Arc<Queue> {

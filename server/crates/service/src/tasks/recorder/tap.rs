@@ -23,14 +23,14 @@ const QUEUE_BYTES_MAX: usize = 64 << 20;
 const ITEM_BYTES: usize = 512;
 
 /// A server's state machine, and its recording if there is one.
-pub struct Recorded {
+pub struct RecordedServer {
     process: ServerProcess,
     queue: Option<Arc<Queue>>,
     /// The step whose outputs are being drained.
     step: Option<Step>,
 }
 
-impl Recorded {
+impl RecordedServer {
     pub(super) fn new(process: ServerProcess, tap: Option<(Arc<Queue>, Step)>) -> Self {
         let (queue, step) = tap.unzip();
         Self {
@@ -57,7 +57,7 @@ impl Recorded {
     }
 }
 
-impl Decider for Recorded {
+impl Decider for RecordedServer {
     fn handle(&mut self, now: Time, input: Input) {
         if self.queue.is_some() {
             self.step = Some(Step::new(now, wall_clock(), Some(input.clone())));
@@ -84,7 +84,7 @@ impl Decider for Recorded {
     }
 }
 
-impl Drop for Recorded {
+impl Drop for RecordedServer {
     fn drop(&mut self) {
         // The host drains every step, so one is left only after a panic. Its input matters most.
         if let Some(step) = &mut self.step {
@@ -136,7 +136,7 @@ impl Queue {
         if state.bytes > QUEUE_BYTES_MAX {
             state.ending = Some(Ending::SlowDisk);
             drop(state);
-            // The writer may hang for good, so it cannot be left to say this.
+            // The writer may hang forever, so it cannot be left to say this.
             self.warn("the disk does not keep up; set doyen.recorder.dir to a faster one");
             return false;
         }
@@ -219,7 +219,7 @@ mod tests {
         let server = ServerProcess::new(config, me, Founding { cluster, secret }, Time::ZERO);
         let queue = Arc::new(Queue::new(PathBuf::new()));
         let tap = (queue.clone(), Step::new(Time::ZERO, Duration::ZERO, None));
-        let mut recorded = Recorded::new(server, Some(tap));
+        let mut recorded = RecordedServer::new(server, Some(tap));
         while recorded.poll_output().is_some() {}
         recorded.handle(Time::ZERO, Input::Timeout);
         drop(recorded);

@@ -92,7 +92,7 @@ fn append(
     if stream.get_ref().stream_position()? + needed > limits.file_bytes_max {
         return Ok(Some(Ending::SizeLimit));
     }
-    // Some file systems do not tell their size. There a write that fails ends the recording.
+    // Some file systems do not report their size. There a write that fails ends the recording.
     let disk = rustix::fs::fstatvfs(stream.get_ref()).ok();
     let disk = disk.filter(|disk| disk.f_blocks > 0);
     let free = disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));

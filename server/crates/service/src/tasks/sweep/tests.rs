@@ -105,8 +105,8 @@ async fn round(
 
 /// Writes a record at once: a store in memory never waits.
 fn write(store: &MemoryStore, key: Key, value: Content) {
-    let one = Transaction::new(TransactionId("test".into())).create(key, value);
-    let outcome = store.commit(one).now_or_never().unwrap();
+    let transaction = Transaction::new(TransactionId("test".into())).create(key, value);
+    let outcome = store.commit(transaction).now_or_never().unwrap();
     assert!(
         matches!(outcome, CommitOutcome::Committed { .. }),
         "{outcome:?}"
@@ -164,7 +164,7 @@ async fn old_objects_that_nothing_names_go_and_all_others_stay() {
     }
 }
 
-/// A submission or an upload that was under way while the first look was taken.
+/// A submission or an upload that was under way during the first scan.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_named_or_uploaded_again_between_the_two_looks_stays() {
     for objects in Objects::both() {
@@ -205,18 +205,18 @@ async fn nothing_goes_while_a_record_cannot_be_read_or_the_store_is_away() {
     ] {
         let store = MemoryStore::new();
         write(&store, key, "{".into());
-        let given_up = round(&store, &objects, || true).await;
-        let reason = given_up.unwrap_err();
+        let aborted = round(&store, &objects, || true).await;
+        let reason = aborted.unwrap_err();
         assert!(reason.contains(named), "{reason}");
     }
     let store = MemoryStore::new();
     store.set_away(true);
-    let given_up = round(&store, &objects, || true).await;
-    assert!(given_up.is_err());
+    let aborted = round(&store, &objects, || true).await;
+    assert!(aborted.is_err());
     assert_eq!(objects.left().await, set([hash(1)]));
 }
 
-/// Bounded rounds, one after the other, see every object and every record.
+/// Limited rounds, one after the other, see every object and every record.
 #[tokio::test]
 async fn rounds_go_on_where_the_last_one_ended_and_read_all_pages_of_records() {
     let [objects, _] = Objects::both();
