@@ -318,7 +318,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_order_of_addresses_is_the_order_of_their_texts_then_of_their_ports(
+        fn address_order_matches_text_and_port(
             a in host(), b in host(), ports in (0..3_u16, 0..3_u16)
         ) {
             let address = Address::new(&*a, ports.0);
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_sort_by_host_then_by_port_as_a_number() {
+    fn address_ports_sort_as_numbers() {
         let a: Address = "a:9".parse().unwrap();
         let b: Address = "a:10".parse().unwrap();
         let c: Address = "b:1".parse().unwrap();
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_named() {
+    fn invalid_address_is_named() {
         for text in [
             "",
             "host",
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hour_comes_from_a_version_seven_id_only() {
+    fn hour_of_uuid_v7_only() {
         assert_eq!(
             hour_of("018e2b1c-5f00-7000-8000-000000000000"),
             Some(0x018e_2b1c_5f00 / 3_600_000)

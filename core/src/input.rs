@@ -413,7 +413,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deletion_has_the_route_that_released_servers_expect() {
+    fn deletion_keeps_released_route() {
         let route =
             |mode| NewCall::delete_context(CallId::new("c"), "u", "n", mode, Duration::ZERO).route;
         assert_eq!(route(DeletionMode::Graceful), "DELETE /contexts");

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_numbers_are_the_published_ones() {
+    fn matches_published_numbers() {
         let mut zero = SplitMix64(0);
         assert_eq!(zero.next(), 0xe220_a839_7b1d_cdaf);
         assert_eq!(zero.next(), 0x6e78_9e6a_a1b9_65f4);

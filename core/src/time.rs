@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_multiple_is_later_and_at_most_a_period_away() {
+    fn next_multiple_is_within_a_period() {
         let second = Duration::from_secs(1);
         for (now, next) in [(0, 1_000), (1, 1_000), (999, 1_000), (1_000, 2_000)] {
             assert_eq!(at(now).next(second), at(next));
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leap_is_believed_only_when_confirmed() {
+    fn leap_needs_confirmation() {
         let mut clock = StampClock::default();
         clock.observe(at(0), Stamp(1_000_000));
         clock.observe(at(10), Stamp(9_000_000));
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leap_that_the_next_answer_does_not_confirm_is_forgotten() {
+    fn unconfirmed_leap_is_forgotten() {
         let mut clock = StampClock::default();
         clock.observe(at(0), Stamp(1_000_000));
         clock.observe(at(10), Stamp(9_000_000));
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stamp_after_a_long_time_without_answers_is_no_leap() {
+    fn long_silence_is_no_leap() {
         let mut clock = StampClock::default();
         clock.observe(at(0), Stamp(1_000_000));
         clock.observe(at(3_600_000), Stamp(4_600_900));
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stamp_that_steps_back_delays() {
+    fn step_back_delays() {
         let mut clock = StampClock::default();
         clock.observe(at(0), Stamp(1_000_000));
         clock.observe(at(50), Stamp(900_000));

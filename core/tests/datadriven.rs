@@ -18,17 +18,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 #[test]
-fn keep_oldest_prefers_the_side_that_its_table_says() {
+fn keep_oldest_table() {
     assert_eq!(run("keep_oldest.txt", preferred_sides), 21);
 }
 
 #[test]
-fn keep_majority_and_static_quorum_prefer_the_sides_that_their_table_says() {
+fn keep_majority_and_static_quorum_table() {
     assert_eq!(run("strategies.txt", preferred_sides), 17);
 }
 
 #[test]
-fn bytes_of_every_kind_of_message_stay_readable() {
+fn wire_format_table() {
     assert_eq!(run("wire.txt", wire), 13);
 }
 

@@ -152,7 +152,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn every_target_has_seeds_and_passes_them() {
+    fn every_target_passes_its_seeds() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let targets = [
             ("backup", backup as fn(&[u8])),

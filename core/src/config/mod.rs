@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_rule_names_both_sides() {
+    fn broken_rule_names_both_sides() {
         let mut config = Config::new(Vec::new());
         config.times.stable_after = Duration::from_secs(7);
         let error = config.validate().unwrap_err();
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_driver_has_time_for_three_signs_of_life_before_it_is_alone() {
+    fn driver_outlasts_two_failed_heartbeats() {
         let error = |change: fn(&mut Times)| {
             let mut config = Config::new(Vec::new());
             change(&mut config.times);

@@ -94,7 +94,7 @@ fn replayed(bytes: &[u8]) -> Result<(Vec<Step>, Option<Ending>), ReplayError> {
 }
 
 #[test]
-fn a_recording_that_is_cut_anywhere_replays_its_whole_batches() {
+fn truncated_recording_replays_whole_batches() {
     let (parts, steps) = recording();
     let bytes = parts.concat();
     let whole = (steps.clone(), Some(Ending::SizeLimit));
@@ -109,7 +109,7 @@ fn a_recording_that_is_cut_anywhere_replays_its_whole_batches() {
 }
 
 #[test]
-fn a_changed_byte_is_damage_and_never_a_divergence() {
+fn changed_byte_is_damage_not_divergence() {
     let bytes = recording().0.concat();
     for at in first_line().len()..bytes.len() {
         let mut damaged = bytes.clone();
@@ -120,7 +120,7 @@ fn a_changed_byte_is_damage_and_never_a_divergence() {
 }
 
 #[test]
-fn another_format_or_version_is_named_beside_ours() {
+fn other_format_or_version_is_named() {
     let error = |bytes: &[u8]| replayed(bytes).unwrap_err().to_string();
     let format = error(b"doyen-recording 2\n");
     assert!(format.contains("format 2") && format.contains("format 1"));
@@ -133,7 +133,7 @@ fn another_format_or_version_is_named_beside_ours() {
 }
 
 #[test]
-fn fields_and_records_that_no_shape_lists_are_not_recorded() {
+fn unknown_fields_and_records_are_omitted() {
     let job = JobRecord::new(JobId::new("j"), ContextId::new("c"), "n", MARKER, Stamp(1));
     let mut job = json!(job);
     job[MARKER] = json!({ "pin": 987_654_321, MARKER: [MARKER] });
@@ -167,7 +167,7 @@ fn fields_and_records_that_no_shape_lists_are_not_recorded() {
 }
 
 #[test]
-fn a_waiting_launch_is_recorded_without_its_cause() {
+fn waiting_launch_hides_its_cause() {
     let report = |cause: &str| {
         let context = ContextId::new("c");
         let cause = cause.to_owned();
@@ -177,7 +177,7 @@ fn a_waiting_launch_is_recorded_without_its_cause() {
 }
 
 #[test]
-fn settings_keep_their_sizes_and_what_is_decided_from_them() {
+fn settings_keep_sizes_and_decisive_keys() {
     let policy = RestartPolicy::new(RestartWhen::Always);
     let settings = json!({
         RestartPolicy::SETTING: policy,
@@ -192,7 +192,7 @@ fn settings_keep_their_sizes_and_what_is_decided_from_them() {
 }
 
 #[test]
-fn digests_stay_equal_or_different_and_depend_on_the_secret() {
+fn digests_are_keyed_and_keep_equality() {
     let first = "a".repeat(64);
     let second = "b".repeat(64);
     let recorded = text_of(Shape::Digest, &first);
@@ -205,7 +205,7 @@ fn digests_stay_equal_or_different_and_depend_on_the_secret() {
 
 proptest! {
     #[test]
-    fn a_placeholder_has_both_sizes_of_its_text(text in "[a-z\\x00-\\x20\\x7f\"\\\\ü日]{0,40}") {
+    fn placeholder_keeps_both_sizes(text in "[a-z\\x00-\\x20\\x7f\"\\\\ü日]{0,40}") {
         let recorded = placeholder(&text);
         prop_assert_eq!(sizes(&recorded), sizes(&text));
         let is_filler = |c| matches!(c, '*' | '\n' | '\u{1}');

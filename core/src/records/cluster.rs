@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_incarnation_replaces_the_older_one_of_its_address_as_the_youngest() {
+    fn new_incarnation_rejoins_as_youngest() {
         let roster = Roster {
             generation: Generation(4),
             listed: vec![id(1, 1), id(2, 1)],

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_name_that_ends_with_a_time_has_a_key() {
+    fn key_needs_name_ending_in_time() {
         let key = layout().data_file("ü.csv-2024-03-05T09_10_11.120Z.dat");
         assert_eq!(key.unwrap().as_str(), "c/k/data/20240305091011120");
         for name in ["", "..", "a-2024-03-05T09_10_11.12/Z.dat", &"ü".repeat(20)] {
@@ -257,8 +257,9 @@ mod tests {
         }
     }
 
+    /// Not even after a deletion or a step of the clock.
     #[test]
-    fn no_upload_time_comes_twice_even_after_a_deletion_or_a_clock_step() {
+    fn upload_times_never_repeat() {
         let mut store = StoreModel::new();
         let first = index(&store, 500);
         let rival = index(&store, 900);
@@ -271,7 +272,7 @@ mod tests {
 
     /// [`Suspects`] is all that the sweep of an older release knows.
     #[test]
-    fn only_a_sweep_that_reads_the_data_files_suspects_their_objects() {
+    fn older_sweep_ignores_data_objects() {
         let objects = [format!("{:064x}-{DATA_OBJECT}1", 1)];
         assert!(Suspects::of(objects.clone()).is_empty());
         assert!(!DataSuspects::of(&objects).is_empty());
@@ -279,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_makes_room_at_the_limit() {
+    fn deletion_frees_room_at_limit() {
         let mut store = StoreModel::new();
         let mut last = None;
         for _ in 0..DATA_FILES_MAX {

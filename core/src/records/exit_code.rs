@@ -65,14 +65,14 @@ mod tests {
     }
 
     #[test]
-    fn the_error_keeps_the_form_that_released_servers_read() {
+    fn error_keeps_released_form() {
         let message = "the application ended with exit code 7: disk: full";
         let error = JobError::of_exit(7, Some("disk: full"), String::new());
         assert_eq!(error, JobError::new("doyen.ApplicationFailed", message));
     }
 
     #[test]
-    fn the_message_counts_only_without_the_field() {
+    fn field_wins_over_message() {
         let mut job = failed("main:a.py", JobError::of_exit(7, Some("x"), String::new()));
         assert_eq!(job.exit_code(), Some(7));
         job.set_exit_code(9);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_that_only_looks_like_an_exit_gives_no_code() {
+    fn similar_error_gives_no_code() {
         let exit = JobError::of_exit(7, None, String::new());
         let thrown = JobError::new("RuntimeError", exit.message.clone());
         assert_eq!(failed("main:a.py", thrown).exit_code(), None);

@@ -49,7 +49,7 @@ mod tests {
     use crate::identity::ClusterId;
 
     #[test]
-    fn every_context_is_asked_for_once() {
+    fn each_context_is_queried_once() {
         let layout = Layout::new(&ClusterId::new("one"));
         let contexts: Vec<_> = (0..100).map(|n| ContextId::new(n.to_string())).collect();
         let queries = queries(&layout, &contexts);

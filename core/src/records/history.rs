@@ -195,7 +195,7 @@ mod tests {
     use crate::identity::JobId;
 
     #[test]
-    fn a_job_keeps_one_start_for_each_of_its_last_attempts() {
+    fn one_start_per_recent_attempt() {
         let mut job = JobRecord::new(JobId::new("j"), ContextId::new("c"), "n", "Main", Stamp(1));
         for attempt in 1..=12 {
             job.set_start(attempt, Stamp(1));
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_of_a_newer_release_is_readable() {
+    fn newer_cause_is_readable() {
         let stop: Stop = serde_json::from_str(r#"{"cause":"evicted"}"#).unwrap();
         assert_eq!((stop.cause, stop.user), (StopCause::Other, None));
     }

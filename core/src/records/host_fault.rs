@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_changes_neither_the_class_nor_the_message() {
+    fn mark_keeps_class_and_message() {
         for &fault in HostFault::ALL {
             let plain = JobError::new("doyen.EngineFailed", fault.tag("why"));
             assert_eq!(HostFault::of(&plain), None);

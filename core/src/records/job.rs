@@ -329,7 +329,7 @@ mod tests {
 
     /// W7: an older release's record keeps its meaning, and is written back in a form it can read.
     #[test]
-    fn a_job_that_does_not_say_whether_it_ran_did() {
+    fn older_record_counts_as_run() {
         let old = r#"{"id":"j","context":"c","context_name":"etl","main_class":"M","class_path":[],
             "config":{"inline":"{}"},"sync":false,"user":"u","state":{"state":"ERROR"},
             "kill":false,"started":1,"ended":2,"error":null,"result":null,"key":null,"new":7}"#;

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_has_its_released_stored_form() {
+    fn kinds_keep_released_forms() {
         for (stored, kind) in [
             ("com.acme.Count", JobKind::Job("com.acme.Count")),
             ("doyen:newer", JobKind::Job("doyen:newer")),

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_none_of_ours_is_never_a_suspect() {
+    fn foreign_objects_are_never_suspects() {
         let upper = hash(1).to_uppercase().replace('0', "A");
         let long = format!("{}0", hash(1));
         for name in [
@@ -268,8 +268,9 @@ mod tests {
         assert_eq!(left(Suspects::of(names.clone())), names);
     }
 
+    /// Any version refers to a binary, and so do unfinished jobs.
     #[test]
-    fn a_binary_is_named_by_any_version_and_by_jobs_that_are_not_final() {
+    fn references_to_binaries() {
         let version = |n| BinaryVersion {
             hash: hash(n),
             binary_type: BinaryType::Wheel,
@@ -312,8 +313,9 @@ mod tests {
         assert_eq!(left(suspects), [hash(4)]);
     }
 
+    /// Live jobs refer to their payloads, and ended ones to those in their records.
     #[test]
-    fn payloads_are_named_by_jobs_that_live_and_by_final_ones_that_have_them() {
+    fn references_to_payloads() {
         let names = |n| {
             [
                 format!("{}-config-{}", hash(9), job_id(n)),
@@ -343,8 +345,9 @@ mod tests {
         assert_eq!(left(suspects), [config, lost_config, lost_result]);
     }
 
+    /// A query refers to its rows while it runs, and then its result does.
     #[test]
-    fn rows_are_named_by_their_query_while_it_runs_and_then_by_its_result() {
+    fn references_to_rows() {
         let finished = |n, class: &str| JobRecord {
             main_class: class.into(),
             result: Some(Payload::Inline(
@@ -375,8 +378,9 @@ mod tests {
         assert_eq!(left(suspects), swept);
     }
 
+    /// A context refers to its settings until its record is deleted.
     #[test]
-    fn settings_are_named_by_their_context_until_its_record_is_deleted() {
+    fn references_to_settings() {
         let [live, ended, gone] = ["live", "ended", "gone"].map(ContextId::new);
         let records = [layout().context(&live), layout().ended(&ended)];
         let store = store(records.map(|key| (key, "{}".into())));
@@ -388,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn queries_for_jobs_are_bounded_and_complete() {
+    fn job_queries_are_limited_and_complete() {
         let all = (0..100).map(|n| format!("result-{}", job_id(n)));
         let queries = Suspects::of(all).jobs(&layout());
         let sizes: Vec<usize> = queries.iter().map(|query| query.keys.len()).collect();
@@ -398,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_cannot_be_read_ends_the_look() {
+    fn unreadable_record_ends_scan() {
         let context = ContextId::new("c");
         let binaries = layout().binaries();
         let jobs = layout().jobs(&context);

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_number_of_uploads_takes_little_room_and_counts_for_a_day() {
+    fn many_uploads_stay_small_and_counted() {
         let mut recent = RecentUploads::default();
         for minute in 1..=3_000 {
             let now = Stamp(minute * 60_000);

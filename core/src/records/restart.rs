@@ -253,14 +253,14 @@ mod tests {
     use crate::records::context::DriverPhase;
 
     #[test]
-    fn the_first_restart_is_immediate_and_later_delays_double_up_to_their_limit() {
+    fn backoff_doubles_up_to_limit() {
         let policy = RestartPolicy::new(RestartWhen::OnFailure);
         let delays = [1, 2, 3, 4, 7, 8, 66, u32::MAX].map(|nth| policy.backoff(nth).as_secs());
         assert_eq!(delays, [0, 1, 2, 4, 32, 60, 60, 60]);
     }
 
     #[test]
-    fn a_policy_is_read_from_its_own_key_only() {
+    fn policy_has_its_own_key() {
         let policy = RestartPolicy::new(RestartWhen::Always);
         let settings = serde_json::json!({ RestartPolicy::SETTING: policy }).to_string();
         assert_eq!(RestartPolicy::of(&settings), Some(policy));
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_binds_only_the_driver_that_declared_it() {
+    fn lease_binds_only_its_driver() {
         let lease = Lease::new(Incarnation(1), &RestartPolicy::new(RestartWhen::Always));
         let mut status = LifeRecord {
             driver: Some(Incarnation(1)),

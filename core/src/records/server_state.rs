@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stored_settings_are_split_and_joined_to_the_same_bytes() {
+    fn split_and_join_round_trip() {
         let file = json!({"name": "f", "hash": "2", "setting": "spark.files", "alias": null});
         let path = json!(["s3://b/c", {"name": "lib", "hash": "1"}, file, {"hash": "3"}, 4]);
         for (stored, of_user) in [
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_entry_hides_no_object_from_the_sweep() {
+    fn damaged_entry_keeps_its_object() {
         let path = json!([4, {"hash": "1"}, {"name": 2, "hash": "2"}, {"name": "a", "hash": "3"}]);
         let stored = json!({"doyen": {"warnings": 1, "class-path": path}});
         let state = ServerState::parse(&stored.to_string());
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_reserved_with_all_below_it_but_not_as_a_mere_prefix() {
+    fn reserved_names_cover_subtrees() {
         for (suffix, expected) in [("", true), (".0", true), ("s", false)] {
             assert_eq!(is_reserved(&format!("{CLASS_PATH}{suffix}")), expected);
         }

@@ -82,7 +82,7 @@ mod tests {
     use crate::store::transaction::{Transaction, TransactionId};
 
     #[test]
-    fn the_longest_list_fits_into_a_transaction() {
+    fn longest_list_fits_a_transaction() {
         let silence = Silence {
             attempt: u32::MAX,
             since: Stamp(9_999_999_999_999),

@@ -195,7 +195,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn it_says_the_same_to_who_made_it_and_to_who_read_its_text() {
+    fn writer_and_reader_agree() {
         let heartbeat = PulseRecord {
             epoch: Epoch(3),
             count: 7,
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_read_as_another_record_by_its_text() {
+    fn other_type_reads_the_text() {
         let made = Content::of(&"x".to_owned());
         assert_eq!(made.read::<serde_json::Value>().unwrap(), "x");
         assert!(made.read::<PulseRecord>().is_err());
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_read_back_is_refused() {
+    fn unreadable_text_is_refused() {
         #[derive(Clone, Serialize, Deserialize)]
         struct Sparse {
             #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_gets_what_the_text_holds() {
+    fn reader_gets_only_the_text() {
         let content = Content::of(&Some(None::<u8>));
         let read = content.read::<Option<Option<u8>>>().unwrap();
         assert_eq!(read, None);

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_people_survive_as_one_part_of_a_path() {
+    fn escaped_name_is_one_part() {
         for name in ["etl", "a/b", "..", "ü1", "50%", "a b"] {
             let part = escape(name);
             assert!(!part.contains('/') && !part.contains('.'), "{part}");
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_child_of_a_child_is_not_in_the_folder() {
+    fn grandchild_is_not_in_folder() {
         let folder = Key::new("c/1/job");
         assert!(Key::new("c/1/job/x").is_in(&folder));
         assert!(!Key::new("c/1/job/x/y").is_in(&folder));

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_transaction_leaves_nothing_behind() {
+    fn refused_transaction_changes_nothing() {
         let mut store = StoreModel::new();
         let key = |name: &str| Key::new(name);
         let (outcome, _) = store.commit(&transaction("1").create(key("a"), "1".into()), Stamp(1));
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_start_over_when_a_record_is_made_again() {
+    fn recreated_record_restarts_versions() {
         let mut store = StoreModel::new();
         let key = Key::new("a");
         for step in [
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_lists_its_direct_children_only() {
+    fn folder_lists_direct_children() {
         let mut store = StoreModel::new();
         let fill = transaction("1")
             .create(Key::new("f/a"), "1".into())
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_a_bound_is_not_sent() {
+    fn oversized_transaction_is_not_sent() {
         let mut store = StoreModel::new();
         let large =
             transaction("1").create(Key::new("a"), "x".repeat(TRANSACTION_BYTES_MAX).into());

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_context_is_limited_until_its_driver_keeps_up_or_falls_silent() {
+    fn limited_until_recovery_or_silence() {
         let mut context = Context::default();
         context.mark_busy(ms(0), 12);
         assert_eq!(context.refuse(ms(1), || 11), None);
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_falls_again_while_jobs_wait_for_more_than_a_round() {
+    fn standing_queue_lowers_limit() {
         let mut context = Context::default();
         context.mark_busy(ms(1_000), 12);
         acknowledge(&mut context, 1_000, 2_600, 0);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_live_driver_that_serves_other_gateways_stays_limited_for_a_while() {
+    fn driver_serving_others_stays_limited() {
         let mut context = Context {
             alive_until: ms(60_000),
             ..Context::default()
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_counts_for_a_context_whose_name_it_truncates() {
+    fn heartbeat_with_truncated_name() {
         let long = "é".repeat(100);
         let mut busy = BusyContexts::default();
         for name in ["etl", "etl-2", &long] {
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wave_behind_a_backlog_limits_a_driver_that_works_with_short_gaps() {
+    fn wave_behind_backlog_sets_limit() {
         let round = Duration::from_millis(800);
         for (acknowledgements, left, new, limit) in [
             ([3_000, 4_000], 13, 5, Some(12)),
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_faults_backlog_may_drain_slowly() {
+    fn fault_backlog_may_drain_slowly() {
         for driver_ms in [20, 100, 130, 150] {
             assert_eq!(
                 first_refusal(200, every(driver_ms), None),
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_faults_backlog_hides_no_overload() {
+    fn fault_backlog_hides_no_overload() {
         assert_eq!(first_refusal(10, every(100), None), Some(0), "a flood");
         assert_eq!(first_refusal(100, every(200), None), Some(6), "it grows");
         assert_eq!(first_refusal(200, every(200), None), Some(60), "it stands");
@@ -377,14 +377,14 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_that_drains_under_a_light_load_refuses_nothing() {
+    fn draining_backlog_refuses_nothing() {
         let mut context = Context::default();
         acknowledge_beside(&mut context, 1_000, 3_400, 100, 4);
         assert_eq!(context.refuse(ms(3_400), || 104), None);
     }
 
     #[test]
-    fn a_backlog_limits_a_context_only_if_its_working_driver_is_too_slow_for_it() {
+    fn backlog_limits_only_slow_drivers() {
         let mut context = Context::default();
         acknowledge(&mut context, 1_000, 3_000, 16);
         acknowledge(&mut context, 4_000, 4_700, 100);

@@ -138,7 +138,7 @@ mod tests {
     use crate::identity::ClusterId;
 
     #[test]
-    fn a_change_of_an_earlier_context_of_the_name_evicts_nothing() {
+    fn earlier_context_evicts_nothing() {
         let layout = Layout::new(&ClusterId::new("one"));
         let mut cache = KnownContexts::default();
         for id in ["old", "new"] {

@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_driver_has_one_read_in_flight_during_an_outage() {
+    fn one_read_per_driver_in_outage() {
         let now = Time::ZERO;
         let timeout = Duration::from_secs(1);
         let mut queue = Queue::new();

@@ -26,7 +26,7 @@ fn assert_checked<T: Record>(record: &Value, field: &str, valid: &Value, damaged
 }
 
 #[test]
-fn a_damaged_lease_makes_the_status_unreadable() {
+fn damaged_status_is_unreadable() {
     let status = json!({ "driver": null, "phase": { "phase": "starting" }, "count": 1 });
     let driver = crate::identity::Incarnation(1);
     let lease = json!({ "driver": driver, "duration_ms": 60_000, "newer": true });
@@ -41,7 +41,7 @@ fn a_damaged_lease_makes_the_status_unreadable() {
 }
 
 #[test]
-fn a_damaged_extension_makes_a_context_or_a_call_unreadable() {
+fn damaged_context_or_call_is_unreadable() {
     let context = json!({
         "id": "c", "name": "etl", "settings": "{}", "adhoc": false, "user": "u",
         "state": "RUNNING", "started": Stamp(1),
@@ -72,8 +72,9 @@ fn a_damaged_extension_makes_a_context_or_a_call_unreadable() {
     assert_checked::<CallRecord>(&call, "stopped_by", &json!("ann"), &json!(1));
 }
 
+/// So a damaged owner never leaves a binary to everybody.
 #[test]
-fn a_damaged_owner_never_leaves_a_binary_to_everybody() {
+fn damaged_binary_is_unreadable() {
     let binary = json!({ "name": "b", "versions": [] });
     assert_checked::<BinaryRecord>(&binary, "owner", &json!("alice"), &json!(["alice"]));
     let valid = json!({ "users": { "bob": "use" } });
@@ -83,7 +84,7 @@ fn a_damaged_owner_never_leaves_a_binary_to_everybody() {
 }
 
 #[test]
-fn a_damaged_extension_makes_a_job_unreadable() {
+fn damaged_job_is_unreadable() {
     let job = JobRecord::new(JobId::new("j"), ContextId::new("c"), "n", "Main", Stamp(1));
     let report = json!({ "url": "http://h", "status": "DELIVERED", "attempts": 1 });
     for (field, valid, damaged) in [

@@ -102,7 +102,7 @@ fn restore(records: &[(String, Value)]) -> BTreeMap<String, Value> {
 }
 
 #[test]
-fn an_unfinished_job_fails_unless_it_ended_during_the_backup() {
+fn unfinished_job_fails_unless_ended() {
     let site = restore(&[
         live_job(1, "RUNNING"),
         live_job(2, "SUBMITTED"),
@@ -124,14 +124,14 @@ fn an_unfinished_job_fails_unless_it_ended_during_the_backup() {
 }
 
 #[test]
-fn a_roles_quota_keeps_its_members_and_is_counted_again() {
+fn role_quota_keeps_members_and_recounts() {
     let quota = |digest: &str| json!({"bound": 1, "generation": 9, "members_digest": digest, "users": ["ann"], "later": 7});
     let site = restore(&[("quota/bytes/ab".to_owned(), quota("cd"))]);
     assert_eq!(site["quota/bytes/ab"], quota(""));
 }
 
 #[test]
-fn an_idempotency_key_stays_only_with_its_job_or_successful_call() {
+fn idempotency_key_needs_its_object() {
     let call = |number, adhoc, outcome: &str| {
         let record = json!({"id": id(number), "user": "u", "route": "r", "deadline_ms": 1,
             "operation": {"operation": "create-context", "name": "n", "settings": "", "adhoc": adhoc},
@@ -158,8 +158,9 @@ fn an_idempotency_key_stays_only_with_its_job_or_successful_call() {
     assert!(!site.keys().any(|path| path.starts_with("call/")));
 }
 
+/// Only the chosen ones get a successor, which names no process.
 #[test]
-fn contexts_end_and_the_chosen_ones_get_a_successor_without_any_process() {
+fn contexts_end_and_get_successors() {
     let policy = json!({RestartPolicy::SETTING: RestartPolicy::new(RestartWhen::OnFailure)});
     let lost = json!({"intent": 1, "owner": {"driver": "0a",
         "process": {"host": "h", "boot": "b", "pid": 4242, "start_time": 1}}});
@@ -212,7 +213,7 @@ fn contexts_end_and_the_chosen_ones_get_a_successor_without_any_process() {
 }
 
 #[test]
-fn grants_pass_only_to_the_successor_of_their_context() {
+fn grants_pass_only_to_successor() {
     let grants = |number| {
         let record =
             json!({"context": id(number), "owner": "u", "grants": {"users": {"b": "use"}}});
@@ -237,8 +238,9 @@ fn grants_pass_only_to_the_successor_of_their_context() {
     }
 }
 
+/// A pending one is cancelled or kept; a delivered one is not sent again.
 #[test]
-fn a_pending_callback_is_cancelled_or_kept_but_a_delivered_one_is_not_sent_again() {
+fn pending_and_delivered_callbacks() {
     let report = |status| json!({"url": "http://r", "status": status, "attempts": 1});
     let pending = |number| {
         let record = json!({"url": "http://r?secret", "report": report("RETRYING")});
@@ -272,8 +274,9 @@ fn a_pending_callback_is_cancelled_or_kept_but_a_delivered_one_is_not_sent_again
     }
 }
 
+/// Unknown records are kept, and pointers follow the new cluster.
 #[test]
-fn unknown_records_are_kept_and_pointers_follow_the_new_cluster() {
+fn unknown_records_and_pointers() {
     let site = restore(&[
         ("data/1".into(), json!({"name": "c/old/a"})),
         ("schedule/a/b".into(), json!({"every": "1h"})),
@@ -294,7 +297,7 @@ fn unknown_records_are_kept_and_pointers_follow_the_new_cluster() {
 }
 
 #[test]
-fn a_restored_record_is_as_old_as_it_was() {
+fn records_keep_their_age() {
     let stored = |written_by| Stored {
         value: "{}".into(),
         version: Version(0),
@@ -315,8 +318,9 @@ fn livy_object(kind: &str, number: u32, fields: &Value) -> (String, Value) {
     (format!("livy-{kind}/{number:010}"), with(record, fields))
 }
 
+/// Batches are never launched, sessions are omitted, and no number is used again.
 #[test]
-fn livys_batches_are_never_launched_its_sessions_go_and_no_number_comes_again() {
+fn livy_batches_sessions_and_numbers() {
     let counter = |next: u32, objects: u32, bytes: u32| json!({"next": next, "objects": objects, "starting_bytes": bytes});
     let records = [
         live_context(100, "etl", &json!({})),
@@ -346,7 +350,7 @@ fn livys_batches_are_never_launched_its_sessions_go_and_no_number_comes_again() 
 }
 
 #[test]
-fn drains_survive_a_repair_but_not_a_restore() {
+fn drains_survive_only_repair() {
     let drains = SavedRecord::new("drains", TAKEN, r#"{"servers":{}}"#.into());
     let cluster = ClusterId::new("c");
     let mut restoration = Restoration::new(Survey::default(), &cluster, TAKEN, &cluster, NOW);

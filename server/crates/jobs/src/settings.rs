@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nested_and_dotted_keys_are_found_alike() {
+    fn nested_and_dotted_keys_agree() {
         for text in [
             r#"{"spark":{"executor":{"memory":"1g"}}}"#,
             r#"{"spark.executor.memory":"1g"}"#,
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_flags_are_texts_to_spark() {
+    fn numbers_and_flags_are_texts() {
         let settings =
             Settings::parse(r#"{"num-cpu-cores":2,"doyen":{"validate":true},"p":["a","b"]}"#)
                 .unwrap();
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_are_no_settings_is_said() {
+    fn invalid_settings_are_described() {
         assert!(
             Settings::parse("[]")
                 .unwrap_err()

@@ -85,7 +85,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn only_a_statement_that_would_end_an_old_driver_has_a_new_action() {
+    fn only_long_statement_has_new_action() {
         for (bytes, action) in [(1, "run"), (OLD_DRIVER_BYTES_MAX + 1, "RUN")] {
             let code = "x".repeat(bytes);
             let config = json!({"session": "s", "action": "run", "kind": "sql", "code": code});

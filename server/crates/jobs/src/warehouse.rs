@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_owner_of_a_name_keeps_a_warehouse_of_their_own() {
+    fn one_warehouse_per_owner() {
         for existed in [false, true] {
             let data = tempfile::tempdir().unwrap();
             let plain = data.path().join("warehouse/etl");

@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cookie_with_tokens_has_the_form_of_release_0_4_0() {
+    fn token_cookie_keeps_released_form() {
         let released = r#"{"id":"a","ends":7,"tokens":{"bearer":"b","refresh":"c"}}"#;
         let cookie: Cookie = serde_json::from_str(released).unwrap();
         assert_eq!(serde_json::to_string(&cookie).unwrap(), released);

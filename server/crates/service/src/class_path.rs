@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn class_paths_beyond_their_bounds_are_refused() {
+    fn oversized_class_paths_are_refused() {
         for (entries, bytes, fits) in [
             (256, 64, true),
             (257, 1, false),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn only_texts_with_a_scheme_are_uris() {
+    fn uris_need_a_scheme() {
         assert_eq!(scheme("wordcount"), None);
         assert_eq!(scheme("a b:c"), None);
         assert_eq!(scheme("HDFS://x/y").as_deref(), Some("hdfs"));

@@ -303,7 +303,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_stands_for_its_only_server() {
+    fn host_names_its_only_server() {
         let known = ["a:1", "ab:1", "ab:2"].map(str::to_owned).into();
         assert_eq!(resolve("A", &known).unwrap(), "a:1");
         assert_eq!(resolve("ab:2", &known).unwrap(), "ab:2");

@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_near_name_is_suggested() {
+    fn suggests_only_near_names() {
         for (typed, expected) in [
             ("tik", Some("tick")),
             ("ETL", Some("etl")),

@@ -93,7 +93,7 @@ mod tests {
     use doyen_core::identity::{Address, Incarnation};
 
     #[test]
-    fn an_old_version_counts_only_in_the_incarnation_that_has_registered() {
+    fn registration_holds_for_one_incarnation() {
         let server = |number| Identity::new(Address::new("a", 1), Incarnation(number));
         let registry = Registry {
             servers: vec![server(1)],

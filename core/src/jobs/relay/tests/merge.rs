@@ -114,7 +114,7 @@ fn no_pair_changes_a_response() {
 }
 
 #[test]
-fn a_page_without_room_is_read_alone() {
+fn crowded_page_is_read_alone() {
     let large = with(json!({}), "text", "x".repeat(200_000));
     let prepare = |site: &mut Site| {
         for number in 10..40 {
@@ -131,7 +131,7 @@ fn a_page_without_room_is_read_alone() {
 }
 
 #[test]
-fn a_failure_separates_the_parts() {
+fn failure_separates_parts() {
     let reads = [OWN, OTHER].map(|number| (number, Query::keys([job_key(number)])));
     let timeout = Times::default().store_timeout();
     for (delay, served) in [(timeout / 2, 2), (timeout, 0)] {

@@ -62,7 +62,7 @@ impl Site {
 }
 
 #[test]
-fn a_driver_stores_and_deletes_only_objects_of_its_context() {
+fn stores_and_deletes_own_objects_only() {
     let mut site = Site::new();
     site.set(layout().done(&job_id(3)), &job(OWN));
     site.set(layout().done(&job_id(4)), &job(OTHER));
@@ -98,7 +98,7 @@ fn a_driver_stores_and_deletes_only_objects_of_its_context() {
 }
 
 #[test]
-fn a_driver_gets_only_what_a_server_has_named_for_its_context() {
+fn gets_only_objects_named_by_servers() {
     let mut site = Site::new();
     let inputs = |number| [1, 2, 3].map(|kind| format!("{number:063}{kind}"));
     for number in [OWN, OTHER] {
@@ -131,7 +131,7 @@ fn a_driver_gets_only_what_a_server_has_named_for_its_context() {
 }
 
 #[test]
-fn a_private_file_is_open_to_the_users_of_the_context_and_its_jobs() {
+fn private_file_of_own_users() {
     for (user, gets) in [
         ("ann", true),
         ("cat", true),
@@ -144,7 +144,7 @@ fn a_private_file_is_open_to_the_users_of_the_context_and_its_jobs() {
 }
 
 #[test]
-fn a_private_file_is_open_while_a_checked_request_names_it() {
+fn private_file_named_by_request() {
     let mut site = Site::new();
     let naming = json!({"input": FILE});
     for (number, gets) in [(OTHER, false), (OWN, true)] {
@@ -163,7 +163,7 @@ fn a_private_file_is_open_while_a_checked_request_names_it() {
 }
 
 #[test]
-fn a_damaged_record_of_a_file_shows_only_that_it_exists() {
+fn damaged_file_shows_only_existence() {
     let mut site = Site::new();
     let key = layout().data_file(FILE).unwrap();
     site.set(key.clone(), &json!({"object": object("data-1")}));
@@ -177,7 +177,7 @@ fn a_damaged_record_of_a_file_shows_only_that_it_exists() {
 }
 
 #[test]
-fn a_private_file_is_open_only_by_a_grant_to_use_it() {
+fn private_file_needs_use_grant() {
     for (user, right, gets) in [
         ("ann", Right::Use, true),
         ("ann", Right::See, false),

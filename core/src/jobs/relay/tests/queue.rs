@@ -38,8 +38,9 @@ impl Site {
     }
 }
 
+/// Its neighbour does not wait for them.
 #[test]
-fn a_driver_has_four_reads_in_flight_and_its_neighbour_does_not_wait_for_them() {
+fn four_reads_per_driver() {
     let mut site = Site::new();
     let mut in_flight = site.send(OWN, &read(OWN), 200);
     assert_eq!(in_flight.len(), 4);
@@ -52,7 +53,7 @@ fn a_driver_has_four_reads_in_flight_and_its_neighbour_does_not_wait_for_them() 
 }
 
 #[test]
-fn a_neighbour_of_a_flood_waits_for_one_turn() {
+fn flood_delays_neighbour_one_turn() {
     let mut site = Site::new();
     site.read([]);
     let in_flight = site.send(OWN, &report(), 199);
@@ -64,8 +65,9 @@ fn a_neighbour_of_a_flood_waits_for_one_turn() {
     assert!(site.outputs().iter().any(is_neighbours));
 }
 
+/// At most one of each driver, and 16 in all.
 #[test]
-fn a_lease_passes_a_full_queue_but_only_one_of_a_driver_and_16_in_all() {
+fn leases_pass_full_queue_within_limits() {
     let mut site = Site::new();
     site.read([]);
     assert!(!site.send(OWN, &report(), REQUESTS_MAX).iter().any(is_busy));
@@ -77,7 +79,7 @@ fn a_lease_passes_a_full_queue_but_only_one_of_a_driver_and_16_in_all() {
 }
 
 #[test]
-fn a_request_that_has_waited_for_the_store_timeout_is_never_sent() {
+fn expired_request_is_never_sent() {
     let mut site = Site::new();
     let in_flight = site.send(OWN, &read(OWN), 100);
     site.relay.close(&attempt(OWN));
@@ -100,8 +102,9 @@ fn a_request_that_has_waited_for_the_store_timeout_is_never_sent() {
     );
 }
 
+/// An attempt holds 8 MiB and all hold 64, but a first request always fits.
 #[test]
-fn an_attempt_holds_8_mib_and_all_hold_64_but_a_first_request_always_fits() {
+fn memory_limits_admit_first_request() {
     let mut site = Site::new();
     let large = Request::Object(ObjectAccess::Get, "x".repeat(4 << 20));
     let refused = (1..=9).map(|number| {

@@ -51,7 +51,7 @@ fn huge_error() -> JobError {
 }
 
 #[test]
-fn a_query_outside_the_scope_is_denied_without_a_read() {
+fn foreign_query_denied_without_read() {
     let mut site = Site::new();
     let layout = layout();
     let own = context(OWN);
@@ -93,7 +93,7 @@ fn a_query_outside_the_scope_is_denied_without_a_read() {
 }
 
 #[test]
-fn a_query_for_too_many_records_is_denied_without_a_read() {
+fn large_query_denied_without_read() {
     let mut site = Site::new();
     let jobs = |count| (1..=count).map(|number| layout().job(&context(OWN), &job_id(number)));
     let logs = [OWN, 3].map(|number| layout().log(job_id(number).as_str()));
@@ -105,7 +105,7 @@ fn a_query_for_too_many_records_is_denied_without_a_read() {
 }
 
 #[test]
-fn a_read_shows_no_secret_and_no_foreign_result() {
+fn reads_hide_secret_and_foreign_results() {
     let mut site = Site::new();
     let roster = crate::records::cluster::Roster::default();
     let cluster = json!({"id": "site", "secret": "hush", "next_secret": "hush", "roster": roster});
@@ -122,7 +122,7 @@ fn a_read_shows_no_secret_and_no_foreign_result() {
 }
 
 #[test]
-fn a_watch_names_a_job_only_to_the_current_attempt_of_its_context() {
+fn job_events_reach_current_attempt_only() {
     let mut site = Site::new();
     let mut notified = |reads: bool, ends: bool, key: &Key| {
         if ends {
@@ -148,7 +148,7 @@ fn a_watch_names_a_job_only_to_the_current_attempt_of_its_context() {
 }
 
 #[test]
-fn all_drivers_learn_of_a_lost_watch_but_not_at_once() {
+fn lost_watch_is_announced_gradually() {
     let mut site = Site::new();
     (3..=40).for_each(|number| site.relay.open(&attempt(number)));
     site.relay.changed(site.now, &Change::Everything);
@@ -164,7 +164,7 @@ fn all_drivers_learn_of_a_lost_watch_but_not_at_once() {
 }
 
 #[test]
-fn only_the_forms_that_drivers_make_are_committed() {
+fn only_known_forms_are_committed() {
     let mut site = Site::new();
     let layout = layout();
     let record = encode(&job(OWN));
@@ -207,7 +207,7 @@ fn only_the_forms_that_drivers_make_are_committed() {
 }
 
 #[test]
-fn a_driver_takes_only_a_free_context_and_only_for_itself() {
+fn takes_only_free_context_for_itself() {
     let mut site = Site::new();
     let own = context(OWN);
     let take = |owner: &Value, version| {
@@ -230,7 +230,7 @@ fn a_driver_takes_only_a_free_context_and_only_for_itself() {
 }
 
 #[test]
-fn a_status_is_the_drivers_own_and_bounded() {
+fn status_is_own_and_limited() {
     let mut site = Site::new();
     let lease = |millis: u64| json!({"driver": Incarnation(OWN), "duration_ms": millis});
     let ended = DriverPhase::Ended {
@@ -259,7 +259,7 @@ fn a_status_is_the_drivers_own_and_bounded() {
 }
 
 #[test]
-fn a_live_job_keeps_what_was_submitted() {
+fn live_job_keeps_submitted_fields() {
     let mut site = Site::new();
     let killed = with(json!(job(OWN)), "kill", true);
     site.set(job_key(OWN), &killed);
@@ -293,7 +293,7 @@ fn a_live_job_keeps_what_was_submitted() {
 }
 
 #[test]
-fn a_job_ends_with_its_own_result_and_not_in_the_future() {
+fn job_end_checks_result_and_time() {
     let mut site = Site::new();
     let result = |job| json!(Payload::Object(format!("{:064}-result-{}", 0, job_id(job))));
     for (field, value, words) in [
@@ -315,7 +315,7 @@ fn a_job_ends_with_its_own_result_and_not_in_the_future() {
 }
 
 #[test]
-fn a_write_needs_a_read_only_if_its_guard_is_not_the_known_version() {
+fn write_reads_only_for_unknown_version() {
     let mut site = Site::new();
     site.read([job_key(OWN)]);
     site.commits(put_job(&job(OWN), 0));
@@ -332,7 +332,7 @@ fn a_write_needs_a_read_only_if_its_guard_is_not_the_known_version() {
 }
 
 #[test]
-fn logs_and_reports_are_of_the_own_context_and_well_formed() {
+fn reports_are_own_and_valid() {
     let mut site = Site::new();
     let own = layout().log(job_id(OWN).as_str());
     for (record, words) in [
@@ -361,7 +361,7 @@ fn logs_and_reports_are_of_the_own_context_and_well_formed() {
 }
 
 #[test]
-fn a_driver_reaches_only_the_summaries_of_its_own_jobs() {
+fn summaries_of_own_jobs_only() {
     let mut site = Site::new();
     let record = json!({"attempt": INTENT});
     site.commits(create(layout().summary(job_id(OWN).as_str()), &record));
@@ -370,8 +370,9 @@ fn a_driver_reaches_only_the_summaries_of_its_own_jobs() {
     assert_denied(&site.request(Request::Read(Query::keys([key]))), CLOSED);
 }
 
+/// It reads the `owner` record, and may store its log for a while.
 #[test]
-fn an_ended_attempt_reads_the_owner_and_for_a_while_stores_its_log() {
+fn ended_attempt_keeps_owner_and_log() {
     let mut site = Site::new();
     let owner = layout().owner(&context(OWN));
     let key = layout().log(context(OWN).as_str());
@@ -399,7 +400,7 @@ fn an_ended_attempt_reads_the_owner_and_for_a_while_stores_its_log() {
 }
 
 #[test]
-fn a_damaged_owner_record_grants_nothing_until_it_is_repaired() {
+fn damaged_owner_grants_nothing() {
     let mut site = Site::new();
     site.set(layout().owner(&context(OWN)), &json!(7));
     assert_denied(
@@ -411,7 +412,7 @@ fn a_damaged_owner_record_grants_nothing_until_it_is_repaired() {
 }
 
 #[test]
-fn an_attempt_sends_only_its_own_heartbeats() {
+fn sends_only_own_heartbeats() {
     let heartbeat = |number, intent| Message::DriverBeat {
         sequence: 1,
         context: context(number),
@@ -434,7 +435,7 @@ fn an_attempt_sends_only_its_own_heartbeats() {
 }
 
 #[test]
-fn the_end_of_a_job_may_drop_its_configuration_but_not_replace_it() {
+fn job_end_may_only_drop_config() {
     let configured = |record, text: &str| with(record, "config", Payload::Inline(text.into()));
     let mut site = Site::new();
     site.store
@@ -452,7 +453,7 @@ fn the_end_of_a_job_may_drop_its_configuration_but_not_replace_it() {
 }
 
 #[test]
-fn a_job_does_not_start_in_the_future() {
+fn no_start_in_the_future() {
     let started_in = |hours| {
         let mut job = job(OWN);
         job.set_start(1, STAMP.after(HOUR * hours));
@@ -464,7 +465,7 @@ fn a_job_does_not_start_in_the_future() {
 }
 
 #[test]
-fn a_driver_is_notified_of_its_named_objects() {
+fn notified_of_named_objects() {
     let mut site = Site::new();
     site.read([]);
     let change = |kind| Change::Record(layout().report(context(OWN).as_str(), kind));

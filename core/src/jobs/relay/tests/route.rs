@@ -47,7 +47,7 @@ fn drivers_spread_over_the_members() {
 }
 
 #[test]
-fn a_move_repeats_reads_and_leaves_commits_unknown() {
+fn move_repeats_reads_but_no_commits() {
     let mut route = route(1);
     let now = Time::ZERO;
     let (old, other) = connect(&mut route);
@@ -66,7 +66,7 @@ fn a_move_repeats_reads_and_leaves_commits_unknown() {
 }
 
 #[test]
-fn seeds_come_after_members_and_a_pause_after_all() {
+fn members_then_seeds_then_pause() {
     let mut route = route(1);
     let commit = route.request(Time::ZERO, Request::Commit(transaction()));
     for is_seed in [false, false, true] {
@@ -82,8 +82,9 @@ fn seeds_come_after_members_and_a_pause_after_all() {
     assert_eq!(outputs(&mut route), [RouteOutput::Complete(commit, unsent)]);
 }
 
+/// But not after a pause of its own.
 #[test]
-fn an_idle_driver_leaves_a_silent_server_but_not_after_its_own_pause() {
+fn idle_driver_leaves_silent_server() {
     let mut route = route(1);
     let (_, other) = connect(&mut route);
     let own = route.server().unwrap().clone();
@@ -102,7 +103,7 @@ fn an_idle_driver_leaves_a_silent_server_but_not_after_its_own_pause() {
 }
 
 #[test]
-fn a_server_that_reads_but_does_not_commit_is_left() {
+fn leaves_server_that_cannot_commit() {
     let mut route = route(1);
     let (link, _) = connect(&mut route);
     for (millis, stays) in [(0, true), (1_599, true), (1_600, false)] {
@@ -116,7 +117,7 @@ fn a_server_that_reads_but_does_not_commit_is_left() {
 }
 
 #[test]
-fn a_driver_moves_to_a_member_that_confirms_its_heartbeats() {
+fn prefers_member_that_confirms_heartbeats() {
     let members = [1, 2, 3, 4].map(server);
     for driver in (0..10).map(Incarnation) {
         let mut route = Route::new(driver, &Times::default(), &members, &[], Time::ZERO);
@@ -129,7 +130,7 @@ fn a_driver_moves_to_a_member_that_confirms_its_heartbeats() {
 }
 
 #[test]
-fn rare_heartbeats_give_a_server_no_less_time() {
+fn rare_heartbeats_keep_the_timeout() {
     let mut route = route(1);
     let (_, other) = connect(&mut route);
     for (millis, stays) in [(0, true), (4_000, true), (5_000, true), (6_000, false)] {

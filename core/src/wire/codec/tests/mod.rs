@@ -177,17 +177,17 @@ fn any_heartbeat() -> impl Strategy<Value = Beat> {
 
 proptest! {
     #[test]
-    fn a_message_comes_back_as_it_was(message in any_message()) {
+    fn message_round_trip(message in any_message()) {
         prop_assert_eq!(decode_message(&encode_message(&message)), Ok(message));
     }
 
     #[test]
-    fn a_beat_comes_back_as_it_was(heartbeat in any_heartbeat()) {
+    fn heartbeat_round_trip(heartbeat in any_heartbeat()) {
         prop_assert_eq!(decode_beat(&encode_beat(&heartbeat)), Ok(heartbeat));
     }
 
     #[test]
-    fn garbage_gives_an_error_or_a_message_and_never_a_panic(
+    fn garbage_never_panics(
         bytes in proptest::collection::vec(any::<u8>(), 0..300), kind in 0_u32..12
     ) {
         let _ = decode_message(&bytes);
@@ -197,7 +197,7 @@ proptest! {
     }
 
     #[test]
-    fn a_message_with_one_byte_changed_never_panics(
+    fn changed_byte_never_panics(
         message in any_message(), at in any::<Index>(), to in any::<u8>(), cut in any::<Index>()
     ) {
         let mut bytes = encode_message(&message);
@@ -228,7 +228,7 @@ fn gossip_frame() -> frames::Gossip {
 }
 
 #[test]
-fn a_newer_releases_kinds_and_fields_are_skipped() {
+fn newer_kinds_and_fields_are_skipped() {
     let newer = enveloped(4711, &frames::Contact::default());
     assert_eq!(decode_message(&newer), Err(WireError::UnknownKind(4711)));
     // Join's frame has a field 2 that JoinRefused's lacks.
@@ -315,7 +315,7 @@ fn each_error_names_its_field() {
 }
 
 #[test]
-fn more_bytes_than_the_bounds_are_refused_before_they_are_read() {
+fn oversized_input_is_refused_unread() {
     let huge = vec![0; FRAME_BYTES_MAX + 1];
     let error = decode_message(&huge).unwrap_err();
     assert!(matches!(
@@ -340,7 +340,7 @@ fn more_bytes_than_the_bounds_are_refused_before_they_are_read() {
 }
 
 #[test]
-fn a_state_at_all_of_its_bounds_is_taken() {
+fn largest_gossip_state_is_accepted() {
     let id = |incarnation: usize| {
         let host = "h".repeat(TEXT_BYTES_MAX);
         Identity::new(
@@ -400,7 +400,7 @@ fn a_state_at_all_of_its_bounds_is_taken() {
 }
 
 #[test]
-fn the_bounds_of_texts_hold_for_every_kind() {
+fn text_limits_hold_for_every_kind() {
     let long = "x".repeat(TEXT_BYTES_MAX + 1);
     let context = ContextId::new(long.clone());
     let job = JobId::new("1");

@@ -99,7 +99,7 @@ fn check(bytes: &[u8]) -> Result<u32, TestCaseError> {
 }
 
 #[test]
-fn mutated_frames_are_refused_or_survive_a_round_trip() {
+fn refused_or_round_trip() {
     let cases = Config::default().cases * 8;
     let config = Config {
         cases,

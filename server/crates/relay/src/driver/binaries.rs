@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_that_failed_is_avoided_until_the_attempt_ends() {
+    fn failed_server_avoided_until_attempt_ends() {
         let servers = vec![Address::new("a", 1), Address::new("b", 1)];
         let mut health = Health::default();
         health.failed(&servers[0], "log", ObjectError::Transient("slow".into()));

@@ -633,7 +633,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn a_job_keeps_its_name_and_restart_limits_but_no_secret_of_its_context() {
+    fn description_keeps_name_but_no_secret() {
         let spec = br#"{"sparkSubmit": {"file": {"from": "upload:a.py", "name": "a.py"}}}"#;
         let spec = Spec::parse(spec).unwrap();
         let stored = |requested: Value| -> Value {

@@ -158,7 +158,7 @@ mod tests {
     use doyen_core::time::Stamp;
 
     #[test]
-    fn a_job_is_cached_until_its_record_is_written_again() {
+    fn cached_until_rewritten() {
         let layout = Layout::new(&ClusterId::new("c"));
         let place = JobPlace::new(&layout, &ContextId::new("x"), &JobId::new("j"));
         let mut stored = Stored {

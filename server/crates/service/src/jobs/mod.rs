@@ -388,7 +388,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_variable_of_an_application_is_masked() {
+    fn application_variables_are_masked() {
         let config = br#"{"sparkSubmit": {"file": {"from": "a", "name": "a.py"}}}"#;
         let mut spec = doyen_jobs::application::Spec::parse(config).unwrap();
         spec.env.insert("DAY".to_owned(), "hunter2".to_owned());
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_uri_with_a_secret_is_masked() {
+    fn only_secret_uris_are_masked() {
         for (uri, is_kept) in [
             ("https://example.org/a.jar", true),
             ("https://alice:pw@example.org/a.jar", false),

@@ -73,7 +73,7 @@ mod tests {
     use doyen_config::spark_settings::masked;
 
     #[test]
-    fn only_a_query_with_a_session_is_kept_from_older_drivers() {
+    fn only_sessions_exclude_older_drivers() {
         let stored = |session: &Session| -> Value {
             serde_json::from_str(&config("select 1", &json!({}), session)).unwrap()
         };

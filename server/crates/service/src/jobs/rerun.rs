@@ -313,7 +313,7 @@ mod tests {
     use doyen_core::time::Stamp;
 
     #[test]
-    fn a_job_whose_record_is_not_its_whole_submission_is_refused() {
+    fn shortened_job_is_refused() {
         let job = |class: &str| {
             JobRecord::new(JobId::new("j"), ContextId::new("c"), "etl", class, Stamp(1))
         };

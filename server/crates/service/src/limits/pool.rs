@@ -215,8 +215,9 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(1);
 
+    /// Claims without a user take the rest.
     #[test]
-    fn each_user_leaves_a_quarter_and_claims_without_a_user_take_the_rest() {
+    fn each_user_leaves_a_quarter() {
         let pool = Pool::new(640);
         let all = |user| std::iter::from_fn(|| pool.try_take(user, 1)).collect::<Vec<_>>();
         let shares = [Some("a"), Some("b"), None].map(all);
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_large_claim_is_not_starved_by_another_users_queue() {
+    async fn large_claim_is_not_starved() {
         let pool = Pool::new(100);
         let [first, second] = [30, 30].map(|amount| pool.try_take(Some("a"), amount).unwrap());
         let mut claims = [("a", 30), ("a", 30), ("b", 90)]

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_panic_fails_only_its_own_request() {
+    async fn panic_fails_only_its_request() {
         let worker = Worker::start();
         assert!(worker.run::<()>("a", || panic!("a bug")).await.is_err());
         assert_eq!(worker.run("a", || 7).await.unwrap(), 7);

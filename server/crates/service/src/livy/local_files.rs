@@ -191,7 +191,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     #[test]
-    fn only_files_that_really_lie_in_a_listed_folder_pass() {
+    fn only_allowed_folders_pass() {
         let root = tempfile::tempdir().unwrap();
         let at = |name: &str| root.path().join(name);
         for folder in ["jobs", "jobs-private", "jobs/sub"] {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_that_was_checked_is_the_one_that_is_read() {
+    fn reads_the_checked_file() {
         let root = tempfile::tempdir().unwrap();
         let file = root.path().join("a.py");
         let other = root.path().join("other");

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_code_is_found_wherever_the_pieces_end() {
+    async fn code_across_any_piece_boundary() {
         let config = br#"{"session":"\"code\":\"","code":"a\"b\n\\","kind":"sql"}"#;
         for size in 1..=config.len() {
             let pieces = config.chunks(size).map(Bytes::from_static).map(Ok);

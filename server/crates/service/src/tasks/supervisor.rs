@@ -37,7 +37,7 @@ mod tests {
     use tokio::time::timeout;
 
     #[tokio::test(start_paused = true)]
-    async fn a_panic_is_reported_and_a_return_is_not() {
+    async fn reports_panic_but_not_return() {
         let tasks = Supervisor::default();
         let hour = Duration::from_secs(3_600);
         tasks.spawn("returns", async {});

@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_class_path_fits_spares_as_a_list_or_with_commas() {
+    fn class_path_as_list_or_commas() {
         let fixed = |cp: Value, hash: &str| {
             let settings = json!({"cp": cp, "doyen": {"class-path": [{"hash": hash}]}});
             FixedSettings::of(&Layer::of_stored(settings), PoolKind::Contexts)

@@ -509,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn the_body_beats_the_url_and_the_url_beats_the_defaults() {
+    fn body_beats_url_beats_defaults() {
         let body = json!({"spark": {"context-settings": {"override_me": 3, "spark": {"a": 1}}}});
         let query = "override_me=2&num-cpu-cores=4&spark.executor.cores=2&own=1";
         let defaults = json!({"num-cpu-cores": 1, "memory-per-node": "512m", "override_me": 1,
@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn the_higher_layer_wins_in_any_spelling() {
+    fn higher_layer_wins_in_any_spelling() {
         let defaults = json!({"passthrough": {"spark": {"executor": {"memory": "1g"}}},
                               "spark": {"cores.max": 1}, "num-cpu-cores": 4,
                               "python": {"executable": "python3"},
@@ -537,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spark_key_that_is_the_prefix_of_another_is_kept() {
+    fn prefix_spark_key_is_kept() {
         let defaults = json!({"spark": {"speculation": true}});
         let query =
             "spark.authenticate=true&spark.authenticate.secret=s&spark.speculation.quantile=1";
@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_request_says_in_vain_is_reported() {
+    fn ignored_settings_are_reported() {
         let body = json!({"num-cpu-cores": 2, "spark": {"executor": {"memory": "2g"}}});
         let warnings = [
             "only the block spark.context-settings of the body is used, and not: num-cpu-cores, \
@@ -563,7 +563,7 @@ mod tests {
     }
 
     #[test]
-    fn no_source_of_settings_sets_the_state_of_the_server() {
+    fn no_source_sets_server_state() {
         for part in [
             "class-path",
             "defaulted",
@@ -601,7 +601,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_set_only_the_list_of_defaulted_settings() {
+    fn defaults_set_only_defaulted_list() {
         let defaults = json!({"doyen.spare-fit": "0f",
                               "doyen": {"class-path": ["x"], "supplied": ["x"], "defaulted": ["a"]}});
         let expected = json!({"doyen": {"defaulted": ["a"]}});
@@ -609,7 +609,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leading_dot_does_not_choose_another_proxy_user() {
+    fn leading_dot_keeps_proxy_user() {
         let mut requested = Layer::of_query(pairs(".passthrough.spark.proxy.user=bob")).unwrap();
         requested.proxy_user = Some("ann".into());
         let expected = json!({"spark": {"proxy": {"user": "ann"}}});
@@ -617,7 +617,7 @@ mod tests {
     }
 
     #[test]
-    fn a_streaming_context_stops_at_an_error_unless_configured() {
+    fn streaming_stops_on_error_by_default() {
         for (more, expected) in [
             ("", json!(true)),
             ("&stop-context-on-job-error=off", json!("off")),
@@ -629,7 +629,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_endless_parts_and_endless_settings_are_refused() {
+    fn oversized_names_and_settings_are_refused() {
         let query = format!("a{}=1", ".a".repeat(30_000));
         assert!(Layer::of_query(pairs(&query)).is_err());
         for (text, fits) in [("x", true), ("\"", false)] {

@@ -84,7 +84,7 @@ mod tests {
     use std::time::UNIX_EPOCH;
 
     #[test]
-    fn the_oldest_ended_recordings_are_deleted_and_nothing_else() {
+    fn deletes_only_oldest_ended_recordings() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(format!("{name}{SUFFIX}"));
         let aged = |file: &File, seconds| {

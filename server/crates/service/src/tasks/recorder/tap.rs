@@ -211,7 +211,7 @@ mod tests {
     use doyen_core::records::cluster::Secret;
 
     #[test]
-    fn the_input_of_a_step_that_is_never_finished_is_recorded() {
+    fn unfinished_step_keeps_its_input() {
         let config = Config::new(Vec::new()).validate().unwrap();
         let me = Identity::new(Address::new("h", 1), Incarnation(1));
         let cluster = ClusterId::new("k");
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_writer_that_hangs_ends_the_recording_without_a_gap() {
+    fn hung_writer_leaves_no_gap() {
         let queue = Queue::new(PathBuf::new());
         let step = || Step::new(Time::ZERO, Duration::ZERO, Some(Input::Timeout));
         let taken = (0..).take_while(|_| queue.push(step())).count();

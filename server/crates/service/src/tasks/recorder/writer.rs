@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_ends_within_its_limits_and_says_which() {
+    fn ends_at_named_limit() {
         let (bytes, steps, ending) = recorded(90_000, 0);
         assert!(bytes <= 90_000 && (1..STEPS).contains(&steps), "{steps}");
         assert_eq!(ending, Some(Ending::SizeLimit));

@@ -132,7 +132,7 @@ fn set<const N: usize>(names: [String; N]) -> BTreeSet<String> {
 }
 
 #[tokio::test]
-async fn old_objects_that_nothing_names_go_and_all_others_stay() {
+async fn deletes_only_old_unreferenced_objects() {
     for objects in Objects::both() {
         let store = MemoryStore::new();
         write(&store, layout().binary("b"), binary(&[1, 2]));
@@ -166,7 +166,7 @@ async fn old_objects_that_nothing_names_go_and_all_others_stay() {
 
 /// A submission or an upload that was under way during the first scan.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_named_or_uploaded_again_between_the_two_looks_stays() {
+async fn renewed_between_scans_stays() {
     for objects in Objects::both() {
         let store = MemoryStore::new();
         for n in 1..=3 {
@@ -188,7 +188,7 @@ async fn what_is_named_or_uploaded_again_between_the_two_looks_stays() {
 }
 
 #[tokio::test]
-async fn a_server_that_lost_the_singleton_between_the_searches_deletes_nothing() {
+async fn lost_singleton_deletes_nothing() {
     let [objects, _] = Objects::both();
     objects.put_old(&hash(1)).await;
     assert_eq!(round(&MemoryStore::new(), &objects, || false).await, Ok(0));
@@ -196,7 +196,7 @@ async fn a_server_that_lost_the_singleton_between_the_searches_deletes_nothing()
 }
 
 #[tokio::test]
-async fn nothing_goes_while_a_record_cannot_be_read_or_the_store_is_away() {
+async fn damage_or_outage_deletes_nothing() {
     let [objects, _] = Objects::both();
     objects.put_old(&hash(1)).await;
     for (key, named) in [
@@ -218,7 +218,7 @@ async fn nothing_goes_while_a_record_cannot_be_read_or_the_store_is_away() {
 
 /// Limited rounds, one after the other, see every object and every record.
 #[tokio::test]
-async fn rounds_go_on_where_the_last_one_ended_and_read_all_pages_of_records() {
+async fn rounds_resume_and_read_all_pages() {
     let [objects, _] = Objects::both();
     let store = MemoryStore::new();
     let policy = SweepPolicy::default();
@@ -251,7 +251,7 @@ fn version(hash: &str) -> Content {
 }
 
 #[tokio::test]
-async fn the_content_of_a_data_file_stays_as_long_as_its_record() {
+async fn data_file_keeps_its_content() {
     for objects in Objects::both() {
         let store = MemoryStore::new();
         let [kept, orphan] = [1, 2].map(|n| format!("{}-{DATA_OBJECT}{n}", hash(1)));
@@ -266,7 +266,7 @@ async fn the_content_of_a_data_file_stays_as_long_as_its_record() {
 }
 
 #[tokio::test]
-async fn a_deleted_jar_stays_while_a_context_has_it_in_its_class_path() {
+async fn context_keeps_deleted_jar() {
     let [objects, _] = Objects::both();
     let store = MemoryStore::new();
     for n in 1..=2 {
@@ -284,7 +284,7 @@ async fn a_deleted_jar_stays_while_a_context_has_it_in_its_class_path() {
 }
 
 #[tokio::test]
-async fn a_segment_stays_as_long_as_its_log_names_it() {
+async fn log_keeps_its_segments() {
     let [objects, _] = Objects::both();
     let store = MemoryStore::new();
     let [named, left_over] = [9, 5].map(|end| Segment::new(IntentNumber(1), 0, end));
