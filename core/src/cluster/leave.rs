@@ -5,7 +5,7 @@
 //! | `Staying` | the command to leave | `Draining`; our status becomes `Leaving` |
 //! | `Draining` | [drained](is_drained), and a hand-over is under way | `HandingOver` |
 //! | `Draining`, `HandingOver` | drained, and no hand-over is left to do | `Exiting`, as our status |
-//! | `HandingOver` | work or a joiner arrives before `drain-delay` is over | `Draining` |
+//! | `HandingOver` | the last server, drained early, gets work or a joiner | `Draining` |
 //! | `Exiting` | the singleton comes to this server | `Exiting`; it is handed over again |
 //! | any but `Staying` | a roster without this server is read | the node stops |
 //! | any but `Staying` | `shutdown-timeout` (10 s) is over, or we never joined | the node stops |

@@ -1,5 +1,5 @@
 //! The keep-oldest strategy: the side of the oldest member is preferred, unless that member is alone
-//! against two or more.
+//! against two or more and `down-if-alone` is on.
 //!
 //! A side that is not preferred announces the split and waits (rule R4). So where Akka's keep-oldest
 //! downs the whole cluster, the survivors only wait. Every side counts the members of the same roster

@@ -20,13 +20,25 @@
 //! | `Announced` | the side is steady, and `downing-delay` (2 s) is over or it announced as preferred | replace the roster |
 //! | `Announced` | `split` names a lower side | `Announced`: it answers, and its wait runs on |
 //! | `Announced` | it yields to a higher side, or has lost rank | `Contested` |
-//! | `Announced` | the replacement fails, unless it is refused | `Contested` |
-//! | any | the roster changes, and members are still disconnected | `Unstable` |
+//! | `Announced` | any change of the roster is not sent, or has an unknown outcome | `Contested` |
+//! | any | the roster changes, and members are still disconnected | `Unstable`; the 20 s restart only if the side changed |
 //! | any | all members are connected | `Connected` |
 //!
-//! A side is *steady* when it is unchanged for 1.5 s. `contest` ranks the sides, and says how long one
-//! yields, and waits after an outage of the store. `roster` sends the writes that [`Resolver::next`]
-//! plans, and tries a failed one again.
+//! "Replace the roster" is a write, not a phase: the phase changes with the roster that is read after
+//! it. A replacement that is due goes before an answer. A side is *steady* when it is unchanged for
+//! 1.5 s. `contest` ranks the sides, and says how long one yields, and waits after an outage of the store.
+//!
+//! `roster` sends the writes that [`Resolver::next`] plans, one at a time, and tries a failed one again
+//! after 500 ms. A leaving server sends none. Nothing but an answer is sent within `unreachable-after`
+//! (5 s) of a pause of this process, or of getting a new neighbour.
+//!
+//! For example, A is the oldest of A, B and C, and is partitioned from them at 0 s:
+//!
+//! | time | B and C, preferred | A |
+//! |---|---|---|
+//! | 5 s | `Unstable` | `Unstable` |
+//! | 25 s | replace the roster: `Connected` | `Announcing`; reads that roster, and stops |
+//! | 27 s | | had B and C crashed instead: replaces the roster |
 
 use super::contest::{Contest, Rank, Side};
 use crate::cluster::reachability::detector::UNNOTICED;

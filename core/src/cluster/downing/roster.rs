@@ -235,8 +235,8 @@ impl RosterKeeper {
         state.commit(transaction, Purpose::Roster(RosterOp::Announce));
     }
 
-    /// R1: no change waits for convergence; the leader removes an Exiting member at once. A leaving
-    /// server removes itself if the leader does not do so in time.
+    /// R1: no change waits for convergence; the leader removes an `Exiting` member at once. That
+    /// member also tries to remove itself, since the leader may be dead.
     fn removal(&self, state: &State, roster: &Roster, peers: Peers<'_>) -> Option<Roster> {
         if !self.exiting {
             return None;

@@ -30,7 +30,8 @@ pub struct Founding {
 }
 
 /// F3: when a server that has `started` then may create the first cluster; `None` if it is no seed
-/// node. It waits for answers for `seed-node-timeout`, unless all other seed nodes are `uninitialised`.
+/// node. It waits for answers for `seed-node-timeout` (5 s), unless all other seed nodes are
+/// `uninitialised`, and then for `bootstrap-delay` (20 s) for each seed node before it.
 pub(super) fn bootstrap_turn(
     state: &State,
     started: Time,
@@ -50,10 +51,10 @@ pub(super) fn bootstrap_turn(
 /// F4: when this server may replace a cluster whose store heartbeat has stalled; `None` without the
 /// store.
 ///
-/// The stall must last `rebootstrap-after` by our own clock. Then the seed nodes take turns, followed
-/// by any other server. Outages do not count, since the holder cannot write in them, and after each it
-/// gets `rebootstrap-after` to reconnect. If outages follow each other faster than that, it finally
-/// gets only the time for one write.
+/// The stall must last `rebootstrap-after` (10 s) by our own clock. Then the seed nodes take turns,
+/// followed by any other server. Outages do not count, since the holder cannot write in them, and
+/// after each it gets `rebootstrap-after` to reconnect. If outages follow each other faster than that,
+/// it finally gets only the time for one write.
 pub(super) fn rebootstrap_turn(state: &State, started: Time) -> Option<Time> {
     if !state.store.is_reachable() {
         return None;

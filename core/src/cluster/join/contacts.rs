@@ -5,7 +5,7 @@
 //! |---|---|
 //! | is a member with the store | `ContactAck` |
 //! | is leaving | `ContactNack`: `Leaving` |
-//! | is a member that cannot write to the store | `ContactNack`: `Storeless` |
+//! | is a member without the store for 5 s, or one that can neither write nor reach the holder | `ContactNack`: `Storeless` |
 //! | is no member, and knows of a cluster | `ContactNack`: `Joining` |
 //! | is no member, and knows of none | `ContactNack`: `Uninitialised` |
 

@@ -14,10 +14,15 @@
 //! | `Bootstrapping` | any other outcome | the phase before, which pauses for 1 s |
 //! | `Contacting`, `Joining` | a generation that our bootstrap may have created, or a later one, is read without us | a new incarnation (F2) |
 //! | any | a roster with us is read | a member |
+//! | any | the cluster that we had read is gone or replaced (F7) | a new incarnation |
+//! | any | the command to leave | the node stops |
 //!
-//! In every phase the server contacts its peers once a second, and repeats a `Join` that it has sent
-//! (`contacts`). It changes phase only while its last read of the store showed no damage, so it never
-//! bootstraps without the store (F6). `bootstrap` has the turns and the transactions.
+//! Where several rows apply, a later generation comes first, then a bootstrap, then a join. A refusal
+//! also counts in a `Bootstrapping` that interrupted a join. No phase changes before the store has been
+//! read, or while the last read showed damage (F6, F9).
+//!
+//! In every phase the server contacts its peers once a second (`contacts`). While a member can admit
+//! it, it repeats its `Join` with that. `bootstrap` has the turns and the transactions.
 //!
 //! A new incarnation begins in `Contacting`, in the same process. It is needed because a `Join` or a
 //! commit that was sent may have taken effect, and an incarnation that was removed must never return.

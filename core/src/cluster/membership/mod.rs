@@ -3,15 +3,20 @@
 //! | [`Status`] | on | next |
 //! |---|---|---|
 //! | unknown | its `Join` arrives ([`Membership::add_joining`]), or gossip reports it | `Joining` |
-//! | unknown, `Joining` | a roster with it is read or gossiped ([`Membership::adopt`]) | `Up` |
-//! | `Joining` | it stops asking ([`Membership::remove_joining`]), or another incarnation of its address takes its place | removed |
-//! | `Up` | it is told to leave ([`Membership::set_leaving`]) | `Leaving` |
-//! | `Leaving` | it has drained and handed over ([`Membership::set_exiting`]) | `Exiting` |
+//! | unknown, `Joining` | a roster with it is read ([`Membership::adopt`]), or gossiped | `Up` |
+//! | `Joining` | it stops asking, or its generation passes (`downing::joiners`) | removed |
+//! | `Joining` | another incarnation of its address, or a full roster, takes its place | removed |
+//! | `Up` | it begins to leave ([`Membership::set_leaving`]), or gossip says so | `Leaving` |
+//! | `Leaving` | it has drained and handed over ([`Membership::set_exiting`]), or gossip says so | `Exiting` |
 //! | `Up`, `Leaving`, `Exiting` | a roster without it is read or gossiped: it has left, was downed, or was replaced | removed |
 //!
-//! A status never goes back: of two, a merge keeps the later. A removed incarnation has a tombstone,
-//! which keeps gossip from adding it again. `WeaklyUp` and `Down` exist on the wire, but nothing sets
-//! them. An unreachable member keeps its status.
+//! A status never goes back: of two, a merge keeps the later. An unreachable member keeps its status.
+//! `WeaklyUp` and `Down` exist on the wire, but nothing sets them. Gossip never removes its receiver: a
+//! server learns of its own removal from the store.
+//!
+//! A removed incarnation has a tombstone, which keeps gossip from adding it again. Tombstones do not
+//! bar admission to the roster: the generation that a `Join` names does (F2). So a joiner that was taken
+//! for gone can still be admitted, and a removed member cannot.
 //!
 //! The roster in the store decides which members are `Up`; gossip spreads it (rules R1, R2). No
 //! change waits for convergence. Gossip can delay a decision, but never makes one.
@@ -74,9 +79,16 @@ impl Membership {
 
     /// Merges a peer's state (rule R2).
     ///
-    /// The state is dropped if it is addressed to another incarnation, is invalid, or lacks the
-    /// sender or this server, or if this server reports the sender unreachable. Other members'
-    /// reports about the sender do not matter.
+    /// | the first that holds of the state | result |
+    /// |---|---|
+    /// | it is for another incarnation, or invalid | dropped |
+    /// | it has an older generation | dropped, and answered |
+    /// | it lacks the sender or this server, or we ourselves report the sender unreachable | dropped |
+    /// | it has a later generation | merged |
+    /// | it has another roster of our generation, or we do not know the sender | dropped |
+    /// | anything else | merged |
+    ///
+    /// A merge that would exceed [`MEMBERS_MAX`] is dropped too.
     pub fn receive(&mut self, from: &Identity, to: &Identity, gossip: &Arc<Gossip>) -> Received {
         if Arc::ptr_eq(gossip, &self.gossip) {
             // This is our own state: nodes in one process share it once they agree.
@@ -148,7 +160,7 @@ impl Membership {
         true
     }
 
-    /// Adds a joiner; returns whether it is new. A removed incarnation is always refused, and so is
+    /// Adds a joiner; returns whether it is new. One with a tombstone is not added, nor is
     /// a joiner that would exceed [`MEMBERS_MAX`].
     ///
     /// An older incarnation of the same address is removed if it was still joining. If it is in the

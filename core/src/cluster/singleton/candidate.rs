@@ -5,19 +5,20 @@
 //! |---|---|---|
 //! | `Watching` | a [suspicion](Evidence::suspected_at) | `Challenging`: it writes `challenge` |
 //! | `Watching`, `AwaitingAnswer` | a proof of death (S4) | `Claiming`, without a challenge |
-//! | `Challenging` | committed | `AwaitingAnswer`, for `challenge-timeout` (250 ms) |
+//! | `Challenging` | committed | `AwaitingAnswer`, for `challenge-timeout` (250 ms), or three times as long as the commit took |
 //! | `Challenging` | any other outcome | `Watching` |
 //! | `AwaitingAnswer` | the wait is over | `Claiming`, guarded by the challenged store heartbeat |
 //! | `AwaitingAnswer` | the store is back after an outage | `Watching` |
 //! | `Claiming` | committed | this server is the holder |
 //! | `Claiming` | any other outcome | `Watching`, or the wait that a proof interrupted |
 //!
-//! A candidate does not look for the answer, and a heartbeat does not end its wait. It always claims,
+//! A candidate does not look for the answer, and a heartbeat does not end its wait. It claims anyway,
 //! and the store refuses the claim if the holder has answered.
 //!
-//! The i-th candidate waits i × `candidate-delay` (150 ms) before it acts on a suspicion or a proof
-//! (S8). Nothing is sent without the store, nor for 100 ms after a failed commit. A later epoch ends
-//! every state.
+//! Before it acts on a suspicion or a proof, a candidate waits for `candidate-delay` (150 ms) for each
+//! older one that is able to succeed the holder (S8). Its challenges are `challenge-interval` (1 s)
+//! apart. It sends nothing without the store, once it is `Exiting`, or for 100 ms after a failed commit.
+//! A later epoch ends every state.
 
 use super::succession::turn;
 use super::{RETRY, commit_move};

@@ -1,6 +1,6 @@
 //! The hand-over: a leaving holder gives the singleton to a successor (rule S3).
 //!
-//! `cluster::leave` calls [`Singleton::hand_over`] at each step after the drain, until it is done.
+//! `cluster::leave` calls [`Singleton::hand_over`] at each step after the drain.
 //!
 //! | [`HandOverState`] | on | next |
 //! |---|---|---|

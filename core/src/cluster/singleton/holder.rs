@@ -9,8 +9,8 @@
 //! | `Committing` | committed | `Idle` |
 //! | `Committing` | any other outcome | `Idle`; the challenge is answered again after 100 ms |
 //!
-//! The write is fenced, so the store refuses it once the singleton has moved. The read after that
-//! refusal shows the new epoch, which ends this role. Nothing else does: a holder without the store
+//! Only a later epoch ends this role. The write is fenced, so the store refuses it once the singleton
+//! has moved, and the read after that refusal shows the epoch at the latest. A holder without the store
 //! stays the holder, and only marks its heartbeats `vacant` (S7, in `cluster::heartbeat`).
 //!
 //! A leaving holder goes on with this while it hands over, which has its own states in

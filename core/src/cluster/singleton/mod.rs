@@ -16,11 +16,21 @@
 //! | `holder` | the holder's states: store heartbeats, and answers to challenges |
 //! | `hand_over` | the planned move, when the holder leaves |
 //! | `candidate` | the candidate's states: challenge and take-over |
-//! | `succession` | which members are candidates, in which order |
+//! | `succession` | which candidates are able to succeed the holder, in which order |
 //! | `proofs` | against whom a proof of death still counts |
 //!
-//! Every move is one transaction, [`commit_move`]. A take-over is a guess that its guards check: the
-//! store refuses a wrong one, at no cost.
+//! Every move is one transaction that raises the epoch, guarded by `singleton` and `cluster`:
+//!
+//! | move | written by | also guarded by |
+//! |---|---|---|
+//! | hand-over | [`commit_move`] | |
+//! | take-over by proof of death | [`commit_move`] | |
+//! | take-over after a challenge | [`commit_move`] | the challenged store heartbeat |
+//! | removal of the holder | `downing::roster` | |
+//! | bootstrap | `join::bootstrap` | the stalled store heartbeat, if there is a cluster |
+//!
+//! A take-over is a guess. A wrong one is refused, or moves the singleton needlessly. It never makes two
+//! holders, since the old holder's writes are fenced by its epoch (W2).
 
 mod candidate;
 mod hand_over;
