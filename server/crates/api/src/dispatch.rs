@@ -3,12 +3,13 @@
 use super::App;
 use super::console::{self, Page, notice};
 use super::http::access::{Connection, authenticate_server, streams};
-use super::http::admission::{Admission, Demand};
+use super::http::admission::Admission;
 use super::http::error_code::ErrorCode;
-use super::http::operation::{self, Operation};
 use super::http::reply::{self, Failure, Outcome, Refusal};
 use super::http::request::{ApiRequest, Params, check_escapes, segments};
+use super::http::route::{Charge, Content, matches};
 use super::http::{guard, stale, unread};
+use super::rest::routes::Operation;
 use super::{livy, rest, spark_ui};
 use axum::body::Body;
 use axum::extract::State;
@@ -109,9 +110,9 @@ async fn as_task(app: Arc<App>, mut request: Request<Body>) -> Response {
 }
 
 fn write_timed_out(method: &Method, path: &[String]) -> Response {
-    match operation::at(path).any(|(found, of)| of == method && found.is_repeated_blindly()) {
-        true => livy::at_most_once(timed_out()),
-        false => timed_out(),
+    match Operation::find(method, path).map(|operation| operation.route().charge) {
+        Some(Charge::ChargedWithoutKey) => livy::at_most_once(timed_out()),
+        _ => timed_out(),
     }
 }
 
@@ -200,19 +201,14 @@ async fn route(
     {
         return Ok(response);
     }
-    let found = operation::at(&request.segments).find(|(_, method)| **method == request.method);
-    let Some((operation, _)) = found else {
+    let Some(operation) = Operation::find(&request.method, &request.segments) else {
         return Ok(livy::sessions::refuse_job_api(request).unwrap_or_else(|| no_operation(request)));
     };
+    let route = operation.route();
     let start = Instant::now();
-    let outcome = match app
-        .extras
-        .access
-        .admit(operation, request, connection)
-        .await
-    {
+    let outcome = match app.extras.access.admit(route, request, connection).await {
         Err(refusal) => Err(refusal),
-        Ok(()) if operation.returns_json() && !accepts_json(&request.headers) => {
+        Ok(()) if route.content == Content::Json && !accepts_json(&request.headers) => {
             let text =
                 "Resource representation is only available with these types:\napplication/json";
             return Ok(reply::text(StatusCode::NOT_ACCEPTABLE, text));
@@ -220,17 +216,17 @@ async fn route(
         Ok(()) => perform(app, operation, request, body, connection).await,
     };
     let mut response = outcome.unwrap_or_else(Failure::into_response);
-    if operation.is_repeated_blindly() {
+    if route.charge == Charge::ChargedWithoutKey {
         response = livy::at_most_once(response);
     }
-    if operation.is_of_livy() {
+    if route.is_of_livy() {
         response = livy::with_livy_error(response).await;
     }
     app.extras
         .meters
-        .record(operation, response.status(), start.elapsed());
+        .record(route.id, response.status(), start.elapsed());
     Ok(streams::while_logged_in(
-        app, operation, request, connection, response,
+        app, route, request, connection, response,
     ))
 }
 
@@ -241,7 +237,7 @@ async fn beside_pages(
     connection: &Connection,
 ) -> Option<Response> {
     let is_get = request.method == Method::GET;
-    let outcome = match is_get && request.segments.len() == 3 && request.segment(1) == "spark" {
+    let outcome = match is_get && matches(spark_ui::link::PATH, &request.segments) {
         true => spark_ui::link::follow(app, request, connection).await,
         false => console::sign_on::route(&app.extras.access, request, connection).await?,
     };
@@ -260,8 +256,9 @@ async fn perform(
     connection: &Connection,
 ) -> Outcome {
     let arrival = Instant::now();
-    let demand = Demand::of(operation, request);
-    let begun = Admission::begin(app, request, demand, demand.class(operation, request));
+    let route = operation.route();
+    let demand = route.demand.for_request(route, request);
+    let begun = Admission::begin(app, request, demand, demand.class(route, request));
     let admission = match hang_up::unless_abandoned(Duration::ZERO, begun).await {
         Err(error @ Error::StoreUnavailable(_)) if request.method == Method::GET => {
             return Ok(stale::last(app, request).ok_or(error)?);
@@ -275,18 +272,12 @@ async fn perform(
         let _ = core.spawn(async {}).await;
     }
     // Livy's routes wait by themselves, until their own deadline.
-    if operation.needs_cluster() && !operation.is_of_livy() {
+    if route.needs_cluster() && !route.is_of_livy() {
         app.service
             .wait_until_joined(request.method != Method::GET)
             .await;
     }
-    let handler = Box::pin(rest::perform(
-        app,
-        operation,
-        request,
-        body,
-        connection.peer,
-    ));
+    let handler = Box::pin(operation.perform(app, request, body, connection.peer));
     let wants_progress = request
         .headers
         .get("prefer")
@@ -300,7 +291,8 @@ async fn perform(
 }
 
 fn no_operation(request: &ApiRequest) -> Response {
-    let methods = operation::at(&request.segments).map(|(_, method)| method.clone());
+    let methods =
+        Operation::at(&request.segments).map(|operation| operation.route().method.clone());
     let methods: Vec<_> = methods.collect();
     match request.method {
         _ if !methods.is_empty() => reply::wrong_method(&methods),

@@ -1,8 +1,7 @@
 //! What surrounds every page: the navigation, the style sheet, the script and the security headers.
 
-use super::Page;
+use super::{Navigation, PAGES, Page};
 use crate::App;
-use crate::http::access::rules;
 use crate::http::request::ApiRequest;
 use axum::body::Body;
 use axum::http::HeaderValue;
@@ -23,18 +22,6 @@ const SCRIPT: &str = include_str!("console.js");
 const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 32 32'%3E\
     %3Crect width='32' height='32' rx='8' fill='%234f5bd5'/%3E\
     %3Cpath d='M11 9h4a7 7 0 0 1 0 14h-4z' fill='none' stroke='white' stroke-width='3.5'/%3E%3C/svg%3E";
-
-const SECTIONS: [(Page, &str, &str); 9] = [
-    (Page::Overview, "Overview", "/"),
-    (Page::Cluster, "Cluster", "/console/cluster"),
-    (Page::Contexts, "Contexts", "/console/contexts"),
-    (Page::Jobs, "Jobs", "/console/jobs"),
-    (Page::Batches, "Batches", "/console/batches"),
-    (Page::Sessions, "Sessions", "/console/sessions"),
-    (Page::Query, "SQL", "/console/sql"),
-    (Page::Binaries, "Binaries", "/console/binaries"),
-    (Page::Data, "Data", "/console/data"),
-];
 
 /// Allows the two inline blocks, by hash, and requests to this server.
 static POLICY: LazyLock<String> = LazyLock::new(|| {
@@ -130,21 +117,26 @@ pub(super) fn head(title: &str) -> Markup {
     }
 }
 
+/// The pages of the navigation bar, each with its label and path.
+fn sections() -> impl Iterator<Item = (Page, &'static str, &'static str)> {
+    PAGES.iter().filter_map(|route| match route.navigation {
+        Navigation::Section(label) => Some((route.page, label, route.paths[0])),
+        Navigation::Below(_) => None,
+    })
+}
+
 fn document(app: &App, page: Page, request: &ApiRequest, content: &Markup) -> Markup {
-    let current = match page {
-        Page::Context => Page::Contexts,
-        Page::Job => Page::Jobs,
-        Page::Binary => Page::Binaries,
-        Page::DataFile => Page::Data,
-        other => other,
+    let current = match page.route().navigation {
+        Navigation::Section(_) => page,
+        Navigation::Below(section) => section,
     };
     let caller = &request.caller;
     let is_offered = |section: Page| {
-        let required = rules::permission(section.operation());
+        let required = section.route().api.permission;
         section == Page::Overview || required.is_none_or(|required| caller.has(required))
     };
-    let section = SECTIONS.iter().find(|(section, ..)| *section == current);
-    let section_title = section.map_or("", |(_, title, _)| *title);
+    let section = sections().find(|(section, ..)| *section == current);
+    let section_title = section.map_or("", |(_, title, _)| title);
     let title = request
         .segments
         .get(1)
@@ -160,7 +152,7 @@ fn document(app: &App, page: Page, request: &ApiRequest, content: &Markup) -> Ma
                 header class="top" {
                     a class="brand" href="/" { img src=(ICON) alt=""; "Doyen" }
                     nav {
-                        @for (section, label, path) in SECTIONS {
+                        @for (section, label, path) in sections() {
                             @if is_offered(section) {
                                 a href=(path) aria-current=[(section == current).then_some("page")] {
                                     (label)

@@ -42,10 +42,12 @@ pub use journal::Journal;
 
 use super::App;
 use super::http::access::Connection;
-use super::http::admission::{Admission, Demand};
-use super::http::operation::{Operation, matches};
+use super::http::admission::Admission;
 use super::http::reply::{Failure, Outcome};
 use super::http::request::ApiRequest;
+use super::http::route::{Demand, Route, matches};
+use super::rest::routes::Operation;
+use Navigation::{Below, Section};
 use axum::http::Method;
 use axum::response::Response;
 use doyen_core::load::Class;
@@ -62,64 +64,96 @@ pub struct Console {
     pub slots: u32,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Page {
-    Overview,
-    Cluster,
-    Contexts,
-    Context,
-    Jobs,
-    Job,
-    Batches,
-    Sessions,
-    Binaries,
-    Binary,
-    Data,
-    DataFile,
-    Query,
+/// The properties of a page.
+pub(super) struct PageRoute {
+    page: Page,
+    /// The navigation links to the first.
+    pub(super) paths: &'static [&'static str],
+    /// The route of the API whose permission the page needs.
+    api: &'static Route,
+    demand: Demand,
+    navigation: Navigation,
 }
 
-pub(super) const PAGES: &[(Page, &str)] = &[
-    (Page::Overview, "/"),
-    (Page::Overview, "/console"),
-    (Page::Cluster, "/console/cluster"),
-    (Page::Contexts, "/console/contexts"),
-    (Page::Context, "/console/contexts/{name}"),
-    (Page::Jobs, "/console/jobs"),
-    (Page::Job, "/console/jobs/{id}"),
-    (Page::Batches, "/console/batches"),
-    (Page::Sessions, "/console/sessions"),
-    (Page::Binaries, "/console/binaries"),
-    (Page::Binary, "/console/binaries/{name}"),
-    (Page::Data, "/console/data"),
-    (Page::DataFile, "/console/data/{name}"),
-    (Page::Query, "/console/sql"),
-];
+/// Where a page is in the navigation bar, whose sections are in the order of the table.
+#[derive(Clone, Copy)]
+enum Navigation {
+    /// It is a section with this label.
+    Section(&'static str),
+    Below(Page),
+}
+
+macro_rules! pages {
+    (|$app:ident, $request:ident, $caller:ident, $name:ident, $search:ident| $(
+        $page:ident: [$($path:literal),+], $operation:ident, $demand:ident, $navigation:expr,
+        $content:expr;
+    )*) => {
+        #[derive(Clone, Copy, PartialEq, Eq)]
+        pub(super) enum Page { $($page),* }
+
+        pub(super) const PAGES: &[PageRoute] = &[$(PageRoute {
+            page: Page::$page,
+            paths: &[$($path),+],
+            api: Operation::$operation.route(),
+            demand: Demand::$demand,
+            navigation: $navigation,
+        }),*];
+
+        async fn content($app: &App, page: Page, $request: &ApiRequest) -> Result<Markup, Failure> {
+            let $caller = &$request.caller;
+            let $name = $request.segment(1);
+            let $search = $request.query.get("name");
+            Ok(match page { $(Page::$page => $content),* })
+        }
+    };
+}
+
+// A row has the fields of `PageRoute`, and then the content.
+pages! {
+    |app, request, caller, name, search|
+
+    Overview: ["/", "/console"], GetCluster, List, Section("Overview"),
+        overview::page(app, caller).await;
+    // It reserves no memory, since an operator needs it most under load.
+    Cluster: ["/console/cluster"], GetCluster, Plain, Section("Cluster"),
+        cluster::page(app, caller).await?;
+    Contexts: ["/console/contexts"], ListContexts, List, Section("Contexts"),
+        contexts::list_page(app, caller, search).await?;
+    Context: ["/console/contexts/{name}"], GetContext, List, Below(Page::Contexts),
+        contexts::page(app, caller, name).await?;
+    Jobs: ["/console/jobs"], ListJobs, LongList, Section("Jobs"),
+        jobs::page(app, request).await?;
+    Job: ["/console/jobs/{id}"], GetJob, List, Below(Page::Jobs),
+        job::page(app, caller, name).await?;
+    Batches: ["/console/batches"], ListBatches, List, Section("Batches"),
+        livy::page(app, request, Kind::Batch).await?;
+    Sessions: ["/console/sessions"], ListSessions, List, Section("Sessions"),
+        livy::page(app, request, Kind::Session).await?;
+    // The rows of a query reserve their own memory.
+    Query: ["/console/sql"], SubmitQuery, Plain, Section("SQL"),
+        query::page(app, request).await?;
+    Binaries: ["/console/binaries"], ListBinaries, List, Section("Binaries"),
+        binaries::list_page(app, caller, search).await?;
+    Binary: ["/console/binaries/{name}"], GetBinary, List, Below(Page::Binaries),
+        binaries::page(app, caller, name).await?;
+    Data: ["/console/data"], ListData, List, Section("Data"),
+        data::list_page(app, caller, search).await?;
+    DataFile: ["/console/data/{name}"], ListDataGrants, List, Below(Page::Data),
+        data::page(app, caller, name).await?;
+}
 
 impl Page {
     /// The page that a request asks for.
     pub(super) fn of(request: &ApiRequest) -> Option<Self> {
-        let (page, _) = PAGES
+        let is_requested = |path: &&str| matches(path, &request.segments);
+        let route = PAGES
             .iter()
-            .find(|(_, path)| matches(path, &request.segments))?;
-        (request.method == Method::GET).then_some(*page)
+            .find(|route| route.paths.iter().any(is_requested))?;
+        (request.method == Method::GET).then_some(route.page)
     }
 
-    const fn operation(self) -> Operation {
-        match self {
-            Self::Overview | Self::Cluster => Operation::GetCluster,
-            Self::Contexts => Operation::ListContexts,
-            Self::Context => Operation::GetContext,
-            Self::Jobs => Operation::ListJobs,
-            Self::Job => Operation::GetJob,
-            Self::Batches => Operation::ListBatches,
-            Self::Sessions => Operation::ListSessions,
-            Self::Binaries => Operation::ListBinaries,
-            Self::Binary => Operation::GetBinary,
-            Self::Data => Operation::ListData,
-            Self::DataFile => Operation::ListDataGrants,
-            Self::Query => Operation::SubmitQuery,
-        }
+    const fn route(self) -> &'static PageRoute {
+        &PAGES[self as usize]
     }
 }
 
@@ -135,7 +169,7 @@ pub(super) async fn get(
         request.segments.remove(0);
     }
     let access = &app.extras.access;
-    let admitted = access.admit(page.operation(), request, connection).await;
+    let admitted = access.admit(page.route().api, request, connection).await;
     // Every user who is logged in gets the overview, with the parts that they may read.
     let is_open = page == Page::Overview && request.caller.name().is_some();
     let rendered = match admitted {
@@ -149,47 +183,22 @@ pub(super) async fn get(
 }
 
 async fn render(app: &App, page: Page, request: &ApiRequest) -> Outcome {
-    let demand = match page {
-        // Rows reserve their own memory, and an operator needs the cluster's page most under load.
-        Page::Query | Page::Cluster => Demand::Plain,
-        Page::Jobs => Demand::of_job_list(request),
-        _ => Demand::List,
-    };
+    let route = page.route();
+    let demand = route.demand.for_request(route.api, request);
     let admission = match Admission::begin(app, request, demand, Some(Class::Read)).await {
         // These pages report the outage.
-        Err(Error::StoreUnavailable(_)) if !page.operation().needs_cluster() => {
+        Err(Error::StoreUnavailable(_)) if !route.api.needs_cluster() => {
             Admission::begin(app, request, demand, None).await?
         }
         admission => admission?,
     };
+    if route.api.needs_cluster() {
+        app.service.wait_until_joined(false).await;
+    }
     let content = content(app, page, request).await?;
     admission.finish(
         app,
         request,
         frame::page(app, page, request, &content, Response::default()),
     )
-}
-
-async fn content(app: &App, page: Page, request: &ApiRequest) -> Result<Markup, Failure> {
-    if page.operation().needs_cluster() {
-        app.service.wait_until_joined(false).await;
-    }
-    let caller = &request.caller;
-    let name = request.segment(1);
-    let search = request.query.get("name");
-    Ok(match page {
-        Page::Overview => overview::page(app, caller).await,
-        Page::Cluster => cluster::page(app, caller).await?,
-        Page::Contexts => contexts::list_page(app, caller, search).await?,
-        Page::Context => contexts::page(app, caller, name).await?,
-        Page::Jobs => jobs::page(app, request).await?,
-        Page::Job => job::page(app, caller, name).await?,
-        Page::Batches => livy::page(app, request, Kind::Batch).await?,
-        Page::Sessions => livy::page(app, request, Kind::Session).await?,
-        Page::Binaries => binaries::list_page(app, caller, search).await?,
-        Page::Binary => binaries::page(app, caller, name).await?,
-        Page::Data => data::list_page(app, caller, search).await?,
-        Page::DataFile => data::page(app, caller, name).await?,
-        Page::Query => query::page(app, request).await?,
-    })
 }

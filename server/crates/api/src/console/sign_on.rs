@@ -14,6 +14,7 @@ use doyen_auth::seal::Sealed;
 use doyen_auth::sign_on::{CALLBACK_PATH, Challenge, LOGGED_OUT_PATH, describe_error};
 use doyen_service::Error;
 use doyen_service::browser_logins::BrowserLogin;
+use futures_util::future::{BoxFuture, ready};
 use maud::html;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -25,21 +26,16 @@ const PENDING_SECONDS: u64 = 1_800;
 const PENDING: [&str; 4] = ["pending-1", "pending-2", "pending-3", "pending-4"];
 const RETURN_BYTES_MAX: usize = 600;
 
-#[derive(Clone, Copy)]
-pub(crate) enum Route {
-    Login,
-    Callback,
-    Renewal,
-    Logout,
-    LoggedOut,
-}
+type Handler = fn(Flow<'_>) -> BoxFuture<'_, Outcome>;
 
-pub(crate) const ROUTES: [(Route, &str, &str); 5] = [
-    (Route::Login, "GET", "/console/login"),
-    (Route::Callback, "GET", CALLBACK_PATH),
-    (Route::Renewal, "POST", "/console/login/renew"),
-    (Route::Logout, "POST", "/console/logout"),
-    (Route::LoggedOut, "GET", LOGGED_OUT_PATH),
+/// The method, the path and the handler of each route. None needs a permission.
+#[rustfmt::skip]
+pub(crate) const ROUTES: [(&str, &str, Handler); 5] = [
+    ("GET", "/console/login", |flow| Box::pin(flow.begin())),
+    ("GET", CALLBACK_PATH, |flow| Box::pin(flow.finish())),
+    ("POST", "/console/login/renew", |flow| Box::pin(flow.renew())),
+    ("POST", "/console/logout", |flow| Box::pin(flow.log_out())),
+    ("GET", LOGGED_OUT_PATH, |flow| Box::pin(ready(Ok(flow.logged_out())))),
 ];
 
 /// A login that has begun, in a cookie of the browser that began it.
@@ -53,7 +49,7 @@ impl Sealed for Pending {
     const PURPOSE: &str = "pending-login";
 }
 
-struct Flow<'a> {
+pub(crate) struct Flow<'a> {
     access: &'a Access,
     cookies: Cookies<'a>,
     request: &'a mut ApiRequest,
@@ -67,31 +63,16 @@ pub(crate) async fn route(
     connection: &Connection,
 ) -> Option<Outcome> {
     let cookies = access.cookies()?;
-    let (route, ..) = ROUTES
+    let (.., handler) = ROUTES
         .into_iter()
-        .find(|(_, method, path)| request.method == *method && request.uri.path() == *path)?;
+        .find(|(method, path, _)| request.method == *method && request.uri.path() == *path)?;
     let flow = Flow {
         access,
         cookies,
         request,
         connection,
     };
-    Some(match route {
-        Route::Login => flow.begin().await,
-        Route::Callback => flow.finish().await,
-        Route::Renewal => flow.renew().await,
-        Route::Logout => flow.log_out().await,
-        Route::LoggedOut => Ok(notice::page(
-            StatusCode::OK,
-            &html! {
-                h1 { "Logged out" }
-                @if flow.request.query.get("provider") == Some("open") {
-                    p { "You may still be logged in at the provider. On a shared computer, log out there too." }
-                }
-                p { a id="login" href="/console/login" { "Log in again" } }
-            },
-        )),
-    })
+    Some(handler(flow).await)
 }
 
 impl Flow<'_> {
@@ -214,6 +195,17 @@ impl Flow<'_> {
         };
         self.cookies.forget(&mut response);
         Ok(response)
+    }
+
+    fn logged_out(&self) -> Response {
+        let content = html! {
+            h1 { "Logged out" }
+            @if self.request.query.get("provider") == Some("open") {
+                p { "You may still be logged in at the provider. On a shared computer, log out there too." }
+            }
+            p { a id="login" href="/console/login" { "Log in again" } }
+        };
+        notice::page(StatusCode::OK, &content)
     }
 
     /// Returns the address that the browser opens next.

@@ -1,8 +1,7 @@
 //! What several operations share: logins, general errors and recurring parameters.
 
 use super::{Description, JSON, TEXT, boolean, string};
-use crate::http::access::rules::permission;
-use crate::http::operation::Operation;
+use crate::http::route::{Charge, Content, Route};
 use axum::http::Method;
 use doyen_service::NAME_BYTES_MAX;
 use serde_json::{Value, json};
@@ -27,22 +26,22 @@ pub(crate) fn security() -> Value {
 }
 
 /// Adds the id, and the responses that do not come from the operation's own handler.
-pub(crate) fn complete(own: Description, operation: Operation, method: &Method) -> Description {
-    let mut id = format!("{operation:?}");
+pub(crate) fn complete(own: Description, route: &Route) -> Description {
+    let mut id = route.id.name.to_owned();
     id[..1].make_ascii_lowercase();
     let seconds = json!({"type": "integer", "minimum": 0});
     let mut all = own
         .field("operationId", id)
         .error(400, "A parameter is malformed.")
         .error(403, "The `Host` or `Origin` is not allowed.");
-    if operation.returns_json() {
+    if route.content == Content::Json {
         all = all.content(406, TEXT, &string(), "`Accept` excludes JSON.");
     }
-    let Some(permission) = permission(operation) else {
+    let Some(permission) = route.permission else {
         return all.field("security", json!([]));
     };
     let forbidden = format!("The user lacks the permission `{}`.", permission.name());
-    if operation.needs_cluster() {
+    if route.needs_cluster() {
         all = all
             .error(500, "The request has timed out, or the server has failed.")
             .error(
@@ -50,14 +49,14 @@ pub(crate) fn complete(own: Description, operation: Operation, method: &Method) 
                 "The server cannot take the request now: try again, at any server.",
             );
     }
-    if operation.is_charged() {
+    if route.charge != Charge::Free {
         all = all.error(409, "A quota of the user, or of a role, has no room.");
     }
-    if operation.is_repeated_blindly() {
+    if route.charge == Charge::ChargedWithoutKey {
         all = all.error(409, "With `outcome-unknown`, it may have been carried out.");
     }
-    let may_be_stale = operation.needs_cluster() && !operation.is_of_livy();
-    if may_be_stale && operation.returns_json() && method == Method::GET {
+    let may_be_stale = route.needs_cluster() && !route.is_of_livy();
+    if may_be_stale && route.content == Content::Json && route.method == Method::GET {
         let text = "Present if the store is unavailable: the age of this response in seconds.";
         all = all.header(200, "Doyen-Stale", &seconds, text);
     }

@@ -1,9 +1,9 @@
 //! What a request holds from its login until its response is sent: a place among the open requests,
 //! a seat at the store, and memory.
 
-use super::operation::{self, Operation};
 use super::reply::{Outcome, Remembered};
 use super::request::ApiRequest;
+use super::route::{Content, Demand, LIVY_ROOTS, Route};
 use super::{held, stale};
 use crate::App;
 use axum::http::Method;
@@ -23,73 +23,27 @@ const STREAM_BYTES: usize = 512 << 10;
 
 const SHORT_LIST_MAX: i32 = 200;
 
-/// What an operation needs before its handler runs. Bodies and rows reserve their own memory.
-#[derive(Clone, Copy)]
-pub(crate) enum Demand {
-    /// Nothing, so it is never refused.
-    Probe,
-    /// It counts among the followers instead.
-    Follower,
-    /// It may use the places that are kept for ending work.
-    Stop,
-    /// A read of one object of Livy's. Airflow fails its task if that is refused, and leaves the
-    /// batch running beside the task's retry. So it waits out an overload.
-    Poll,
-    /// The same with the memory of a list.
-    LogPoll,
-    Plain,
-    List,
-    /// A list that keeps the store busy for longer than a seat counts.
-    LongList,
-    Download,
-}
-
 impl Demand {
-    #[rustfmt::skip]
-    pub(crate) fn of(operation: Operation, request: &ApiRequest) -> Self {
-        use Operation::*;
-        let follows = || matches!(request.query.boolean("follow"), Ok(Some(true)));
-        match operation {
-            ListJobs => Self::of_job_list(request),
-            Health | Live | Ready | Metrics | Metricz | OpenApi | LivyVersion | GetCluster
-            | Leave => Self::Probe,
-            Events => Self::Follower,
-            GetJobLog | GetContextLog if follows() => Self::Follower,
-            GetJobLog | GetContextLog | GetData => Self::Download,
-            KillJob | DeleteContext | ResetContexts | DeleteBatch | DeleteSession | StopSession
-            | InterruptSession | CancelStatement | UnshareBinary | UnshareContext
-            | UnshareData | DrainServer | UndoDrain | RevokeToken | RevokeUserTokens => Self::Stop,
-            GetBatch | GetBatchState | GetSession | GetSessionState | GetStatement => Self::Poll,
-            GetBatchLog | GetSessionLog => Self::LogPoll,
-            ListBinaries | ListContexts | ListSpares | ListData | ListQuotas
-            | ListBatches | ListSessions | ListStatements
-            | GetContextConfig | ListApplicationFiles | GetDrain | ListTokens
-            | ListUserObjects => Self::List,
-            DeleteApplicationFile
-            | GetBinary | UploadBinary | DeleteBinary | ListBinaryVersions | GetContext
-            | CreateContext | ListNamedObjects | DropNamedObject | SubmitJob | GetJob | RerunJob
-            | GetJobConfig | SubmitApplication | UploadApplicationFile | SubmitQuery | GetJobRows
-            | ResetData | UploadData | DeleteData | ListBinaryGrants | ShareBinary
-            | ListContextGrants | ShareContext | ListDataGrants | ShareData | CreateBatch
-            | CreateSession | PostStatement | CompleteCode | HandOverBinary | HandOverContext
-            | HandOverData | AddToken => Self::Plain,
-        }
-    }
-
-    pub(crate) fn of_job_list(request: &ApiRequest) -> Self {
-        match request.query.integer("limit") {
-            Ok(Some(limit)) if limit > SHORT_LIST_MAX => Self::LongList,
-            _ => Self::List,
+    /// Adapts the demand of a route to the parameters of a request.
+    pub(crate) fn for_request(self, route: &Route, request: &ApiRequest) -> Self {
+        let query = &request.query;
+        let is_long =
+            || matches!(query.integer("limit"), Ok(Some(limit)) if limit > SHORT_LIST_MAX);
+        let follows = || matches!(query.boolean("follow"), Ok(Some(true)));
+        match self {
+            Self::LongList if !is_long() => Self::List,
+            Self::Download if route.content == Content::Stream && follows() => Self::Follower,
+            _ => self,
         }
     }
 
     /// The flow in which it waits for the store; `None` if it never waits.
-    pub(crate) fn class(self, operation: Operation, request: &ApiRequest) -> Option<Class> {
+    pub(crate) fn class(self, route: &Route, request: &ApiRequest) -> Option<Class> {
         Some(match self {
             Self::Probe => return None,
             Self::Stop => Class::Stop,
             _ if request.method != Method::GET => Class::Write,
-            _ if operation.is_of_livy() => Class::PatientRead,
+            _ if route.is_of_livy() => Class::PatientRead,
             _ => Class::Read,
         })
     }
@@ -192,7 +146,7 @@ async fn take_seat(app: &App, request: &ApiRequest, class: Class) -> Result<Seat
         Err(outage @ Error::StoreUnavailable(_)) => outage,
         decided => return decided,
     };
-    let is_of_livy = operation::at(&request.segments).any(|(found, _)| found.is_of_livy());
+    let is_of_livy = LIVY_ROOTS.contains(&request.segment(0));
     let (class, patience) = match class {
         _ if is_of_livy => (class, app.settings.request_timeout * 9 / 10),
         Class::Read if stale::last(app, request).is_none() => {

@@ -1,22 +1,19 @@
-//! `GET /openapi.json`: the OpenAPI 3.1 document, generated from the table of operations.
+//! `GET /openapi.json`: the OpenAPI 3.1 document, generated from the table of routes.
 
 use super::jobs::report::JobReport;
 use super::jobs::submit::JobOutcome;
-use super::{
-    applications, binaries, cluster, contexts, data, events, grants, jobs, metrics, spares,
-};
+use super::{applications, binaries, cluster, contexts, data, grants, jobs, spares};
 use crate::description::{Description, common};
 use crate::http::error_code::ErrorCode;
-use crate::http::operation::{OPERATIONS, Operation};
 use crate::http::reply::{self, ERROR_CLASSES, ErrorResponse, Success};
+use crate::http::route::Route;
 use crate::livy;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use axum::response::Response;
-use doyen_service::grants::Kind;
 use doyen_stores::logs::status::ObjectList;
 use serde_json::{Value, json};
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 use utoipa::OpenApi;
 
 const INTRODUCTION: &str = "\
@@ -112,16 +109,17 @@ same key, at any server. |";
 )))]
 struct Schemas;
 
-pub(super) fn get() -> Response {
-    static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| document().to_string().into());
-    reply::json_bytes(StatusCode::OK, DOCUMENT.clone())
+pub(super) fn get(routes: impl Iterator<Item = (&'static Route, Description)>) -> Response {
+    static DOCUMENT: OnceLock<Bytes> = OnceLock::new();
+    let document = DOCUMENT.get_or_init(|| document(routes).to_string().into());
+    reply::json_bytes(StatusCode::OK, document.clone())
 }
 
-fn document() -> Value {
+fn document(routes: impl Iterator<Item = (&'static Route, Description)>) -> Value {
     let mut paths = json!({});
-    for (operation, method, path) in OPERATIONS {
-        let description = common::complete(describe(*operation), *operation, method);
-        paths[*path][method.as_str().to_lowercase()] = description.build();
+    for (route, description) in routes {
+        let method = route.method.as_str().to_lowercase();
+        paths[route.path][method] = common::complete(description, route).build();
     }
     let mut components = json!(Schemas::openapi().components);
     components["securitySchemes"] = common::security_schemes();
@@ -147,98 +145,7 @@ fn document() -> Value {
     })
 }
 
-#[expect(
-    clippy::too_many_lines,
-    reason = "a table with one arm for each operation"
-)]
-fn describe(operation: Operation) -> Description {
-    match operation {
-        Operation::ListBinaries => binaries::describe_list(),
-        Operation::GetBinary => binaries::describe_get(),
-        Operation::UploadBinary => binaries::describe_upload(),
-        Operation::DeleteBinary => binaries::describe_delete(),
-        Operation::ListContexts => contexts::openapi::list(),
-        Operation::ResetContexts => contexts::openapi::reset(),
-        Operation::GetContext => contexts::openapi::get(),
-        Operation::CreateContext => contexts::openapi::create(),
-        Operation::DeleteContext => contexts::openapi::delete(),
-        Operation::GetContextConfig => contexts::openapi::config(),
-        Operation::GetContextLog => contexts::openapi::log(),
-        Operation::ListNamedObjects => contexts::openapi::list_objects(),
-        Operation::DropNamedObject => contexts::openapi::drop_object(),
-        Operation::ListSpares => spares::describe(),
-        Operation::ListJobs => jobs::openapi::list(),
-        Operation::SubmitJob => jobs::openapi::submit(),
-        Operation::GetJob => jobs::openapi::get(),
-        Operation::KillJob => jobs::openapi::kill(),
-        Operation::RerunJob => jobs::rerun::describe(),
-        Operation::GetJobConfig => jobs::openapi::config(),
-        Operation::GetJobLog => jobs::openapi::log(),
-        Operation::SubmitApplication => applications::describe_submit(),
-        Operation::ListApplicationFiles => applications::describe_list_files(),
-        Operation::DeleteApplicationFile => applications::describe_delete_file(),
-        Operation::UploadApplicationFile => applications::describe_upload(),
-        Operation::SubmitQuery => jobs::openapi::query(),
-        Operation::GetJobRows => jobs::openapi::rows(),
-        Operation::ListData => data::describe_list(),
-        Operation::ResetData => data::describe_reset(),
-        Operation::GetData => data::describe_get(),
-        Operation::UploadData => data::describe_upload(),
-        Operation::DeleteData => data::describe_delete(),
-        Operation::ListBinaryVersions => binaries::describe_versions(),
-        Operation::ListBinaryGrants => grants::describe_list(Kind::Binary),
-        Operation::ShareBinary => grants::describe_share(Kind::Binary),
-        Operation::UnshareBinary => grants::describe_unshare(Kind::Binary),
-        Operation::ListContextGrants => grants::describe_list(Kind::Context),
-        Operation::ShareContext => grants::describe_share(Kind::Context),
-        Operation::UnshareContext => grants::describe_unshare(Kind::Context),
-        Operation::ListDataGrants => grants::describe_list(Kind::DataFile),
-        Operation::ShareData => grants::describe_share(Kind::DataFile),
-        Operation::UnshareData => grants::describe_unshare(Kind::DataFile),
-        Operation::HandOverBinary => grants::describe_hand_over(Kind::Binary),
-        Operation::HandOverContext => grants::describe_hand_over(Kind::Context),
-        Operation::HandOverData => grants::describe_hand_over(Kind::DataFile),
-        Operation::ListQuotas => super::quotas::describe_list(),
-        Operation::ListTokens => super::tokens::describe_list(),
-        Operation::AddToken => super::tokens::describe_add(),
-        Operation::RevokeToken => super::tokens::describe_revoke(),
-        Operation::RevokeUserTokens => super::tokens::describe_revoke_of_user(),
-        Operation::ListUserObjects => super::tokens::describe_objects(),
-        Operation::Events => events::describe(),
-        Operation::Health | Operation::Live => cluster::describe_live(),
-        Operation::Ready => cluster::describe_ready(),
-        Operation::Metrics => metrics::describe_prometheus(),
-        Operation::Metricz => metrics::describe_metrics(),
-        Operation::OpenApi => describe_openapi(),
-        Operation::GetCluster => cluster::describe_get(),
-        Operation::Leave => cluster::describe_leave(),
-        Operation::GetDrain => super::drains::describe_get(),
-        Operation::DrainServer => super::drains::describe_begin(),
-        Operation::UndoDrain => super::drains::describe_undo(),
-        Operation::LivyVersion => livy::version::describe(),
-        Operation::ListBatches => livy::batches::describe_list(),
-        Operation::CreateBatch => livy::batches::describe_create(),
-        Operation::GetBatch => livy::batches::describe_get(),
-        Operation::DeleteBatch => livy::batches::describe_delete(),
-        Operation::GetBatchState => livy::batches::describe_state(),
-        Operation::GetBatchLog => livy::batches::describe_log(),
-        Operation::ListSessions => livy::sessions::describe_list(),
-        Operation::CreateSession => livy::sessions::describe_create(),
-        Operation::GetSession => livy::sessions::describe_get(),
-        Operation::DeleteSession => livy::sessions::describe_delete(),
-        Operation::GetSessionState => livy::sessions::describe_state(),
-        Operation::GetSessionLog => livy::sessions::describe_log(),
-        Operation::StopSession => livy::sessions::describe_stop(),
-        Operation::InterruptSession => livy::sessions::describe_interrupt(),
-        Operation::ListStatements => livy::statements::describe_list(),
-        Operation::PostStatement => livy::statements::describe_post(),
-        Operation::GetStatement => livy::statements::describe_get(),
-        Operation::CancelStatement => livy::statements::describe_cancel(),
-        Operation::CompleteCode => livy::statements::describe_complete(),
-    }
-}
-
-fn describe_openapi() -> Description {
+pub(super) fn describe() -> Description {
     let document = json!({"type": "object"});
     Description::new("monitoring", "Get this document").json(200, &document, "OpenAPI 3.1.")
 }

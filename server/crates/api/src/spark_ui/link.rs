@@ -7,9 +7,9 @@ use crate::App;
 use crate::console::notice;
 use crate::http::access::Connection;
 use crate::http::browser::{self, redirect};
-use crate::http::operation::Operation;
 use crate::http::reply::Outcome;
 use crate::http::request::ApiRequest;
+use crate::rest::routes::Operation;
 use crate::ui_link::{Link, UiPage, is_offered};
 use axum::http::header::ACCEPT;
 use axum::http::{HeaderMap, StatusCode};
@@ -22,6 +22,8 @@ use doyen_service::{Error, all_servers_are_upgraded};
 use doyen_support::time::now;
 use maud::html;
 
+pub(crate) const PATH: &str = "/console/spark/{id}";
+
 pub(crate) async fn follow(
     app: &App,
     request: &mut ApiRequest,
@@ -29,7 +31,7 @@ pub(crate) async fn follow(
 ) -> Outcome {
     app.extras
         .access
-        .admit(Operation::GetContext, request, connection)
+        .admit(Operation::GetContext.route(), request, connection)
         .await?;
     let mut link = Link::parse(request)?;
     let found = match locate(&app.service, &request.caller, &link.context).await {

@@ -3,13 +3,12 @@
 pub(crate) mod cookies;
 mod credentials;
 mod refusals;
-pub(crate) mod rules;
 pub(crate) mod streams;
 
 use super::error_code::ErrorCode;
-use super::operation::Operation;
 use super::reply::{Failure, Refusal};
 use super::request::{ApiRequest, Params};
+use super::route::Route;
 use super::server::Peer;
 use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, Request, StatusCode};
@@ -122,14 +121,14 @@ impl Access {
         logins.signed_on(&login.tokens).await
     }
 
-    /// Logs the sender in, which sets `request.caller`, and checks the operation's permission.
+    /// Logs the sender in, which sets `request.caller`, and checks the route's permission.
     pub(crate) async fn admit(
         &self,
-        operation: Operation,
+        route: &Route,
         request: &mut ApiRequest,
         connection: &Connection,
     ) -> Result<(), Failure> {
-        let required = rules::permission(operation).filter(|required| {
+        let required = route.permission.filter(|required| {
             *required != Permission::MetricsRead || self.policy.protects_metrics
         });
         let (Some(logins), Some(required)) = (&self.logins, required) else {

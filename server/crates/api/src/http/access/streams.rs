@@ -3,8 +3,8 @@
 
 use super::{Access, Connection};
 use crate::App;
-use crate::http::operation::Operation;
 use crate::http::request::ApiRequest;
+use crate::http::route::{Content, Route};
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::Response;
@@ -45,15 +45,12 @@ impl Access {
 /// The body ends with an error, so that the client cannot take it for complete.
 pub(crate) fn while_logged_in(
     app: &Arc<App>,
-    operation: Operation,
+    route: &Route,
     request: &ApiRequest,
     connection: &Connection,
     response: Response,
 ) -> Response {
-    let may_be_endless = matches!(
-        operation,
-        Operation::Events | Operation::GetJobLog | Operation::GetContextLog | Operation::GetJobRows
-    );
+    let may_be_endless = route.content == Content::Stream;
     let identity = request.caller.identity.as_ref().filter(|_| may_be_endless);
     if identity.is_none() || response.body().size_hint().exact().is_some() {
         return response;

@@ -4,7 +4,7 @@ use super::histogram::Histogram;
 use super::store::{MeteredStore, StoreMeters};
 use super::timer::Timer;
 use crate::App;
-use crate::http::operation::{OPERATIONS, Operation};
+use crate::http::route::{OperationId, Route};
 use axum::http::StatusCode;
 use doyen_core::config::Times;
 use doyen_core::identity::Role;
@@ -29,10 +29,10 @@ pub struct Meters {
 
 #[derive(Clone, Default)]
 pub(crate) struct Requests {
-    timers: BTreeMap<Operation, Timer>,
-    pub(crate) durations: BTreeMap<Operation, Histogram>,
+    timers: BTreeMap<OperationId, Timer>,
+    pub(crate) durations: BTreeMap<OperationId, Histogram>,
     /// Responses by their status code.
-    pub(crate) statuses: BTreeMap<(Operation, u16), u64>,
+    pub(crate) statuses: BTreeMap<(OperationId, u16), u64>,
     /// Refusals at all doors.
     pub(crate) overloads: BTreeMap<Overload, u64>,
 }
@@ -80,7 +80,7 @@ impl Meters {
         })
     }
 
-    pub(crate) fn record(&self, operation: Operation, status: StatusCode, took: Duration) {
+    pub(crate) fn record(&self, operation: OperationId, status: StatusCode, took: Duration) {
         let mut requests = self.requests();
         let timer = requests.timers.entry(operation);
         let timer = timer.or_insert_with(|| Timer::new(self.started));
@@ -104,7 +104,7 @@ impl Meters {
 }
 
 /// Every metric. None needs the store, so they can be read while it is unavailable.
-pub(crate) fn read(app: &App) -> Vec<Metric> {
+pub(crate) fn read(app: &App, routes: &[Route]) -> Vec<Metric> {
     let mut all = Vec::new();
     let mut add = |group, name: &str, value| {
         let name = name.to_owned();
@@ -112,11 +112,11 @@ pub(crate) fn read(app: &App) -> Vec<Metric> {
     };
     let meters = &app.extras.meters;
     let mut requests = meters.requests().clone();
-    for (operation, ..) in OPERATIONS {
-        let timer = requests.timers.remove(operation);
+    for route in routes {
+        let timer = requests.timers.remove(&route.id);
         let mut timer = timer.unwrap_or_else(|| Timer::new(meters.started));
         timer.advance(Instant::now());
-        add("requests", &name_of(*operation), Reading::Timer(timer));
+        add("requests", &name_of(route.id), Reading::Timer(timer));
     }
     for digit in 2..=5 {
         let statuses = requests.statuses.iter();
@@ -168,9 +168,9 @@ pub(crate) fn read(app: &App) -> Vec<Metric> {
 }
 
 /// `submit-job` for `SubmitJob`.
-pub(crate) fn name_of(operation: Operation) -> String {
+pub(crate) fn name_of(operation: OperationId) -> String {
     let mut name = String::new();
-    for letter in format!("{operation:?}").chars() {
+    for letter in operation.name.chars() {
         name.extend((letter.is_uppercase() && !name.is_empty()).then_some('-'));
         name.push(letter.to_ascii_lowercase());
     }

@@ -27,6 +27,7 @@ pub use meters::Meters;
 use crate::App;
 use crate::description::{Description, TEXT, string};
 use crate::http::reply;
+use crate::http::route::Route;
 use axum::http::StatusCode;
 use axum::response::Response;
 use meters::Reading;
@@ -34,10 +35,10 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use timer::Timer;
 
-pub(crate) fn get(app: &App) -> Response {
+pub(crate) fn get(app: &App, routes: &[Route]) -> Response {
     let uptime = app.extras.meters.started.elapsed();
     let mut groups = json!({});
-    for metric in meters::read(app) {
+    for metric in meters::read(app, routes) {
         groups[format!("doyen.{}", metric.group)][metric.name] = match metric.value {
             Reading::Counter(count) => json!({"type": "counter", "count": count}),
             Reading::Gauge(value) => json!({"type": "gauge", "value": value}),

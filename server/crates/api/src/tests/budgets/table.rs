@@ -1,7 +1,8 @@
 //! The table of budgets, and the routes that it must have.
 
 use crate::console::{PAGES, sign_on};
-use crate::http::operation::OPERATIONS;
+use crate::rest::routes::ROUTES;
+use crate::spark_ui::link;
 use std::fmt;
 use std::fs::{self, File};
 
@@ -42,14 +43,16 @@ pub(super) struct Measurement {
 
 /// The method and the path of every route.
 pub(super) fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let operations = OPERATIONS
+    let api = ROUTES
         .iter()
-        .map(|(_, method, path)| (method.as_str(), *path));
-    let pages = PAGES.iter().map(|(_, path)| ("GET", *path));
-    operations
-        .chain(pages)
-        .chain(sign_on::ROUTES.map(|(_, method, path)| (method, path)))
-        .chain([("GET", "/console/spark/{id}")])
+        .map(|route| (route.method.as_str(), route.path));
+    let pages = PAGES
+        .iter()
+        .flat_map(|page| page.paths)
+        .map(|path| ("GET", *path));
+    api.chain(pages)
+        .chain(sign_on::ROUTES.map(|(method, path, _)| (method, path)))
+        .chain([("GET", link::PATH)])
 }
 
 /// Holds the measurements to one column of the table. With `UPDATE_BOOK`, writes them there.
