@@ -1,5 +1,9 @@
 //! Writes Prometheus' text format, version 0.0.4.
 //!
+//! No library writes the same text. `prometheus-client` writes OpenMetrics, with `le="1.0"` for
+//! `le="1"` and no `_total` in a counter's `# TYPE`; `prometheus` refuses a metric without samples,
+//! and its data model needs more code than this file has.
+//!
 //! Label values are words of this program or names of pools, never users' text, so they need no escaping.
 
 use super::histogram::{BOUNDS, Histogram};
