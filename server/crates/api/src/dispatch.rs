@@ -189,7 +189,7 @@ async fn route(
     let is_long = request
         .segments
         .iter()
-        .any(|one| one.len() > NAME_BYTES_MAX);
+        .any(|segment| segment.len() > NAME_BYTES_MAX);
     if is_long && request.method != Method::POST {
         return Ok(reply::no_route());
     }

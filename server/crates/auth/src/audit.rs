@@ -125,11 +125,11 @@ struct Line<'a> {
     reason: Option<&'a str>,
 }
 
-type Queued = (String, oneshot::Sender<()>);
+type QueuedLine = (String, oneshot::Sender<()>);
 
 pub struct AuditLog {
     server: String,
-    queue: mpsc::Sender<Queued>,
+    queue: mpsc::Sender<QueuedLine>,
 }
 
 impl AuditLog {
@@ -137,7 +137,7 @@ impl AuditLog {
     pub fn open(path: &Path, bytes_max: u64, server: String) -> io::Result<Self> {
         append(path)?;
         let mut file = RotatedLog::with_limit(path.to_owned(), bytes_max);
-        let (queue, mut lines) = mpsc::channel::<Queued>(QUEUED_MAX);
+        let (queue, mut lines) = mpsc::channel::<QueuedLine>(QUEUED_MAX);
         let write = move || {
             let mut batch = Vec::new();
             while lines.blocking_recv_many(&mut batch, QUEUED_MAX) > 0 {

@@ -213,8 +213,8 @@ impl Caller {
         }
         let own = self.own_name(stored);
         // The new owner's context stays in its creator's namespace.
-        let is_handed_over = other_creator(creator, owner).is_some();
-        own.or((is_handed_over || self.has(Permission::AllUsers)).then_some(stored))
+        let is_transferred = other_creator(creator, owner).is_some();
+        own.or((is_transferred || self.has(Permission::AllUsers)).then_some(stored))
     }
 
     /// The key under which a response to this caller may be cached.

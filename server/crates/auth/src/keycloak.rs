@@ -1,6 +1,6 @@
 //! spark-jobserver's Keycloak provider: a password is exchanged for an access token of the realm.
 
-use super::oidc::{Accepted, Claims, texts};
+use super::oidc::{Claims, TokenVerdict, texts};
 use super::secret_file::SecretFile;
 use super::settings::{Grants, KeyTimes, KeycloakSettings, Secret};
 use super::signing_keys::SigningKeys;
@@ -42,7 +42,7 @@ impl Keycloak {
         })
     }
 
-    pub(super) async fn log_in(&self, user: &str, password: &str, grants: &Grants) -> Accepted {
+    pub(super) async fn log_in(&self, user: &str, password: &str, grants: &Grants) -> TokenVerdict {
         let secret = match &self.secret_file {
             Some(file) => Some(file.get().await),
             None => self.secret.clone().map(|secret| secret.0),
@@ -74,7 +74,7 @@ impl Keycloak {
     }
 
     /// Accepts an access token that was issued to our client or for it.
-    pub(super) async fn verify(&self, token: &str, grants: &Grants) -> Accepted {
+    pub(super) async fn verify(&self, token: &str, grants: &Grants) -> TokenVerdict {
         let claims = Claims::verify(token, &self.keys, None).await?;
         let mut audiences = claims.texts("azp").chain(claims.texts("aud"));
         if !audiences.any(|name| name == self.client) {

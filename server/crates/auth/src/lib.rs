@@ -65,7 +65,7 @@ use std::time::{Duration, Instant};
 use throttle::{Bucket, Throttle};
 use tokens::Tokens;
 use tokio::sync::Semaphore;
-use watched::Watched;
+use watched::WatchedFile;
 
 /// Passwords that are at a provider at once; more wait their turn.
 const PROVIDER_CALLS_MAX: usize = 32;
@@ -100,9 +100,9 @@ struct Roles {
 pub struct Logins {
     /// As at the start. The current grants are in `roles`.
     settings: LoginSettings,
-    tokens: Option<Watched<Tokens>>,
+    tokens: Option<WatchedFile<Tokens>>,
     pub stored_tokens: Option<Arc<StoredTokens>>,
-    shiro: Option<(Watched<Shiro>, Arc<ClientConfig>)>,
+    shiro: Option<(WatchedFile<Shiro>, Arc<ClientConfig>)>,
     keycloak: Option<Keycloak>,
     oidc: Option<Arc<Oidc>>,
     pub sign_on: Option<SignOn>,
@@ -150,7 +150,8 @@ impl Logins {
         }
         if let Some(file) = &settings.shiro_file {
             let roles = logins.roles.clone();
-            let opened = Watched::open(file, move |text| Shiro::parse(text, &roles.get().grants));
+            let opened =
+                WatchedFile::open(file, move |text| Shiro::parse(text, &roles.get().grants));
             let opened = opened
                 .map_err(anyhow::Error::from)
                 .map_err(at("access-control.shiro.config.path"))?;
@@ -251,7 +252,7 @@ impl Logins {
     /// The same right after [`Self::open`].
     pub fn names_at_start(&self) -> KnownNames {
         let mut names = KnownNames::of_settings(&self.settings, &self.roles.get().grants);
-        if let Some(tokens) = self.tokens.as_ref().and_then(Watched::peek) {
+        if let Some(tokens) = self.tokens.as_ref().and_then(WatchedFile::peek) {
             tokens.all().for_each(|token| names.add_token(token));
         }
         // The store has not been read yet.

@@ -27,7 +27,7 @@ const ROLES_ELSEWHERE: &str = "the provider has left the groups out of the token
     above 200; have it send app roles, or only the groups that are assigned to the application";
 
 /// A user, and how long the token is valid.
-pub(super) type Accepted = Result<(Arc<Identity>, Duration), Rejection>;
+pub(super) type TokenVerdict = Result<(Arc<Identity>, Duration), Rejection>;
 
 pub(super) struct Oidc {
     pub(super) settings: OidcSettings,
@@ -60,7 +60,7 @@ impl Oidc {
         is_in(&self.settings.audience_claim) && (claims.get("aud").is_null() || is_in("aud"))
     }
 
-    pub(super) async fn verify(&self, token: &str, grants: &Grants) -> Accepted {
+    pub(super) async fn verify(&self, token: &str, grants: &Grants) -> TokenVerdict {
         let claims = Claims::verify(token, &self.keys, Some(&self.settings.issuer)).await?;
         self.check_for_api(&claims)?;
         self.accept(&claims, grants)
@@ -84,11 +84,11 @@ impl Oidc {
         let client = CLIENT_CLAIMS
             .iter()
             .find_map(|name| claims.get(name).as_str());
-        let is_listed = settings
+        let is_allowed_client = settings
             .clients
             .iter()
             .any(|name| Some(name.as_str()) == client);
-        if !settings.clients.is_empty() && !is_listed {
+        if !settings.clients.is_empty() && !is_allowed_client {
             return Err(Rejection::Invalid(
                 "the token's client is not in doyen.access.oidc.clients",
             ));
@@ -97,7 +97,7 @@ impl Oidc {
     }
 
     /// The user of claims whose audience has been checked.
-    pub(super) fn accept(&self, claims: &Claims, grants: &Grants) -> Accepted {
+    pub(super) fn accept(&self, claims: &Claims, grants: &Grants) -> TokenVerdict {
         let settings = &self.settings;
         let mut required = settings.required_claims.iter();
         if !required.all(|(name, values)| values.iter().any(|value| claims.has(name, value))) {
@@ -273,7 +273,7 @@ impl Claims {
         roles: impl Iterator<Item = &'a str>,
         grants: &Grants,
         method: &str,
-    ) -> Accepted {
+    ) -> TokenVerdict {
         let user = self.get(user_claim).as_str();
         let user = user.ok_or(Rejection::Invalid(
             "the token lacks the claim that names the user",

@@ -4,7 +4,7 @@
 use super::settings::StoredTokenSettings;
 use super::stored_tokens::StoredTokens;
 use super::tokens::Tokens;
-use super::watched::Watched;
+use super::watched::WatchedFile;
 use super::{Logins, Rejection, Verdict, tokens};
 use anyhow::{anyhow, ensure};
 use doyen_core::jobs::tokens::FIRST_TOKENS_MAX;
@@ -22,12 +22,12 @@ pub enum Source {
     File,
 }
 
-pub(super) fn open_file(file: &Path) -> anyhow::Result<Watched<Tokens>> {
+pub(super) fn open_file(file: &Path) -> anyhow::Result<WatchedFile<Tokens>> {
     let hint = match file.exists() {
         true => "",
         false => "; `doyen token create` makes it",
     };
-    Watched::open(file, Tokens::parse).map_err(|error| anyhow!("{error}{hint}"))
+    WatchedFile::open(file, Tokens::parse).map_err(|error| anyhow!("{error}{hint}"))
 }
 
 pub(super) fn open_stored(settings: &StoredTokenSettings) -> anyhow::Result<StoredTokens> {

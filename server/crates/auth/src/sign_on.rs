@@ -22,9 +22,9 @@
 //! the ID token, which must pass the API's checks. With the other values, `audience`, `clients` and
 //! `token-type` concern only the API. UserInfo is fetched again after `cache-ttl`.
 
-use crate::oidc::{Accepted, CLOCK_SKEW, Claims, Oidc, unverified_claims};
+use crate::oidc::{CLOCK_SKEW, Claims, Oidc, TokenVerdict, unverified_claims};
 use crate::settings::{ClaimSource, Grants, SignOnSettings};
-use crate::token_endpoint::{self, Client, Grant, Granted, TokenEndpoint, id_token};
+use crate::token_endpoint::{self, Client, Grant, IssuedTokens, TokenEndpoint, id_token};
 use crate::{Rejection, outbound};
 use doyen_support::text::cut;
 use oauth2::{CsrfToken, PkceCodeChallenge, PkceCodeVerifier, RefreshToken, Scope, TokenResponse};
@@ -238,7 +238,7 @@ impl SignOn {
     }
 
     /// The user of an ID token. No bearer token of a request gets here.
-    pub(crate) async fn verify(&self, id: &str, tokens: &Tokens, grants: &Grants) -> Accepted {
+    pub(crate) async fn verify(&self, id: &str, tokens: &Tokens, grants: &Grants) -> TokenVerdict {
         let grace = match tokens.has_old_id {
             true => self.settings.lifetime,
             false => Duration::ZERO,
@@ -350,17 +350,17 @@ impl SignOn {
         }
     }
 
-    async fn refresh(&self, tokens: &Tokens) -> Result<Granted, Rejection> {
+    async fn refresh(&self, tokens: &Tokens) -> Result<IssuedTokens, Rejection> {
         let token = tokens.refresh.as_ref().ok_or(Rejection::Expired)?;
         self.exchange(Grant::Refresh(token)).await
     }
 
-    async fn exchange(&self, grant: Grant<'_>) -> Result<Granted, Rejection> {
+    async fn exchange(&self, grant: Grant<'_>) -> Result<IssuedTokens, Rejection> {
         let client = self.client().await?;
         Box::pin(self.endpoint.exchange(client, grant)).await
     }
 
-    fn tokens(&self, granted: &Granted) -> Tokens {
+    fn tokens(&self, granted: &IssuedTokens) -> Tokens {
         let access = granted.access_token().secret().as_str();
         let id = id_token(granted).ok();
         let names_user = self.uses_access_token() && self.provider.is_named_by(access);

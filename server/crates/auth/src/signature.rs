@@ -83,8 +83,11 @@ mod tests {
         let mut message = signer.begin("msg_p5jXN8AQM9LWM0D4loKWxJek", 1_614_265_330);
         message.update(b"{\"test\": ");
         message.update(b"2432232314}");
-        let one = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
-        assert_eq!(message.finish().unwrap(), format!("{one} {one}"));
+        let signature = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
+        assert_eq!(
+            message.finish().unwrap(),
+            format!("{signature} {signature}")
+        );
         assert_eq!(Signer::default().begin("id", 1).finish(), None);
     }
 

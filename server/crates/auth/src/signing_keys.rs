@@ -65,10 +65,10 @@ pub(super) struct SigningKeys {
     is_failing: AtomicBool,
     current: Mutex<Option<Arc<KeySet>>>,
     /// When the last fetch began, and how it ended.
-    last: tokio::sync::Mutex<Option<(Instant, Fetched)>>,
+    last: tokio::sync::Mutex<Option<(Instant, FetchResult)>>,
 }
 
-type Fetched = Result<Arc<KeySet>, Rejection>;
+type FetchResult = Result<Arc<KeySet>, Rejection>;
 
 impl SigningKeys {
     pub(super) fn new(
@@ -120,7 +120,7 @@ impl SigningKeys {
         })
     }
 
-    pub(super) async fn current(&self) -> Fetched {
+    pub(super) async fn current(&self) -> FetchResult {
         match self.known() {
             Some(set) => Ok(set),
             None => self.latest().await,
@@ -128,7 +128,7 @@ impl SigningKeys {
     }
 
     /// The keys as the provider has them now. Callers that wait together share one fetch.
-    pub(super) async fn latest(&self) -> Fetched {
+    pub(super) async fn latest(&self) -> FetchResult {
         let called = Instant::now();
         let mut last = self.last.lock().await;
         match &*last {

@@ -38,10 +38,10 @@ pub(super) struct IdToken {
 
 impl ExtraTokenFields for IdToken {}
 
-pub(super) type Granted = StandardTokenResponse<IdToken, BasicTokenType>;
+pub(super) type IssuedTokens = StandardTokenResponse<IdToken, BasicTokenType>;
 pub(super) type Client = oauth2::Client<
     BasicErrorResponse,
-    Granted,
+    IssuedTokens,
     BasicTokenIntrospectionResponse,
     StandardRevocableToken,
     BasicRevocationErrorResponse,
@@ -91,7 +91,7 @@ impl TokenEndpoint {
         &self,
         mut client: Client,
         grant: Grant<'_>,
-    ) -> Result<Granted, Rejection> {
+    ) -> Result<IssuedTokens, Rejection> {
         let mut secret = String::new();
         if let Some(file) = &self.secret {
             secret = file.get().await;
@@ -123,7 +123,7 @@ impl TokenEndpoint {
     }
 }
 
-pub(super) fn id_token(granted: &Granted) -> Result<&str, Rejection> {
+pub(super) fn id_token(granted: &IssuedTokens) -> Result<&str, Rejection> {
     let token = granted.extra_fields().id_token.as_ref();
     Ok(token
         .ok_or(Rejection::Invalid("the provider sent no ID token"))?

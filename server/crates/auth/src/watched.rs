@@ -44,7 +44,7 @@ pub(super) trait Content: Send + Sync + 'static {
 
 /// While the file is missing or invalid, nobody logs in with it. Keeping its last content would
 /// keep a revoked login alive.
-pub(super) struct Watched<T>(Arc<Mutex<State<T>>>);
+pub(super) struct WatchedFile<T>(Arc<Mutex<State<T>>>);
 
 struct State<T> {
     path: PathBuf,
@@ -55,7 +55,7 @@ struct State<T> {
     checked: Instant,
 }
 
-impl<T: Content> Watched<T> {
+impl<T: Content> WatchedFile<T> {
     pub(super) fn open(
         path: &Path,
         parse: impl Fn(&str) -> anyhow::Result<T> + Send + Sync + 'static,

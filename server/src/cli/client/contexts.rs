@@ -7,7 +7,7 @@ use super::settings;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
-use doyen_api::rest::responses::{ContextReport, ContextState, Listed, ListedContext};
+use doyen_api::rest::responses::{ContextReport, ContextState, ListEntry, ListedContext};
 use doyen_jobs::description::shell_word;
 use doyen_support::net::host::has_loopback_host;
 use doyen_support::text;
@@ -30,7 +30,7 @@ pub(super) async fn run(client: &Client, verb: &ContextsVerb, json: bool) -> Res
 async fn list(client: &Client, json: bool) -> Result<(), Error> {
     // `details` adds those that still start.
     let request = Request::get(&["contexts"]).query("details", (!json).then_some(true));
-    let listed: Vec<Listed<ListedContext>> = client.call(&request).await?.json()?;
+    let listed: Vec<ListEntry<ListedContext>> = client.call(&request).await?.json()?;
     if json {
         let contexts: Vec<Value> = find_all(client, &listed).await?;
         return output::json(Value::from(contexts).to_string().as_bytes());
@@ -63,10 +63,10 @@ fn state(context: &ContextReport) -> String {
 
 async fn find_all<T: DeserializeOwned>(
     client: &Client,
-    listed: &[Listed<ListedContext>],
+    listed: &[ListEntry<ListedContext>],
 ) -> Result<Vec<T>, Error> {
     let mut contexts = Vec::new();
-    for Listed::Name(name) | Listed::Details(ListedContext { name, .. }) in listed {
+    for ListEntry::Name(name) | ListEntry::Details(ListedContext { name, .. }) in listed {
         contexts.extend(find::<T>(client, name).await?);
     }
     Ok(contexts)

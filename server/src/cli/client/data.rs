@@ -9,7 +9,7 @@ use crate::client::failover::{Failure, Retries};
 use crate::client::http::Client;
 use crate::client::message::{Body, Request, is_success};
 use clap::{Args, Subcommand};
-use doyen_api::rest::responses::{Listed, ListedData, StoredData};
+use doyen_api::rest::responses::{ListEntry, ListedData, StoredData};
 use doyen_support::text;
 use indicatif::HumanBytes;
 use reqwest::{Method, StatusCode};
@@ -82,17 +82,17 @@ async fn list(client: &Client, json: bool) -> Result<(), Error> {
     let request = Request::get(&["data"]).query("details", Some(true));
     let response = client.call(&request).await?;
     if json {
-        let files: Vec<Listed<Value>> = response.json()?;
+        let files: Vec<ListEntry<Value>> = response.json()?;
         let files = files.into_iter().map(|file| match file {
-            Listed::Name(name) => json!({"name": name}),
-            Listed::Details(file) => file,
+            ListEntry::Name(name) => json!({"name": name}),
+            ListEntry::Details(file) => file,
         });
         return output::json(files.collect::<Value>().to_string().as_bytes());
     }
-    let files: Vec<Listed<ListedData>> = response.json()?;
+    let files: Vec<ListEntry<ListedData>> = response.json()?;
     let rows = files.into_iter().map(|file| match file {
-        Listed::Name(name) => vec![name, String::new(), String::new(), String::new()],
-        Listed::Details(file) => vec![
+        ListEntry::Name(name) => vec![name, String::new(), String::new(), String::new()],
+        ListEntry::Details(file) => vec![
             file.name,
             file.owner,
             HumanBytes(file.bytes).to_string(),

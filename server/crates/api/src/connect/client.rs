@@ -6,7 +6,7 @@
 use super::{IDLE_TIMEOUT_MAX, STREAMS_MAX, WINDOW_BYTES};
 use crate::App;
 use crate::http::access::Connection;
-use crate::http::connections::{self, Busy};
+use crate::http::connections::{self, BusyGuard};
 use axum::body::Body;
 use axum::http::HeaderMap;
 use doyen_auth::Identity;
@@ -40,7 +40,7 @@ pub(super) struct Client {
     port_slot: Arc<connections::Slot>,
     clients: Pool,
     /// Its place among the clients, which counts for the user of its first call.
-    admission: OnceLock<(Share, Busy)>,
+    admission: OnceLock<(Share, BusyGuard)>,
     cluster_tls: Option<ServerTls>,
     links: Mutex<VecDeque<Slot>>,
 }

@@ -20,14 +20,14 @@ pub(super) async fn card(
     owner: &Grantee,
 ) -> Result<Markup, Error> {
     let mut rows = restarts(context, owner);
-    for listed in earlier(&app.service, caller, context).await? {
-        let earlier = listed.record;
+    for entry in earlier(&app.service, caller, context).await? {
+        let earlier = entry.record;
         let jobs = url("/console/jobs?context=", earlier.id.as_str());
         rows.push([
             earlier.ended.map(time).unwrap_or_default(),
             badge(earlier.state.name()),
             html! { span class="clamp" { (describe_end(&earlier).unwrap_or_default()) } },
-            text(&owner_name(&listed.owner)),
+            text(&owner_name(&entry.owner)),
             html! {
                 div class="actions" {
                     @if caller.has(Permission::JobsRead) { a href=(jobs) { "Jobs" } }
@@ -35,7 +35,7 @@ pub(super) async fn card(
                 }
             },
         ]);
-        rows.extend(restarts(&earlier, &listed.owner));
+        rows.extend(restarts(&earlier, &entry.owner));
     }
     Ok(html! {
         @if !rows.is_empty() {

@@ -132,7 +132,7 @@ pub(super) fn is_recent(at: Stamp) -> bool {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Trouble {
+enum ContextProblem {
     Restarting,
     Died,
     StartFailed,
@@ -140,12 +140,12 @@ enum Trouble {
 
 /// One notice for all contexts that have the same trouble for the same cause.
 pub(super) fn of_contexts(live: &[VisibleContext], ended: &[VisibleContext]) -> Vec<Notice> {
-    let mut groups = BTreeMap::<(Trouble, String), Vec<&VisibleContext>>::new();
+    let mut groups = BTreeMap::<(ContextProblem, String), Vec<&VisibleContext>>::new();
     let is_replaced = |context: &&VisibleContext| live.iter().any(|live| live.name == context.name);
     for context in live.iter().chain(ended.iter().filter(|c| !is_replaced(c))) {
-        if let Some((trouble, cause)) = trouble(&context.record) {
+        if let Some((problem, cause)) = problem_of(&context.record) {
             let cause = without_identity(&cause, &context.record);
-            groups.entry((trouble, cause)).or_default().push(context);
+            groups.entry((problem, cause)).or_default().push(context);
         }
     }
     let oldest_end = ended
@@ -153,31 +153,31 @@ pub(super) fn of_contexts(live: &[VisibleContext], ended: &[VisibleContext]) -> 
         .and_then(|last| last.record.ended);
     let is_partial = oldest_end.is_some_and(is_recent);
     let mut groups = Vec::from_iter(groups);
-    groups.sort_by_key(|((trouble, _), contexts)| (*trouble, Reverse(contexts.len())));
-    let notices = groups.iter().map(|((trouble, cause), contexts)| {
-        let at_least = is_partial && *trouble != Trouble::Restarting;
+    groups.sort_by_key(|((problem, _), contexts)| (*problem, Reverse(contexts.len())));
+    let notices = groups.iter().map(|((problem, cause), contexts)| {
+        let at_least = is_partial && *problem != ContextProblem::Restarting;
         let since = contexts.iter().filter_map(|c| c.record.ended).min();
-        of_group(*trouble, contexts, at_least)
+        of_group(*problem, contexts, at_least)
             .because(cause)
             .since(since)
     });
     notices.collect()
 }
 
-fn trouble(context: &ContextRecord) -> Option<(Trouble, String)> {
+fn problem_of(context: &ContextRecord) -> Option<(ContextProblem, String)> {
     if context.state == ContextState::Restarting {
-        return Some((Trouble::Restarting, context.restarts().cause));
+        return Some((ContextProblem::Restarting, context.restarts().cause));
     }
-    let trouble = match EndCause::of(context)? {
-        EndCause::Failed => Trouble::Died,
-        EndCause::StartFailed => Trouble::StartFailed,
+    let problem = match EndCause::of(context)? {
+        EndCause::Failed => ContextProblem::Died,
+        EndCause::StartFailed => ContextProblem::StartFailed,
         _ => return None,
     };
     let cause = context.error.as_ref().map(|error| error.message.clone());
     context
         .ended
         .is_some_and(is_recent)
-        .then(|| (trouble, cause.unwrap_or_default()))
+        .then(|| (problem, cause.unwrap_or_default()))
 }
 
 /// The first line of a cause, without the words that would differ for each context.
@@ -187,17 +187,17 @@ fn without_identity(cause: &str, context: &ContextRecord) -> String {
     cause.replace(&named, "ontext ")
 }
 
-fn of_group(trouble: Trouble, contexts: &[&VisibleContext], at_least: bool) -> Notice {
-    let (verb, remedy) = match trouble {
-        Trouble::Restarting if contexts.len() == 1 => {
+fn of_group(problem: ContextProblem, contexts: &[&VisibleContext], at_least: bool) -> Notice {
+    let (verb, remedy) = match problem {
+        ContextProblem::Restarting if contexts.len() == 1 => {
             ("is restarting", "If this recurs, read the log.")
         }
-        Trouble::Restarting => ("are restarting", "If this recurs, read the logs."),
-        Trouble::Died => (
+        ContextProblem::Restarting => ("are restarting", "If this recurs, read the logs."),
+        ContextProblem::Died => (
             "died",
             "Read the log. A restart policy would start it again.",
         ),
-        Trouble::StartFailed => ("failed to start", "Read the log, and check the settings."),
+        ContextProblem::StartFailed => ("failed to start", "Read the log, and check the settings."),
     };
     let what = html! {
         @if let [context] = contexts {

@@ -40,12 +40,12 @@ pub(crate) const ROUTES: [(&str, &str, Handler); 5] = [
 
 /// A login that has begun, in a cookie of the browser that began it.
 #[derive(Serialize, Deserialize)]
-struct Pending {
+struct PendingLogin {
     challenge: Challenge,
     target: String,
 }
 
-impl Sealed for Pending {
+impl Sealed for PendingLogin {
     const PURPOSE: &str = "pending-login";
 }
 
@@ -94,7 +94,10 @@ impl Flow<'_> {
         let first = challenge.state.bytes().map(usize::from).sum::<usize>() % PENDING.len();
         let mut names = PENDING.into_iter().cycle().skip(first).take(PENDING.len());
         let free = names.find(|name| self.cookies.get(&self.request.headers, name).is_none());
-        let sealed = service.seal().await?.close(&Pending { challenge, target });
+        let sealed = service
+            .seal()
+            .await?
+            .close(&PendingLogin { challenge, target });
         let mut response = redirect(url.as_str());
         let name = free.unwrap_or(PENDING[first]);
         self.cookies
@@ -107,7 +110,8 @@ impl Flow<'_> {
         let seal = service.seal().await?;
         let query = &self.request.query;
         let pending = PENDING.into_iter().find_map(|name| {
-            let pending: Pending = seal.open(self.cookies.get(&self.request.headers, name)?)?;
+            let pending: PendingLogin =
+                seal.open(self.cookies.get(&self.request.headers, name)?)?;
             (query.get("state") == Some(&pending.challenge.state)).then_some((name, pending))
         });
         // The browser's history leads here again.

@@ -1,7 +1,7 @@
 //! What a request holds from its login until its response is sent: a place among the open requests,
 //! a seat at the store, and memory.
 
-use super::reply::{Outcome, Remembered};
+use super::reply::{CacheableBody, Outcome};
 use super::request::ApiRequest;
 use super::route::{Content, Demand, LIVY_ROOTS, Route};
 use super::{held, stale};
@@ -133,7 +133,7 @@ impl Admission {
             }
             _ => memory.correct(length.unwrap_or(STREAM_BYTES)),
         }
-        response.extensions_mut().remove::<Remembered>();
+        response.extensions_mut().remove::<CacheableBody>();
         response.extensions_mut().insert(HoldsPlace);
         Ok(response.map(|body| held::until_sent(body, (self.place, memory))))
     }

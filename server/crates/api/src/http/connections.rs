@@ -46,7 +46,7 @@ pub(crate) struct Slot {
 }
 
 /// While it lives, its connection is not displaced.
-pub(crate) struct Busy(Arc<Slot>);
+pub(crate) struct BusyGuard(Arc<Slot>);
 
 impl Connections {
     pub(crate) fn new(connections_max: usize) -> Self {
@@ -121,11 +121,11 @@ impl Connections {
 }
 
 impl Slot {
-    pub(crate) fn busy(self: &Arc<Self>) -> Busy {
+    pub(crate) fn busy(self: &Arc<Self>) -> BusyGuard {
         if let Some(activity) = lock(&self.table).get_mut(&self.id) {
             activity.requests += 1;
         }
-        Busy(Arc::clone(self))
+        BusyGuard(Arc::clone(self))
     }
 
     /// Serves the connection until it ends or is displaced.
@@ -141,7 +141,7 @@ impl Slot {
     }
 }
 
-impl Busy {
+impl BusyGuard {
     /// Whether the connection should end after this request. Clients that poll are never idle for long.
     pub(super) fn must_give_way(&self) -> bool {
         self.0.is_crowded.load(Relaxed)
@@ -154,7 +154,7 @@ impl Drop for Slot {
     }
 }
 
-impl Drop for Busy {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
         if let Some(activity) = lock(&self.0.table).get_mut(&self.0.id) {
             activity.requests -= 1;

@@ -38,7 +38,7 @@ pub(crate) fn refusal<B>(app: &App, request: &Request<B>) -> Option<Response> {
         return Some(reply::text(StatusCode::FORBIDDEN, text));
     }
     let origin = headers.get(ORIGIN)?;
-    if is_own(origin, host_of(headers, request.uri())) || is_listed(app, origin) {
+    if is_own(origin, host_of(headers, request.uri())) || is_allowed_origin(app, origin) {
         return None;
     }
     let text = "Requests of web pages of this origin are not allowed: send no Origin header.";
@@ -61,16 +61,16 @@ pub(crate) fn is_of_operator(peer: Option<Peer>, headers: &HeaderMap, uri: &Uri)
 
 /// Whose process is at the other end, which is on this host; `None` when it is gone.
 fn user_of(peer: Peer) -> Option<u32> {
-    let plain = |one: SocketAddr| SocketAddr::new(one.ip().to_canonical(), one.port());
+    let plain = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
     // What is left of a closed socket is shown as root's, and has no inode.
-    let is_theirs = |one: &TcpNetEntry| {
-        one.inode != 0
-            && plain(one.local_address) == plain(peer.remote)
-            && one.remote_address.port() == peer.bound.port()
+    let is_theirs = |socket: &TcpNetEntry| {
+        socket.inode != 0
+            && plain(socket.local_address) == plain(peer.remote)
+            && socket.remote_address.port() == peer.bound.port()
     };
     let tables = [procfs::net::tcp(), procfs::net::tcp6()];
     let mut all = tables.into_iter().flatten().flatten();
-    all.find(is_theirs).map(|one| one.uid)
+    all.find(is_theirs).map(|socket| socket.uid)
 }
 
 /// The response to a CORS preflight. Unlike spark-jobserver, it allows PUT and DELETE.
@@ -140,7 +140,7 @@ fn is_address(host: &str) -> bool {
 }
 
 fn is_one_of(list: &[String], text: &str) -> bool {
-    list.iter().any(|one| one.eq_ignore_ascii_case(text))
+    list.iter().any(|item| item.eq_ignore_ascii_case(text))
 }
 
 /// Whether a page of this server's own asks. Who serves other pages may give its name to our address
@@ -153,9 +153,9 @@ fn is_own(origin: &HeaderValue, host: Option<&str>) -> bool {
     })
 }
 
-fn is_listed(app: &App, origin: &HeaderValue) -> bool {
-    let listed = &app.settings.allowed_origins;
-    origin.to_str().is_ok_and(|text| is_one_of(listed, text))
+fn is_allowed_origin(app: &App, origin: &HeaderValue) -> bool {
+    let origins = &app.settings.allowed_origins;
+    origin.to_str().is_ok_and(|text| is_one_of(origins, text))
 }
 
 /// The methods of HTTP, for `_method`.

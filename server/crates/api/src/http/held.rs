@@ -9,21 +9,21 @@ use std::task::{Context, Poll, ready};
 const FRAME_BYTES_MAX: usize = 64 * 1024;
 
 pub(crate) fn until_sent(body: Body, guard: impl Send + Unpin + 'static) -> Body {
-    Body::new(Held {
+    Body::new(BodyWithGuard {
         body,
         rest: Bytes::new(),
         _guard: guard,
     })
 }
 
-struct Held<G> {
+struct BodyWithGuard<G> {
     body: Body,
     /// What is left of a large frame.
     rest: Bytes,
     _guard: G,
 }
 
-impl<G: Unpin> hyper::body::Body for Held<G> {
+impl<G: Unpin> hyper::body::Body for BodyWithGuard<G> {
     type Data = Bytes;
     type Error = axum::Error;
 

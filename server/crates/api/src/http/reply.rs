@@ -122,7 +122,7 @@ fn without_code(failure: Error) -> Response {
 
 /// The body of a JSON response, kept beside it so that it may be cached.
 #[derive(Clone, Debug)]
-pub(crate) struct Remembered(pub(crate) Bytes);
+pub(crate) struct CacheableBody(pub(crate) Bytes);
 
 /// Marks a response as a refusal for the audit log, with a reason that the caller may not be told.
 #[derive(Clone)]
@@ -235,7 +235,7 @@ pub(crate) fn json_bytes(status: StatusCode, bytes: Bytes) -> Response {
     *response.status_mut() = status;
     let json = HeaderValue::from_static("application/json");
     response.headers_mut().insert(CONTENT_TYPE, json);
-    response.extensions_mut().insert(Remembered(bytes));
+    response.extensions_mut().insert(CacheableBody(bytes));
     response
 }
 

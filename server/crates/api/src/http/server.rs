@@ -3,7 +3,7 @@
 use super::admission::HoldsPlace;
 use super::connections::{Connections, Slot};
 use super::held;
-use super::stall::Stalling;
+use super::stall::WriteTimeout;
 use axum::Router;
 use axum::body::Body;
 use axum::http::header::{CONNECTION, HeaderValue};
@@ -209,7 +209,7 @@ impl Connection {
             .timer(TokioTimer::new())
             .header_read_timeout(idle)
             .max_buf_size(HEAD_BYTES_MAX)
-            .serve_connection(TokioIo::new(Stalling::new(stream, idle)), service);
+            .serve_connection(TokioIo::new(WriteTimeout::new(stream, idle)), service);
         let mut connection = std::pin::pin!(connection);
         tokio::select! {
             biased;

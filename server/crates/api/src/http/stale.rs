@@ -1,6 +1,6 @@
 //! Answers reads from an earlier response while the store is unavailable (rule B3).
 
-use super::reply::{self, Failure, Outcome, Remembered};
+use super::reply::{self, CacheableBody, Failure, Outcome};
 use super::request::ApiRequest;
 use crate::App;
 use axum::body::Bytes;
@@ -72,7 +72,7 @@ fn resource_of(request: &ApiRequest) -> Cow<'_, str> {
 /// Remembers a good answer; marks it when this server is not a member (rule F8).
 fn fresh(app: &App, resource: &str, response: Response) -> Response {
     if response.status() == StatusCode::OK
-        && let Some(Remembered(bytes)) = response.extensions().get()
+        && let Some(CacheableBody(bytes)) = response.extensions().get()
     {
         app.answers.remember(resource, bytes.clone());
     }

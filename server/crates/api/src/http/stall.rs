@@ -8,18 +8,18 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
 /// A stream whose writes fail when they made no progress for the bound.
-pub(crate) struct Stalling<S> {
+pub(crate) struct WriteTimeout<S> {
     stream: S,
-    bound: Duration,
+    timeout: Duration,
     /// Runs while a write waits.
     stall: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S> Stalling<S> {
-    pub(crate) const fn new(stream: S, bound: Duration) -> Self {
+impl<S> WriteTimeout<S> {
+    pub(crate) const fn new(stream: S, timeout: Duration) -> Self {
         Self {
             stream,
-            bound,
+            timeout,
             stall: None,
         }
     }
@@ -29,16 +29,16 @@ impl<S> Stalling<S> {
             self.stall = None;
             return progress;
         }
-        let bound = self.bound;
-        let stall = self.stall.get_or_insert_with(|| Box::pin(sleep(bound)));
+        let timeout = self.timeout;
+        let stall = self.stall.get_or_insert_with(|| Box::pin(sleep(timeout)));
         ready!(stall.as_mut().poll(cx));
-        stall.as_mut().reset(Instant::now() + bound);
+        stall.as_mut().reset(Instant::now() + timeout);
         let text = "the client read nothing for longer than the idle timeout";
         Poll::Ready(Err(Error::new(ErrorKind::TimedOut, text)))
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Stalling<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for WriteTimeout<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -48,7 +48,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Stalling<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Stalling<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -90,7 +90,7 @@ mod tests {
     #[tokio::test]
     async fn a_peer_that_takes_nothing_is_given_up() {
         let (near, _far) = tokio::io::duplex(16);
-        let mut stream = Stalling::new(near, Duration::from_millis(30));
+        let mut stream = WriteTimeout::new(near, Duration::from_millis(30));
         let error = stream.write_all(&[0; 64]).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::TimedOut);
     }

@@ -19,20 +19,20 @@ const DRAIN_BYTES_MAX: usize = 64 * 1024 * 1024;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Gets the body back if the client was never asked to send it.
-pub(crate) struct Unread(Option<oneshot::Receiver<Body>>);
+pub(crate) struct UnreadBody(Option<oneshot::Receiver<Body>>);
 
 /// Makes the body of a request safe to drop at any time.
-pub(crate) fn watch(request: Request<Body>) -> (Request<Body>, Unread) {
+pub(crate) fn watch(request: Request<Body>) -> (Request<Body>, UnreadBody) {
     if request.body().is_end_stream() {
-        return (request, Unread(None));
+        return (request, UnreadBody(None));
     }
     let waits = request.headers().contains_key(EXPECT);
     let (untouched, receiver) = waits.then(oneshot::channel).unzip();
-    let request = request.map(|body| Body::new(Watched { body, untouched }));
-    (request, Unread(receiver))
+    let request = request.map(|body| Body::new(DrainOnDrop { body, untouched }));
+    (request, UnreadBody(receiver))
 }
 
-impl Unread {
+impl UnreadBody {
     pub(crate) fn finish(self, mut response: Response) -> Response {
         if let Some(body) = self.0.and_then(|mut receiver| receiver.try_recv().ok()) {
             // The client may send the body or not, so no further request can follow.
@@ -45,13 +45,13 @@ impl Unread {
     }
 }
 
-struct Watched {
+struct DrainOnDrop {
     body: Body,
     /// Present while the client waits for `100 Continue`.
     untouched: Option<oneshot::Sender<Body>>,
 }
 
-impl hyper::body::Body for Watched {
+impl hyper::body::Body for DrainOnDrop {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -76,7 +76,7 @@ impl hyper::body::Body for Watched {
     }
 }
 
-impl Drop for Watched {
+impl Drop for DrainOnDrop {
     fn drop(&mut self) {
         let body = std::mem::take(&mut self.body);
         match self.untouched.take() {

@@ -4,7 +4,7 @@ use super::fields::{self, Fields};
 use super::{LivyAppInfo, client};
 use crate::App;
 use crate::description::{Description, JSON, schema, string};
-use crate::http::access::Submitted;
+use crate::http::access::SubmittedJob;
 use crate::http::body::Limit;
 use crate::http::reply::{self, Outcome, Refusal};
 use crate::http::request::ApiRequest;
@@ -89,13 +89,13 @@ pub(crate) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outco
         }
         created => created?,
     };
-    let submitted = Submitted {
+    let submission = SubmittedJob {
         job: Some(JobId::new(batch.record.token.as_str())),
         context: batch.record.context_name.clone(),
     };
     let path = format!("/batches/{}", batch.record.id.number);
     let mut response = super::created(&path, &LivyBatch::of(app, request, batch));
-    response.extensions_mut().insert(submitted);
+    response.extensions_mut().insert(submission);
     Ok(response)
 }
 

@@ -31,7 +31,7 @@ pub(super) mod version;
 use super::App;
 use super::description::{Description, common, schema};
 use super::http::error_code::ErrorCode;
-use super::http::reply::{self, Failure, Outcome, Remembered};
+use super::http::reply::{self, CacheableBody, Failure, Outcome};
 use super::http::request::ApiRequest;
 use crate::ui_link;
 use axum::body::Body;
@@ -200,7 +200,7 @@ pub(super) async fn with_livy_error(response: Response) -> Response {
         || String::from_utf8_lossy(&bytes).into_owned(),
         str::to_owned,
     );
-    parts.extensions.remove::<Remembered>();
+    parts.extensions.remove::<CacheableBody>();
     let json = HeaderValue::from_static("application/json");
     parts.headers.insert(CONTENT_TYPE, json);
     Response::from_parts(parts, Body::from(json!(LivyMessage { msg }).to_string()))

@@ -4,7 +4,7 @@ use super::fields::{self, Fields};
 use super::{LivyAppInfo, LivyMessage, client};
 use crate::App;
 use crate::description::{Description, JSON, schema, string};
-use crate::http::access::Submitted;
+use crate::http::access::SubmittedJob;
 use crate::http::body::Limit;
 use crate::http::reply::{self, Outcome};
 use crate::http::request::ApiRequest;
@@ -95,13 +95,13 @@ pub(crate) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outco
     };
     let _memory = fields.finish()?;
     let session = sessions::create(&app.service, &client(app, request)?, session).await?;
-    let submitted = Submitted {
+    let submission = SubmittedJob {
         job: None,
         context: session.record.context_name.clone(),
     };
     let path = format!("/sessions/{}", session.record.id.number);
     let mut response = super::created(&path, &LivySession::of(app, request, session));
-    response.extensions_mut().insert(submitted);
+    response.extensions_mut().insert(submission);
     Ok(response)
 }
 

@@ -4,7 +4,7 @@ use super::fields::{self, Fields};
 use super::{Reader, client};
 use crate::App;
 use crate::description::{Description, JSON, schema, string};
-use crate::http::access::Submitted;
+use crate::http::access::SubmittedJob;
 use crate::http::body::Limit;
 use crate::http::reply::{self, Outcome};
 use crate::http::request::ApiRequest;
@@ -106,7 +106,7 @@ pub(crate) async fn post(app: &App, request: &ApiRequest, body: Body) -> Outcome
         "/sessions/{}/statements/{}",
         session.id.number, statement.number
     );
-    let submitted = Submitted {
+    let submission = SubmittedJob {
         job: Some(statement.job.clone()),
         context: session.context_name,
     };
@@ -115,7 +115,7 @@ pub(crate) async fn post(app: &App, request: &ApiRequest, body: Body) -> Outcome
         Some(_) => app.service.limits.compute(&request.caller, respond).await?,
         None => respond(),
     };
-    response.extensions_mut().insert(submitted);
+    response.extensions_mut().insert(submission);
     Ok(reply::holding(response, memory))
 }
 
@@ -191,7 +191,7 @@ fn code_schema() -> Value {
     json!({"type": "object", "additionalProperties": false, "required": ["code"], "properties": properties})
 }
 
-fn describe_one(summary: &str) -> Description {
+fn describe_statement(summary: &str) -> Description {
     let number = json!({"type": "integer", "minimum": 0});
     super::describe_object(summary).path("statement", &number, "The number of the statement.")
 }
@@ -221,12 +221,12 @@ pub(crate) fn describe_list() -> Description {
 }
 
 pub(crate) fn describe_get() -> Description {
-    describe_one("Get a statement").json(200, &schema("LivyStatement"), "The statement.")
+    describe_statement("Get a statement").json(200, &schema("LivyStatement"), "The statement.")
 }
 
 pub(crate) fn describe_cancel() -> Description {
     let text = "The cancellation is stored, or the statement has ended or does not exist.";
-    describe_one("Cancel a statement").json(200, &schema("LivyMessage"), text)
+    describe_statement("Cancel a statement").json(200, &schema("LivyMessage"), text)
 }
 
 pub(crate) fn describe_complete() -> Description {

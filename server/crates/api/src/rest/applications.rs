@@ -5,8 +5,8 @@ use super::jobs::submit::mark_repeat;
 use crate::App;
 use crate::description::common::name;
 use crate::description::{Description, JSON, array, binary, schema};
-use crate::http::access::Submitted;
-use crate::http::body::{self, Bounded, Limit};
+use crate::http::access::SubmittedJob;
+use crate::http::body::{self, BodyReader, Limit};
 use crate::http::reply::{self, Outcome};
 use crate::http::request::ApiRequest;
 use axum::body::Body;
@@ -180,12 +180,14 @@ async fn run(
     mark_repeat(&mut response, submitted.earlier);
     let job = submitted.job;
     let context = submitted.context;
-    response.extensions_mut().insert(Submitted { job, context });
+    response
+        .extensions_mut()
+        .insert(SubmittedJob { job, context });
     Ok(response)
 }
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let content = Bounded::application_file(app, request, body)?.into_stream();
+    let content = BodyReader::application_file(app, request, body)?.into_stream();
     let name = request.segment(2);
     let length = body::announced(&request.headers);
     let file = application::upload(&app.service, &request.caller, name, length, content).await?;

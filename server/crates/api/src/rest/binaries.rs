@@ -3,7 +3,7 @@
 use crate::App;
 use crate::description::common::name;
 use crate::description::{Description, binary, schema};
-use crate::http::body::{Bounded, announced};
+use crate::http::body::{BodyReader, announced};
 use crate::http::open::Open;
 use crate::http::reply::{self, Failure, Outcome};
 use crate::http::request::ApiRequest;
@@ -155,7 +155,7 @@ pub(super) async fn versions(app: &App, request: &ApiRequest) -> Outcome {
 }
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let content = Bounded::upload(app, request, body)?.into_stream();
+    let content = BodyReader::upload(app, request, body)?.into_stream();
     let length = announced(&request.headers);
     let name = request.segment(1);
     let format = format_of(&request.headers)?;

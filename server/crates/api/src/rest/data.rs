@@ -3,7 +3,7 @@
 use crate::App;
 use crate::description::common::name;
 use crate::description::{Description, JSON, TEXT, array, binary, schema, string};
-use crate::http::body::{Bounded, announced};
+use crate::http::body::{BodyReader, announced};
 use crate::http::error_code::ErrorCode;
 use crate::http::reply::{self, Outcome, Refusal};
 use crate::http::request::ApiRequest;
@@ -55,18 +55,18 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
         let names: Vec<&str> = files.iter().map(|file| file.name.as_str()).collect();
         return Ok(reply::json(StatusCode::OK, &names));
     }
-    let listed = files.iter().map(|file| ListedData {
+    let entries = files.iter().map(|file| ListedData {
         name: file.name.clone(),
         owner: owner_name(&file.current_owner()),
         creator: other_creator(&file.user, &file.current_owner()).map(str::to_owned),
         bytes: file.bytes,
         sha256: data::sha256(file).to_owned(),
     });
-    Ok(reply::json(StatusCode::OK, &listed.collect::<Vec<_>>()))
+    Ok(reply::json(StatusCode::OK, &entries.collect::<Vec<_>>()))
 }
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let content = Bounded::upload(app, request, body)?.into_stream();
+    let content = BodyReader::upload(app, request, body)?.into_stream();
     let prefix = request.segment(1);
     let length = announced(&request.headers);
     let filename = data::upload(&app.service, &request.caller, prefix, length, content).await?;

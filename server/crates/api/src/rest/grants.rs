@@ -91,7 +91,7 @@ pub(super) async fn unshare(app: &App, request: &ApiRequest) -> Outcome {
     Ok(set(app, request, &grantee(&request.query)?, None).await)
 }
 
-pub(super) async fn hand_over(app: &App, request: &ApiRequest) -> Outcome {
+pub(super) async fn transfer(app: &App, request: &ApiRequest) -> Outcome {
     request.query.allow_only(&["user", "role"])?;
     let owner = grantee(&request.query)?;
     let changed = sharing::transfer(&app.service, &request.caller, object(request), &owner);
@@ -190,7 +190,7 @@ pub(super) fn describe_unshare(kind: Kind) -> Description {
         .error(404, "There is no such grant.")
 }
 
-pub(super) fn describe_hand_over(kind: Kind) -> Description {
+pub(super) fn describe_transfer(kind: Kind) -> Description {
     of_grantee(kind, "Hand over")
         .success(200, "The grantee is the owner, on every server.")
         .error(

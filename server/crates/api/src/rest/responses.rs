@@ -19,7 +19,7 @@ pub use crate::http::reply::{ErrorReason, ErrorResponse, Exception, Success};
 /// An entry of a list that has `details`. An older server ignores that parameter, and sends names.
 #[derive(serde::Deserialize)]
 #[serde(untagged)]
-pub enum Listed<T> {
+pub enum ListEntry<T> {
     Name(String),
     Details(T),
 }
@@ -63,7 +63,7 @@ mod tests {
         read::<BinaryVersion>(&json!({
             "binary-type": "Jar", "upload-time": "", "sha256": "", "bytes": 0,
         }));
-        read::<Vec<Listed<ListedData>>>(&json!([
+        read::<Vec<ListEntry<ListedData>>>(&json!([
             "name", {"name": "", "owner": "", "bytes": 0, "sha256": ""},
         ]));
         read::<StoredData>(&json!({"result": {"filename": ""}}));

@@ -174,11 +174,11 @@ routes! {
         grants::unshare(app, request).await, grants::describe_unshare(Kind::DataFile);
     // These names are released: they are operation ids and labels of metrics.
     HandOverBinary: PUT "/binaries/{name}/owner", Some(BinariesUpload), Plain, Json, Free,
-        grants::hand_over(app, request).await, grants::describe_hand_over(Kind::Binary);
+        grants::transfer(app, request).await, grants::describe_transfer(Kind::Binary);
     HandOverContext: PUT "/contexts/{name}/owner", Some(ContextsStart), Plain, Json, Free,
-        grants::hand_over(app, request).await, grants::describe_hand_over(Kind::Context);
+        grants::transfer(app, request).await, grants::describe_transfer(Kind::Context);
     HandOverData: PUT "/data/{name}/owner", Some(DataUpload), Plain, Json, Free,
-        grants::hand_over(app, request).await, grants::describe_hand_over(Kind::DataFile);
+        grants::transfer(app, request).await, grants::describe_transfer(Kind::DataFile);
 
     // Quotas, tokens and users
     ListQuotas: GET "/quotas", Some(JobsRead), List, Json, Free,

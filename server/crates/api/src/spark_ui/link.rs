@@ -34,27 +34,27 @@ pub(crate) async fn follow(
         .admit(Operation::GetContext.route(), request, connection)
         .await?;
     let mut link = Link::parse(request)?;
-    let found = match locate(&app.service, &request.caller, &link.context).await {
+    let location = match locate(&app.service, &request.caller, &link.context).await {
         // A job outlives the grant by which it ran. This reveals nothing that the link does not have.
         Err(error @ (Error::NotFound(_) | Error::NotTheOwner(_))) => {
             return Ok(link.at_history_server(app).ok_or(error)?);
         }
-        found => found?,
+        location => location?,
     };
-    let context = &found.context;
+    let context = &location.context;
     if !has_spark(context) {
         return Err(Error::not_found(format!("Context {} has no Spark.", context.name)).into());
     }
-    if found.is_relayed() && link.attempt.is_none_or(|it| Some(it) == found.attempt) {
+    if location.is_relayed() && link.attempt.is_none_or(|it| Some(it) == location.attempt) {
         return match is_offered(app, false) {
-            true => enter(app, &request.headers, found, &link.page).await,
+            true => enter(app, &request.headers, location, &link.page).await,
             false => Err(Error::unavailable("This server lacks doyen.spark-ui.port.").into()),
         };
     }
     let current = application_of(&app.service, &context.id).await?;
     let is_earlier = match (&link.application, &current.application_id) {
         (Some(wanted), Some(current)) => wanted.split('/').next() != Some(current),
-        _ => link.attempt.is_some_and(|it| Some(it) < found.attempt),
+        _ => link.attempt.is_some_and(|it| Some(it) < location.attempt),
     };
     if is_earlier || (link.attempt.is_some() && context.state == ContextState::Restarting) {
         let text = html! {
@@ -102,7 +102,7 @@ fn is_navigation(headers: &HeaderMap) -> bool {
 }
 
 /// Issues a pass, and redirects to the UI's port.
-async fn enter(app: &App, headers: &HeaderMap, found: UiLocation, page: &UiPage) -> Outcome {
+async fn enter(app: &App, headers: &HeaderMap, location: UiLocation, page: &UiPage) -> Outcome {
     let urls = browser::console_url(app, headers).zip(port_url(app, headers));
     let (console, port) =
         urls.ok_or_else(|| Error::Invalid("the request has no valid Host".to_owned()))?;
@@ -113,9 +113,9 @@ async fn enter(app: &App, headers: &HeaderMap, found: UiLocation, page: &UiPage)
         .cookies()
         .filter(|it| it.are_used(headers))
     {
-        let found = cookies.login(headers).await;
+        let location = cookies.login(headers).await;
         login = Some(
-            found
+            location
                 .map_err(|_| Error::unavailable("The login cannot be checked now."))?
                 .id,
         );
@@ -124,15 +124,15 @@ async fn enter(app: &App, headers: &HeaderMap, found: UiLocation, page: &UiPage)
     // A page from a server of 0.4.0 gets no key, so newer servers would refuse its scripts' requests.
     let is_bound = is_navigation(headers) && all_servers_are_upgraded(&app.service).await?;
     let mut sealed = seal.close(&Pass {
-        context: found.context.id,
-        attempt: found.attempt.unwrap_or_default(),
-        viewer: found.viewer,
+        context: location.context.id,
+        attempt: location.attempt.unwrap_or_default(),
+        viewer: location.viewer,
         login,
         ends: Stamp(now().0 + PASS_LIFETIME.as_secs() * 1_000),
         console: console.origin().ascii_serialization(),
         is_bound,
     });
-    if is_bound || found.may_kill {
+    if is_bound || location.may_kill {
         sealed = seal.close(&BrowserKey(sealed));
     }
     Ok(redirect(&format!("{port}{sealed}/{page}")))

@@ -201,33 +201,35 @@ impl Door {
             return pass.renew(page);
         }
         let caller = pass.viewer.caller();
-        let found = match locate(&self.app.service, &caller, &pass.context).await {
+        let location = match locate(&self.app.service, &caller, &pass.context).await {
             // Spark numbers the jobs of each attempt from 0.
-            Ok(found) if found.is_relayed() && found.attempt == Some(pass.attempt) => found,
+            Ok(location) if location.is_relayed() && location.attempt == Some(pass.attempt) => {
+                location
+            }
             // Another role of the viewer may still have a grant.
             Ok(_) | Err(Error::NotFound(_) | Error::NotTheOwner(_)) => return pass.renew(page),
             Err(error) => return Err(error.into()),
         };
-        if page.kills() && !(found.may_kill && matches!(visit.proof, Proof::Cookie { .. })) {
+        if page.kills() && !(location.may_kill && matches!(visit.proof, Proof::Cookie { .. })) {
             let text = "Only the context's owner may kill here, with the permission jobs:delete, and \
                         in the browser that opened the console's link.";
             return Err(Error::NotAllowed(text.to_owned()).into());
         }
-        let forwarded = self.forward(&found, &caller, visit);
+        let forwarded = self.forward(&location, &caller, visit);
         let outcome = timeout(self.app.settings.request_timeout, forwarded).await;
         outcome.map_err(|_| Error::unavailable("Spark's UI did not respond in time."))?
     }
 
-    async fn forward(&self, found: &UiLocation, caller: &Caller, visit: &Visit) -> Outcome {
+    async fn forward(&self, location: &UiLocation, caller: &Caller, visit: &Visit) -> Outcome {
         let text = |why: &NoUi| {
             format!(
                 "The UI of context {} is not available: {why}.",
-                found.context.name
+                location.context.name
             )
         };
         let place = self.requests.try_take(caller.name(), 1);
         let place = place.ok_or_else(|| Error::unavailable(text(&NoUi::Busy)))?;
-        let tunnel = match found.open(self.cluster_tls.as_ref()).await? {
+        let tunnel = match location.open(self.cluster_tls.as_ref()).await? {
             Ok(tunnel) => tunnel,
             Err(NoUi::Elsewhere(url)) => return Ok(visit.page.at(&url)?),
             Err(why @ (NoUi::NoSpark | NoUi::Busy)) => {

@@ -85,7 +85,7 @@ async fn a_stale_response_goes_only_to_the_user_it_was_made_for() {
     for path in paths {
         assert!(get(path, &alice).await.body.contains("etl"), "{path}");
     }
-    world.store.away.store(true, Ordering::SeqCst);
+    world.store.is_unavailable.store(true, Ordering::SeqCst);
     for path in paths {
         let hers = get(path, &alice).await;
         let his = get(path, &bob).await;

@@ -28,10 +28,10 @@ async fn requests_wait_for_the_store_and_for_the_cluster() {
         world.change_view(|view| view.takes_calls = true);
     };
     let (first, ()) = tokio::join!(world.send("POST /batches", &[], BATCH), joins);
-    world.store.away.store(true, Ordering::SeqCst);
+    world.store.is_unavailable.store(true, Ordering::SeqCst);
     let returns = async {
         sleep(OUTAGE).await;
-        world.store.away.store(false, Ordering::SeqCst);
+        world.store.is_unavailable.store(false, Ordering::SeqCst);
     };
     let (second, state, log, list, ()) = tokio::join!(
         world.send("POST /batches", &[], BATCH),
@@ -48,7 +48,7 @@ async fn requests_wait_for_the_store_and_for_the_cluster() {
 #[tokio::test]
 async fn a_request_that_has_waited_in_vain_gets_livys_error_before_its_timeout() {
     let world = World::with(|settings| settings.request_timeout = Duration::from_secs(3));
-    world.store.away.store(true, Ordering::SeqCst);
+    world.store.is_unavailable.store(true, Ordering::SeqCst);
     let reply = world.send("POST /batches", &[], BATCH).await;
     assert!(
         reply.status == 503 && reply.body.starts_with(r#"{"msg":"#),
@@ -149,10 +149,10 @@ async fn a_batch_whose_driver_has_removed_its_log_does_not_fail_the_list() {
         ..LogRecord::default()
     };
     put_batch_after_an_outage(&world, &log);
-    let listed = world.get("/batches").await.json();
+    let list = world.get("/batches").await.json();
     let missing = "[doyen: a part of the log is missing from the binary store]";
-    assert_eq!(listed["sessions"][0]["log"], json!([missing]), "{listed}");
-    assert_eq!(listed["sessions"][1]["state"], "starting");
+    assert_eq!(list["sessions"][0]["log"], json!([missing]), "{list}");
+    assert_eq!(list["sessions"][1]["state"], "starting");
 }
 
 #[tokio::test]
@@ -194,7 +194,7 @@ async fn a_session_that_may_exist_gets_no_status_that_sparkmagic_repeats() {
     for (lost_responses, status, code) in [(0, 201, None), (1, 409, Some("outcome-unknown"))] {
         let world = World::with(|settings| settings.request_timeout = Duration::from_secs(3));
         world.store.lose.store(lost_responses, Ordering::SeqCst);
-        world.store.leaves.store(true, Ordering::SeqCst);
+        world.store.fails_after_commit.store(true, Ordering::SeqCst);
         let reply = world.send("POST /sessions", &[], "{}").await;
         assert_eq!(reply.status, status, "{reply:?}");
         assert_eq!(reply.header("doyen-error"), code);

@@ -50,22 +50,22 @@ async fn uploads_are_checked_by_content_type_and_format() {
         };
         let body = if body == "zip" { ZIP } else { body.as_bytes() };
         let name = format!("b{index}");
-        let seen = world.upload(&name, kind, body).await;
+        let reply = world.upload(&name, kind, body).await;
         let answer = match status {
             "201" => CREATED.to_owned(),
             "400" => WRONG.to_owned(),
             _ => unsupported(last),
         };
-        seen.is(row, status.parse().unwrap(), &answer);
+        reply.is(row, status.parse().unwrap(), &answer);
         let shown = world.get(&format!("/binaries/{name}")).await;
         match status {
             "201" => assert_eq!(shown.json()["binary-type"], last, "{row}"),
             _ => assert_eq!(shown.status, 404, "{row}"),
         }
     }
-    let seen = world.send("POST /binaries/x", &[], ZIP.to_vec()).await;
+    let reply = world.send("POST /binaries/x", &[], ZIP.to_vec()).await;
     let missing = unsupported("application/octet-stream");
-    seen.is("missing type", 415, &missing);
+    reply.is("missing type", 415, &missing);
 }
 
 #[tokio::test]
@@ -161,24 +161,24 @@ fn versions(world: &World) -> usize {
 async fn failing_stores_are_a_storage_failure_and_a_full_spool_names_its_folder() {
     let world = World::new();
     *world.objects.failure.lock().unwrap() = Some(String::from("no space left"));
-    let seen = world.upload("b", JAR, ZIP).await;
+    let reply = world.upload("b", JAR, ZIP).await;
     assert_eq!(
-        (seen.status.as_u16(), &seen.json()["status"]),
+        (reply.status.as_u16(), &reply.json()["status"]),
         (500, &"Storage Failure".into())
     );
-    assert_eq!(seen.json()["result"]["message"], "no space left");
+    assert_eq!(reply.json()["result"]["message"], "no space left");
     *world.objects.failure.lock().unwrap() = None;
-    world.store.away.store(true, Ordering::SeqCst);
-    let seen = world.upload("b", JAR, ZIP).await;
+    world.store.is_unavailable.store(true, Ordering::SeqCst);
+    let reply = world.upload("b", JAR, ZIP).await;
     assert_eq!(
-        (seen.status.as_u16(), &seen.json()["status"]),
+        (reply.status.as_u16(), &reply.json()["status"]),
         (500, &"Storage Failure".into())
     );
 
     let world = World::with(|settings| settings.spool_dir = "/nonexistent/spool".into());
-    let seen = world.upload("b", JAR, ZIP).await;
-    assert_eq!(seen.status, 500);
-    let message = seen.json()["result"]["message"].to_string();
+    let reply = world.upload("b", JAR, ZIP).await;
+    assert_eq!(reply.status, 500);
+    let message = reply.json()["result"]["message"].to_string();
     assert!(message.contains("/nonexistent/spool"), "{message}");
 }
 
@@ -197,8 +197,8 @@ async fn responses_to_deleting_a_binary() {
     world.put_context(&etl);
     let first = job(&etl, JobState::Running);
     let second = job(&etl, JobState::Submitted);
-    for one in [&first, &second, &job(&etl, JobState::Finished)] {
-        world.put_job(one);
+    for record in [&first, &second, &job(&etl, JobState::Finished)] {
+        world.put_job(record);
     }
     let used = format!(
         r#"{{"status":"ERROR","result":"Binary is in use by job(s): {}, {}"}}"#,
@@ -219,8 +219,8 @@ async fn only_a_stalled_store_times_out() {
     let world = World::new();
     for (seconds_per_piece, status) in [(30, 201), (50, 500)] {
         *world.objects.pause.lock().unwrap() = Some(Duration::from_secs(seconds_per_piece));
-        let seen = world.send("POST /applications/files/a.zip", &[], vec![0; 1 << 20]);
-        assert_eq!(seen.await.status, status, "{seconds_per_piece}");
+        let reply = world.send("POST /applications/files/a.zip", &[], vec![0; 1 << 20]);
+        assert_eq!(reply.await.status, status, "{seconds_per_piece}");
     }
 }
 
@@ -255,12 +255,12 @@ async fn a_413_has_size_and_remedy() {
     ] {
         let line = format!("POST /{path}");
         let length = limit + 1;
-        let seen = world
+        let reply = world
             .send(&line, &[&format!("content-length: {length}")], "x")
             .await;
         let start = format!("{preface}{subject} exceeds the size limit of {limit} bytes (");
-        let text = &seen.body;
-        assert!(seen.status == 413 && text.starts_with(&start), "{text}");
+        let text = &reply.body;
+        assert!(reply.status == 413 && text.starts_with(&start), "{text}");
         assert!(
             text.contains(&format!("it has {length} bytes")) && text.ends_with(remedy),
             "{text}"
@@ -291,13 +291,13 @@ async fn bodies_over_the_bound_are_413_announced_or_not() {
     let pieces = futures_util::stream::iter(
         [ZIP.to_vec(), vec![b'x'; 90], vec![b'x'; 90]].map(Ok::<_, std::io::Error>),
     );
-    let seen = world.upload("b", JAR, Body::from_stream(pieces)).await;
-    assert_eq!(seen.status, 413);
+    let reply = world.upload("b", JAR, Body::from_stream(pieces)).await;
+    assert_eq!(reply.status, 413);
     for path in ["/contexts/c", "/jobs"] {
-        let seen = world
+        let reply = world
             .send(&format!("POST {path}"), &[], large.clone())
             .await;
-        assert_eq!(seen.status, 413, "{path}");
+        assert_eq!(reply.status, 413, "{path}");
     }
     assert!(world.objects.objects.lock().unwrap().is_empty());
 }

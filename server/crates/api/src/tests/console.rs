@@ -133,9 +133,9 @@ async fn a_statement_is_green_only_if_its_output_says_so() {
             check(&world.get(page).await.body, &present, &absent);
         }
         assert_eq!(world.get("/jobs").await.json()[0]["status"], "FINISHED");
-        let listed = world.get("/jobs?describe=true").await.json();
+        let list = world.get("/jobs?describe=true").await.json();
         let expected = (result != "damaged").then(|| result.contains("IndexError"));
-        assert_eq!(listed[0]["description"]["raised"].as_bool(), expected);
+        assert_eq!(list[0]["description"]["raised"].as_bool(), expected);
     }
 }
 

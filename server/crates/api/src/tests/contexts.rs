@@ -80,10 +80,14 @@ async fn responses_to_creating_a_context() {
 async fn creation_answers(row: &str, answer: Answer, status: u16, body: &str) {
     let world = World::new();
     let line = "POST /contexts/etl";
-    let seen = world.will_answer(answer).send(line, &[], "").await;
-    seen.is(row, status, body);
-    assert_eq!(seen.header("retry-after").is_some(), status == 503, "{row}");
-    let content_type = seen.header("content-type");
+    let reply = world.will_answer(answer).send(line, &[], "").await;
+    reply.is(row, status, body);
+    assert_eq!(
+        reply.header("retry-after").is_some(),
+        status == 503,
+        "{row}"
+    );
+    let content_type = reply.header("content-type");
     assert_eq!(content_type, Some("application/json"), "{row}");
 }
 
@@ -139,20 +143,20 @@ async fn what_the_cluster_cannot_settle_is_503_with_a_time_to_come_again() {
 async fn the_name_must_begin_with_a_letter_and_nothing_is_called_otherwise() {
     let world = World::new();
     for name in ["1a", "_a", "..", "%2Fx", "-"] {
-        let seen = world.send(&format!("POST /contexts/{name}"), &[], "").await;
-        seen.is(name, 400, &plain("context name must start with letters"));
+        let reply = world.send(&format!("POST /contexts/{name}"), &[], "").await;
+        reply.is(name, 400, &plain("context name must start with letters"));
     }
-    let seen = world
+    let reply = world
         .send(&format!("POST /contexts/{}", "a".repeat(256)), &[], "")
         .await;
-    assert_eq!(seen.status, 400);
+    assert_eq!(reply.status, 400);
     assert!(world.gateway.calls.lock().unwrap().is_empty());
     let created = Answer::Call(CallOutcome::ContextCreated { context: id() });
-    let seen = world
+    let reply = world
         .will_answer(created)
         .send("POST /contexts/%C3%BC%2F1", &[], "")
         .await;
-    assert_eq!(seen.status, 200);
+    assert_eq!(reply.status, 200);
     assert_eq!(
         world.gateway.calls.lock().unwrap()[0]
             .operation
@@ -197,9 +201,9 @@ async fn settings_are_merged_and_a_bad_body_is_named() {
         &"[".repeat(100_000),
         &format!("{{\"a\":{}", "[".repeat(100_000)),
     ] {
-        let seen = world.send("POST /contexts/etl", &[], bad.to_owned()).await;
-        assert_eq!(seen.status, 400);
-        let text = seen.json()["result"].as_str().unwrap().to_owned();
+        let reply = world.send("POST /contexts/etl", &[], bad.to_owned()).await;
+        assert_eq!(reply.status, 400);
+        let text = reply.json()["result"].as_str().unwrap().to_owned();
         assert!(text.starts_with("Cannot parse config: "), "{text}");
     }
     let deep = format!("POST /contexts/etl?a{}=1", ".a".repeat(100));
@@ -219,8 +223,8 @@ async fn uploaded_jars_of_the_class_path_are_fixed_and_what_cannot_be_there_is_n
         ("jobs", "python-wheel"),
     ] {
         let kind = format!("application/{kind}");
-        let seen = world.upload(name, &kind, zip.clone()).await;
-        assert_eq!(seen.status, 201, "{}", seen.body);
+        let reply = world.upload(name, &kind, zip.clone()).await;
+        assert_eq!(reply.status, 201, "{}", reply.body);
     }
     for (query, status, part) in [
         (
@@ -231,17 +235,17 @@ async fn uploaded_jars_of_the_class_path_are_fixed_and_what_cannot_be_there_is_n
         ("dependent-jar-uris=jobs", 400, "binary jobs is not a jar"),
     ] {
         let line = format!("POST /contexts/etl?{query}");
-        let seen = world.send(&line, &[], "").await;
-        assert_eq!(seen.status, status, "{query}");
-        assert!(seen.body.contains(part), "{}", seen.body);
+        let reply = world.send(&line, &[], "").await;
+        assert_eq!(reply.status, status, "{query}");
+        assert!(reply.body.contains(part), "{}", reply.body);
     }
     for line in [
         "POST /contexts/etl?cp=lib,file:/a.jar,com.acme:lib",
         "POST /contexts/etl?cp=nope&context-factory=a.B&doyen.engine=process",
     ] {
         let created = Answer::Call(CallOutcome::ContextCreated { context: id() });
-        let seen = world.will_answer(created).send(line, &[], "").await;
-        assert_eq!(seen.status, 200, "{line}: {}", seen.body);
+        let reply = world.will_answer(created).send(line, &[], "").await;
+        assert_eq!(reply.status, 200, "{line}: {}", reply.body);
     }
     let calls = world.gateway.calls.lock().unwrap().clone();
     let CallOperation::CreateContext { settings, .. } = &calls[0].operation else {
@@ -295,12 +299,12 @@ async fn responses_to_deleting_a_context() {
         let world = World::new();
         world.will_answer(answer);
         let headers = ["host: h:8090"];
-        let seen = world
+        let reply = world
             .send("DELETE /contexts/etl?a=b", &headers, Body::empty())
             .await;
-        seen.is(row, status, &body);
+        reply.is(row, status, &body);
         let location = (status == 202).then_some("http://h:8090/contexts/etl?a=b");
-        assert_eq!(seen.header("location"), location, "{row}");
+        assert_eq!(reply.header("location"), location, "{row}");
         let calls = world.gateway.calls.lock().unwrap();
         let expected = CallOperation::DeleteContext { name: "etl".into() };
         assert_eq!(calls[0].operation, expected);
@@ -320,8 +324,8 @@ async fn a_forced_stop_is_passed_on_under_every_master() {
         );
     let stopped = Answer::Call(CallOutcome::ContextStopped { context: id() });
     let line = "DELETE /contexts/etl?force=true";
-    let seen = world.will_answer(stopped).send(line, &[], "").await;
-    assert_eq!(seen.status, 200, "{}", seen.body);
+    let reply = world.will_answer(stopped).send(line, &[], "").await;
+    assert_eq!(reply.status, 200, "{}", reply.body);
     let calls = world.gateway.calls.lock().unwrap();
     assert_eq!(calls[0].route, "DELETE /contexts?force=true");
 }
@@ -340,9 +344,9 @@ async fn lists_show_running_stopping_and_restarting_ones_newest_first() {
     .into_iter()
     .enumerate()
     {
-        let mut one = context(name, state);
-        one.started = Stamp(THEN + u64::try_from(age).unwrap());
-        world.put_context(&one);
+        let mut record = context(name, state);
+        record.started = Stamp(THEN + u64::try_from(age).unwrap());
+        world.put_context(&record);
     }
     world
         .get("/contexts")
@@ -383,7 +387,7 @@ async fn a_context_is_shown_in_whatever_state_the_live_one_first() {
         .get("/contexts/etl")
         .await
         .is("4.2 live", 200, &format!("{head}}}"));
-    let life = LifeRecord {
+    let driver_status = LifeRecord {
         driver: None,
         phase: DriverPhase::Ready {
             application_id: Some("app-1".into()),
@@ -393,7 +397,7 @@ async fn a_context_is_shown_in_whatever_state_the_live_one_first() {
         room: 0,
         rest: BTreeMap::new(),
     };
-    world.put(world.layout.life(&live.id), encode(&life));
+    world.put(world.layout.life(&live.id), encode(&driver_status));
     let ready = format!(r#"{head},"applicationId":"app-1","url":"http://10.0.0.7:4040"}}"#);
     world
         .get("/contexts/etl")
@@ -420,21 +424,25 @@ async fn a_large_site_reuses_its_list_for_suggestions_but_not_to_call_a_context_
     }
     let missing = |name: &str| format!("can't find context with name {name}");
     let meant = |name: &str, known: &str| format!("{}; did you mean {known}?", missing(name));
-    let seen = world.get("/contexts/sitte-7").await;
-    seen.is("first", 404, &plain(&meant("sitte-7", "site-7")));
+    let reply = world.get("/contexts/sitte-7").await;
+    reply.is("first", 404, &plain(&meant("sitte-7", "site-7")));
 
     world.put_context(&context("fresh", ContextState::Running));
-    let seen = world.get("/contexts/frsh").await;
-    seen.is("reused", 404, &plain(&missing("frsh")));
-    assert_eq!(seen.header("doyen-error"), Some("unknown-context"));
+    let reply = world.get("/contexts/frsh").await;
+    reply.is("reused", 404, &plain(&missing("frsh")));
+    assert_eq!(reply.header("doyen-error"), Some("unknown-context"));
     let line = "DELETE /contexts/fresh/objects/table";
-    let seen = world.send(line, &[], "").await;
-    assert!(seen.body.contains("context fresh has no"), "{}", seen.body);
-    assert_ne!(seen.header("doyen-error"), Some("unknown-context"));
+    let reply = world.send(line, &[], "").await;
+    assert!(
+        reply.body.contains("context fresh has no"),
+        "{}",
+        reply.body
+    );
+    assert_ne!(reply.header("doyen-error"), Some("unknown-context"));
 
     tokio::time::advance(std::time::Duration::from_secs(10)).await;
-    let seen = world.get("/contexts/frsh").await;
-    seen.is("read again", 404, &plain(&meant("frsh", "fresh")));
+    let reply = world.get("/contexts/frsh").await;
+    reply.is("read again", 404, &plain(&meant("frsh", "fresh")));
 }
 
 #[tokio::test(start_paused = true)]
@@ -462,12 +470,12 @@ async fn the_code_of_an_error_names_its_cause() {
         (Answer::Call(CallOutcome::Expired), "other"),
     ] {
         let world = World::new();
-        let seen = world
+        let reply = world
             .will_answer(answer)
             .send("POST /contexts/etl", &[], "")
             .await;
-        assert_eq!(seen.header("doyen-error"), Some(code));
-        assert_eq!(seen.status, 503);
+        assert_eq!(reply.header("doyen-error"), Some(code));
+        assert_eq!(reply.status, 503);
     }
     for (path, code) in [
         ("/contexts/etl", "unknown-context"),

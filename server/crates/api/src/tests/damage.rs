@@ -1,6 +1,6 @@
 //! Damaged data is reported, and never passes for something that is missing or empty.
 
-use super::support::{Seen, THEN, World, context, job};
+use super::support::{Reply, THEN, World, context, job};
 use axum::body::{Body, Bytes};
 use doyen_core::identity::JobId;
 use doyen_core::output::Answer;
@@ -17,10 +17,10 @@ use serde_json::json;
 const DAMAGED: &str = r#""sesame""#;
 
 #[track_caller]
-fn assert_damaged(seen: &Seen, path: &str) {
-    assert_eq!(seen.status, 500, "{path}: {seen:?}");
-    assert!(seen.body.contains("damaged"), "{path}: {seen:?}");
-    assert!(!seen.body.contains("sesame"), "{path}: {seen:?}");
+fn assert_damaged(reply: &Reply, path: &str) {
+    assert_eq!(reply.status, 500, "{path}: {reply:?}");
+    assert!(reply.body.contains("damaged"), "{path}: {reply:?}");
+    assert!(!reply.body.contains("sesame"), "{path}: {reply:?}");
 }
 
 #[tokio::test]
@@ -79,9 +79,9 @@ async fn a_lost_result_is_not_empty() {
     world.put_context(&etl);
     world.will_answer(Answer::JobDone(Box::new(finished)));
     let submission = "POST /jobs?context=etl&cp=hdfs://host/a.jar&mainClass=M&sync=true";
-    let seen = world.send(submission, &[], Body::empty()).await;
-    assert_eq!(seen.status, 500, "{seen:?}");
-    assert!(seen.body.contains("is lost"), "{seen:?}");
+    let reply = world.send(submission, &[], Body::empty()).await;
+    assert_eq!(reply.status, 500, "{reply:?}");
+    assert!(reply.body.contains("is lost"), "{reply:?}");
 }
 
 #[tokio::test]
@@ -111,10 +111,10 @@ async fn a_session_with_damaged_details_takes_no_statement() {
     let other = World::new();
     other.put(other.layout.livy_object(session.id), encode(&session));
     let statement = r#"{"kind": "sql", "code": "SELECT 1"}"#;
-    let seen = other
+    let reply = other
         .send("POST /sessions/0/statements", &[], statement)
         .await;
-    assert_damaged(&seen, "statement");
+    assert_damaged(&reply, "statement");
     let log = world.get("/sessions/0/log").await;
     assert!(
         log.body.contains("notes of this log are damaged"),

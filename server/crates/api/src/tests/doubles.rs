@@ -27,7 +27,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 #[derive(Default)]
 pub(crate) struct TestStore {
     pub(crate) model: Mutex<StoreModel>,
-    pub(crate) away: AtomicBool,
+    pub(crate) is_unavailable: AtomicBool,
     pub(crate) reads: AtomicU32,
     pub(crate) queries: Mutex<Vec<Query>>,
     /// How long the response to a read takes.
@@ -39,7 +39,7 @@ pub(crate) struct TestStore {
     /// So many commits are carried out, but their answers are lost.
     pub(crate) lose: AtomicU32,
     /// The store is unavailable after its next commit.
-    pub(crate) leaves: AtomicBool,
+    pub(crate) fails_after_commit: AtomicBool,
     /// Those who watch. They hear only what a test sends them.
     pub(crate) watchers: Mutex<Vec<UnboundedSender<Change>>>,
     clock: AtomicU64,
@@ -73,8 +73,8 @@ impl FolderList for TestStore {
 #[async_trait]
 impl MetaDataDao for TestStore {
     async fn commit(&self, transaction: Transaction) -> CommitOutcome {
-        if self.away.load(Ordering::SeqCst) {
-            let reason = String::from("test: away");
+        if self.is_unavailable.load(Ordering::SeqCst) {
+            let reason = String::from("test: unavailable");
             return CommitOutcome::NotSent { reason };
         }
         if take_one(&self.refuse) {
@@ -82,8 +82,10 @@ impl MetaDataDao for TestStore {
         }
         let stamp = Stamp(THEN + self.clock.fetch_add(1, Ordering::SeqCst));
         let (outcome, _) = self.model.lock().unwrap().commit(&transaction, stamp);
-        self.away
-            .fetch_or(self.leaves.load(Ordering::SeqCst), Ordering::SeqCst);
+        self.is_unavailable.fetch_or(
+            self.fails_after_commit.load(Ordering::SeqCst),
+            Ordering::SeqCst,
+        );
         if take_one(&self.lose) {
             return CommitOutcome::Unknown;
         }
@@ -94,10 +96,10 @@ impl MetaDataDao for TestStore {
         self.reads.fetch_add(1, Ordering::SeqCst);
         self.queries.lock().unwrap().push(query.clone());
         let failing = self.failing_folder.lock().unwrap().clone();
-        if self.away.load(Ordering::SeqCst)
+        if self.is_unavailable.load(Ordering::SeqCst)
             || failing.is_some_and(|folder| query.pages.contains_key(&folder))
         {
-            let reason = String::from("test: away");
+            let reason = String::from("test: unavailable");
             return ReadOutcome::Failed { reason };
         }
         let stamp = Stamp(THEN + self.clock.load(Ordering::SeqCst));
@@ -118,8 +120,8 @@ impl MetaDataDao for TestStore {
     }
 
     fn trouble(&self) -> Option<String> {
-        let is_away = self.away.load(Ordering::SeqCst);
-        is_away.then(|| String::from("test: away"))
+        let is_unavailable = self.is_unavailable.load(Ordering::SeqCst);
+        is_unavailable.then(|| String::from("test: unavailable"))
     }
 }
 

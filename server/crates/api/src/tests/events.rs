@@ -41,15 +41,18 @@ async fn a_stalled_client_is_told_that_it_missed_events_and_holds_up_nobody() {
     let mut prompt = subscribe(&world).await;
     let mut jobs = Vec::new();
     for _ in 0..1_100 {
-        let one = job(&etl, JobState::Running);
-        world.put_job(&one);
-        notify(&world, Change::Record(world.layout.job(&etl.id, &one.id)));
-        assert!(is_of(&next(&mut prompt).await, &one, "RUNNING"));
-        jobs.push(one);
+        let record = job(&etl, JobState::Running);
+        world.put_job(&record);
+        notify(
+            &world,
+            Change::Record(world.layout.job(&etl.id, &record.id)),
+        );
+        assert!(is_of(&next(&mut prompt).await, &record, "RUNNING"));
+        jobs.push(record);
     }
     assert!(next(&mut stalled).await.starts_with("event: missed\n"));
-    for one in &jobs[1_100 - 1_024..] {
-        assert!(is_of(&next(&mut stalled).await, one, "RUNNING"));
+    for record in &jobs[1_100 - 1_024..] {
+        assert!(is_of(&next(&mut stalled).await, record, "RUNNING"));
     }
     assert_eq!(next(&mut stalled).await, ": keep-alive\n\n");
 
@@ -64,11 +67,11 @@ async fn the_end_of_a_known_job_is_reported_once_although_its_notification_was_l
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);
-    let mut one = job(&etl, JobState::Running);
-    world.put_job(&one);
+    let mut record = job(&etl, JobState::Running);
+    world.put_job(&record);
     let mut events = subscribe(&world).await;
 
-    let live = world.layout.job(&etl.id, &one.id);
+    let live = world.layout.job(&etl.id, &record.id);
     let delete = Transaction::new(TransactionId("end".into())).delete_any(live);
     world
         .store
@@ -76,12 +79,12 @@ async fn the_end_of_a_known_job_is_reported_once_although_its_notification_was_l
         .lock()
         .unwrap()
         .commit(&delete, Stamp(THEN));
-    (one.state, one.ended) = (JobState::Finished, Some(Stamp(THEN)));
-    world.put_job(&one);
+    (record.state, record.ended) = (JobState::Finished, Some(Stamp(THEN)));
+    world.put_job(&record);
     notify(&world, Change::Everything);
     assert!(next(&mut events).await.starts_with("event: missed\n"));
-    assert!(is_of(&next(&mut events).await, &one, "FINISHED"));
-    notify(&world, Change::Record(world.layout.done(&one.id)));
+    assert!(is_of(&next(&mut events).await, &record, "FINISHED"));
+    notify(&world, Change::Record(world.layout.done(&record.id)));
     assert_eq!(next(&mut events).await, ": keep-alive\n\n");
 }
 

@@ -51,18 +51,18 @@ async fn generic_responses_are_those_of_spark_jobserver() {
             "The query parameter 'timeout' was malformed:\n'1.5' is not a valid 32-bit signed integer value".to_owned(),
         ),
     ] {
-        let seen = world.send(line, &[], Body::empty()).await;
-        seen.is(line, status, &body);
-        assert_eq!(seen.header("content-type"), Some("text/plain; charset=UTF-8"), "{line}");
+        let reply = world.send(line, &[], Body::empty()).await;
+        reply.is(line, status, &body);
+        assert_eq!(reply.header("content-type"), Some("text/plain; charset=UTF-8"), "{line}");
         let allow = body.strip_prefix("HTTP method not allowed, supported methods: ");
-        assert_eq!(seen.header("allow"), allow, "{line}");
+        assert_eq!(reply.header("allow"), allow, "{line}");
     }
 }
 
 #[tokio::test]
 async fn health_and_life_answer_whatever_the_store_does() {
     let world = World::new();
-    world.store.away.store(true, Ordering::SeqCst);
+    world.store.is_unavailable.store(true, Ordering::SeqCst);
     for path in ["/healthz", "/healthz/x", "/livez"] {
         world
             .get(path)
@@ -79,21 +79,21 @@ async fn only_a_post_may_override_its_method() {
         let context = doyen_core::identity::ContextId::new("x");
         Answer::Call(CallOutcome::ContextStopped { context })
     };
-    let seen = world
+    let reply = world
         .will_answer(stopped())
         .send("POST /contexts/c1?_method=delete", &[], "")
         .await;
-    seen.is(
+    reply.is(
         "1.4",
         200,
         r#"{"status":"SUCCESS","result":"Context stopped"}"#,
     );
-    let seen = world
+    let reply = world
         .send("POST /contexts/c1?_method=EXPLODE", &[], "")
         .await;
-    assert_eq!(seen.status, 501);
-    let seen = world.get("/contexts/c1?_method=DELETE").await;
-    assert_eq!(seen.status, 404, "a GET stays a GET");
+    assert_eq!(reply.status, 501);
+    let reply = world.get("/contexts/c1?_method=DELETE").await;
+    assert_eq!(reply.status, 404, "a GET stays a GET");
     assert_eq!(world.gateway.calls.lock().unwrap().len(), 1);
 }
 
@@ -123,10 +123,10 @@ async fn an_accept_without_json_is_406() {
         ("application/*", 200),
         ("Application/JSON; charset=utf-8", 200),
     ] {
-        let seen = world
+        let reply = world
             .send("GET /jobs", &[&format!("accept: {accept}")], "")
             .await;
-        assert_eq!(seen.status.as_u16(), status, "{accept}");
+        assert_eq!(reply.status.as_u16(), status, "{accept}");
     }
 }
 
@@ -144,8 +144,10 @@ async fn on_loopback_the_host_must_be_this_host() {
         if let Some(host) = host {
             request = request.header("host", host);
         }
-        let seen = world.ask(request.body(Body::empty()).unwrap()).await;
-        assert_eq!(seen.status.as_u16(), status, "{host:?}");
+        let reply = world
+            .send_request(request.body(Body::empty()).unwrap())
+            .await;
+        assert_eq!(reply.status.as_u16(), status, "{host:?}");
     }
 }
 
@@ -162,8 +164,8 @@ async fn a_server_that_knows_its_names_answers_to_no_other() {
         ("host: jobs.example.evil.example", 403),
         ("x: no host", 200),
     ] {
-        let seen = world.send("GET /jobs", &[host], "").await;
-        assert_eq!(seen.status.as_u16(), status, "{host}");
+        let reply = world.send("GET /jobs", &[host], "").await;
+        assert_eq!(reply.status.as_u16(), status, "{host}");
     }
 }
 
@@ -179,53 +181,53 @@ async fn foreign_origins_are_refused_unless_listed() {
         ("http://h:8090", 403),
     ] {
         let headers = ["host: h:8090", &format!("origin: {origin}")];
-        let seen = world.send("GET /jobs", &headers, "").await;
-        assert_eq!(seen.status.as_u16(), status, "{origin}");
+        let reply = world.send("GET /jobs", &headers, "").await;
+        assert_eq!(reply.status.as_u16(), status, "{origin}");
         let allowed = (status == 200).then_some(origin);
-        assert_eq!(seen.header("access-control-allow-origin"), allowed);
+        assert_eq!(reply.header("access-control-allow-origin"), allowed);
         let code = (status == 403).then_some("origin-refused");
-        assert_eq!(seen.header("doyen-error"), code);
+        assert_eq!(reply.header("doyen-error"), code);
     }
     let asks = [
         "origin: https://ui.example",
         "access-control-request-method: DELETE",
     ];
-    let seen = world.send("OPTIONS /contexts/c", &asks, "").await;
-    assert_eq!(seen.status, 200);
-    assert_eq!(seen.header("access-control-max-age"), Some("1800"));
+    let reply = world.send("OPTIONS /contexts/c", &asks, "").await;
+    assert_eq!(reply.status, 200);
+    assert_eq!(reply.header("access-control-max-age"), Some("1800"));
 }
 
 #[tokio::test]
 async fn readiness_follows_listing_and_store() {
     let world = World::with(|settings| settings.warnings = vec!["binds beyond loopback".into()]);
-    let seen = world.get("/readyz").await;
-    seen.is(
+    let reply = world.get("/readyz").await;
+    reply.is(
         "ready",
         200,
         r#"{"status":"ready","warnings":["binds beyond loopback"]}"#,
     );
     world.change_view(|view| view.store_age_ms = Some(60_000));
-    let seen = world.get("/readyz").await;
+    let reply = world.get("/readyz").await;
     assert_eq!(
-        (seen.status.as_u16(), &seen.json()["status"]),
+        (reply.status.as_u16(), &reply.json()["status"]),
         (503, &"not ready".into())
     );
     world.change_view(|view| view.others_have_store = false);
-    let seen = world.get("/readyz").await;
+    let reply = world.get("/readyz").await;
     assert_eq!(
-        (seen.status.as_u16(), &seen.json()["status"]),
+        (reply.status.as_u16(), &reply.json()["status"]),
         (200, &"degraded".into())
     );
-    world.store.away.store(true, Ordering::SeqCst);
-    let seen = world.get("/readyz").await;
-    assert_eq!(seen.json()["store"], "test: away");
+    world.store.is_unavailable.store(true, Ordering::SeqCst);
+    let reply = world.get("/readyz").await;
+    assert_eq!(reply.json()["store"], "test: unavailable");
     world.change_view(|view| {
         view.ready = false;
         view.not_ready = Some("leaving".into());
     });
-    let seen = world.get("/readyz").await;
+    let reply = world.get("/readyz").await;
     assert_eq!(
-        (seen.status.as_u16(), &seen.json()["reason"]),
+        (reply.status.as_u16(), &reply.json()["reason"]),
         (503, &"leaving".into())
     );
 }
@@ -262,7 +264,7 @@ async fn a_server_leaves_only_when_its_own_user_asks_on_its_own_host() {
         if let Some(peer) = peer {
             request = request.extension(peer);
         }
-        world.ask(request.body(Body::empty()).unwrap())
+        world.send_request(request.body(Body::empty()).unwrap())
     };
     let local = ("host", "localhost:8090");
     let mut far = loopback();
@@ -293,7 +295,9 @@ async fn a_server_does_not_leave_when_another_user_of_its_host_asks() {
     let request = Request::builder().method("POST").uri("/cluster/leave");
     let request = request.header("host", "localhost:8090");
     let request = request.extension(Peer { remote, bound });
-    let answer = world.ask(request.body(Body::empty()).unwrap()).await;
+    let answer = world
+        .send_request(request.body(Body::empty()).unwrap())
+        .await;
     other.kill().unwrap();
     other.wait().unwrap();
     assert_eq!(answer.status, 403);
@@ -330,10 +334,10 @@ async fn a_body_that_stands_still_is_408() {
         "POST /contexts/c",
         "POST /jobs?cp=a&mainClass=b",
     ] {
-        let still = futures_util::stream::pending::<std::io::Result<Vec<u8>>>();
+        let stalled = futures_util::stream::pending::<std::io::Result<Vec<u8>>>();
         let kind = ["content-type: application/java-archive"];
-        let seen = world.send(line, &kind, Body::from_stream(still)).await;
-        assert_eq!(seen.status, 408, "{line}");
+        let reply = world.send(line, &kind, Body::from_stream(stalled)).await;
+        assert_eq!(reply.status, 408, "{line}");
     }
 }
 

@@ -45,8 +45,8 @@ async fn a_job_has_its_kind_and_title_beside_its_stored_class() {
         record.main_class = class.to_owned();
         record.class_path[0].binary_type = binary_type;
         world.put_job(&record);
-        let seen = world.get(&format!("/jobs/{}", record.id)).await;
-        let report: serde_json::Value = serde_json::from_str(&seen.body).unwrap();
+        let reply = world.get(&format!("/jobs/{}", record.id)).await;
+        let report: serde_json::Value = serde_json::from_str(&reply.body).unwrap();
         let shown = json!([report["classPath"], report["kind"], report["title"]]);
         assert_eq!(shown, json!([class, kind, title]));
     }
@@ -86,16 +86,16 @@ async fn reports_by_state() {
             r#","result":{"message":"Invalid job type for this context","errorClass":"","stack":""}"#,
         ),
     ] {
-        let mut one = job(&etl, state.clone());
-        one.error = (state == JobState::Error).then(|| failed.clone());
-        world.put_job(&one);
-        let seen = world.get(&format!("/jobs/{}", one.id)).await;
+        let mut record = job(&etl, state.clone());
+        record.error = (state == JobState::Error).then(|| failed.clone());
+        world.put_job(&record);
+        let reply = world.get(&format!("/jobs/{}", record.id)).await;
         let more = if more == "killed" {
-            killed(&one)
+            killed(&record)
         } else {
             more.to_owned()
         };
-        seen.is("6.2", 200, &report(&one, duration, status, &more));
+        reply.is("6.2", 200, &report(&record, duration, status, &more));
     }
     for odd in ["x", "..", "a%2Fb"] {
         assert_eq!(world.get(&format!("/jobs/{odd}")).await.status, 404);
@@ -121,16 +121,16 @@ async fn results_are_inserted_or_streamed_or_left_out() {
         ),
         (Some(Payload::Object("gone".into())), ""),
     ] {
-        let mut one = job(&etl, JobState::Finished);
-        one.result = result;
-        world.put_job(&one);
-        let seen = world.get(&format!("/jobs/{}", one.id)).await;
-        let is_warned = seen
+        let mut record = job(&etl, JobState::Finished);
+        record.result = result;
+        world.put_job(&record);
+        let reply = world.get(&format!("/jobs/{}", record.id)).await;
+        let is_warned = reply
             .header("warning")
             .is_some_and(|it| it.contains("is lost"));
-        assert_eq!(is_warned, one.result.is_some() && more.is_empty());
-        seen.is("6.3", 200, &report(&one, "6.341 secs", "FINISHED", more));
-        assert_eq!(seen.header("content-type"), Some("application/json"));
+        assert_eq!(is_warned, record.result.is_some() && more.is_empty());
+        reply.is("6.3", 200, &report(&record, "6.341 secs", "FINISHED", more));
+        assert_eq!(reply.header("content-type"), Some("application/json"));
     }
 }
 
@@ -138,11 +138,11 @@ async fn results_are_inserted_or_streamed_or_left_out() {
 async fn configurations_are_shown_of_asynchronous_jobs() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
-    let one = job(&etl, JobState::Running);
-    world.put_job(&one);
-    let seen = world.get(&format!("/jobs/{}/config", one.id)).await;
-    assert_eq!(seen.json(), json!({"a": {"c": "x"}, "b": 1}));
-    assert!(seen.body.contains("\n  "), "6.4: pretty-printed");
+    let record = job(&etl, JobState::Running);
+    world.put_job(&record);
+    let reply = world.get(&format!("/jobs/{}/config", record.id)).await;
+    assert_eq!(reply.json(), json!({"a": {"c": "x"}, "b": 1}));
+    assert!(reply.body.contains("\n  "), "6.4: pretty-printed");
     let mut large = job(&etl, JobState::Running);
     large.config = Payload::Object("config-1".into());
     world.put_job(&large);
@@ -160,8 +160,8 @@ async fn configurations_are_shown_of_asynchronous_jobs() {
     sync.sync = true;
     world.put_job(&sync);
     for id in [sync.id.as_str(), "unknown"] {
-        let seen = world.get(&format!("/jobs/{id}/config")).await;
-        seen.is("6.4", 404, &plain(&format!("No such job ID {id}")));
+        let reply = world.get(&format!("/jobs/{id}/config")).await;
+        reply.is("6.4", 404, &plain(&format!("No such job ID {id}")));
     }
 }
 
@@ -176,14 +176,14 @@ async fn responses_to_killing_a_job() {
             .await
     };
     let ended = |state: JobState, error: Option<JobError>| {
-        let mut one = job(&etl, state);
-        one.error = error;
-        one
+        let mut record = job(&etl, state);
+        record.error = error;
+        record
     };
     let error = Some(JobError::new("E", "boom"));
     let errored = r#"{"status":"ERROR","ERROR":{"message":"boom","errorClass":"E","stack":""}}"#;
     let unexpected = plain("Received an unexpected message");
-    for (row, one, status, body) in [
+    for (row, record, status, body) in [
         (
             "errored",
             ended(JobState::Error, error.clone()),
@@ -199,27 +199,29 @@ async fn responses_to_killing_a_job() {
         ),
         ("killed", ended(JobState::Killed, None), 404, String::new()),
     ] {
-        world.put_job(&one);
-        let none = plain(&format!("No running job with ID {}", one.id));
+        world.put_job(&record);
+        let none = plain(&format!("No running job with ID {}", record.id));
         let body = if body.is_empty() { none } else { body };
-        delete(&one.id).await.is(row, status, &body);
+        delete(&record.id).await.is(row, status, &body);
     }
     assert!(world.gateway.kills.lock().unwrap().is_empty());
-    let one = job(&etl, JobState::Running);
-    world.put_job(&one);
-    let mut done = one.clone();
+    let record = job(&etl, JobState::Running);
+    world.put_job(&record);
+    let mut done = record.clone();
     done.state = JobState::Killed;
     world.will_answer(Answer::JobDone(Box::new(done.clone())));
-    delete(&one.id)
+    delete(&record.id)
         .await
         .is("running", 200, r#"{"status":"KILLED"}"#);
     done.state = JobState::Error;
     done.error = error;
     world.will_answer(Answer::JobDone(Box::new(done.clone())));
-    delete(&one.id).await.is("failed meanwhile", 200, errored);
+    delete(&record.id)
+        .await
+        .is("failed meanwhile", 200, errored);
     done.state = JobState::Finished;
     world.will_answer(Answer::JobDone(Box::new(done)));
-    assert_eq!(delete(&one.id).await.status, 404, "finished meanwhile");
+    assert_eq!(delete(&record.id).await.status, 404, "finished meanwhile");
     let unknown = JobId::new("unknown");
     delete(&unknown)
         .await
@@ -231,24 +233,24 @@ async fn a_kill_is_awaited_through_all_its_steps_and_no_longer() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);
-    let mut one = job(&etl, JobState::Running);
-    world.put_job(&one);
-    let line = format!("DELETE /jobs/{}", one.id);
+    let mut record = job(&etl, JobState::Running);
+    world.put_job(&record);
+    let line = format!("DELETE /jobs/{}", record.id);
     let waiting = Answer::JobWaiting {
-        job: one.id.clone(),
+        job: record.id.clone(),
     };
     for _ in 0..3 {
         world.will_answer(waiting.clone());
     }
-    let seen = world.send(&line, &[], "").await;
-    assert_eq!(seen.status, 500);
+    let reply = world.send(&line, &[], "").await;
+    assert_eq!(reply.status, 500);
     assert_eq!(
-        seen.json()["result"]["errorClass"],
+        reply.json()["result"]["errorClass"],
         "akka.pattern.AskTimeoutException"
     );
-    one.state = JobState::Killed;
+    record.state = JobState::Killed;
     world.will_answer(waiting);
-    world.will_answer(Answer::JobDone(Box::new(one)));
+    world.will_answer(Answer::JobDone(Box::new(record)));
     assert_eq!(world.send(&line, &[], "").await.status, 200);
 }
 
@@ -282,12 +284,12 @@ async fn lists_filter_then_limit_newest_first_over_live_jobs_and_history() {
         (0, JobState::Running),
         (0, JobState::Submitted),
     ] {
-        let mut one = job(&etl, state);
+        let mut record = job(&etl, state);
         let number = u64::try_from(ids.len()).unwrap();
-        one.id = id_seconds_ago(hours * 3_600 + 100 - 10 * number);
-        one.started = Stamp(THEN + 3_600_000 * (1_000 - hours) + number);
-        world.put_job(&one);
-        ids.push(one.id.to_string());
+        record.id = id_seconds_ago(hours * 3_600 + 100 - 10 * number);
+        record.started = Stamp(THEN + 3_600_000 * (1_000 - hours) + number);
+        world.put_job(&record);
+        ids.push(record.id.to_string());
     }
     // Seen twice while it moves: the final one counts.
     let mut moving = job(&etl, JobState::Running);
@@ -309,8 +311,8 @@ async fn lists_filter_then_limit_newest_first_over_live_jobs_and_history() {
         ("?status=STARTED", vec![]),
         ("?status=nonsense", vec![]),
     ] {
-        let seen = world.get(&format!("/jobs{query}")).await;
-        let found: Vec<String> = seen
+        let reply = world.get(&format!("/jobs{query}")).await;
+        let found: Vec<String> = reply
             .json()
             .as_array()
             .unwrap()
@@ -320,7 +322,7 @@ async fn lists_filter_then_limit_newest_first_over_live_jobs_and_history() {
         let name = |index: &usize| ids.get(*index).cloned().unwrap_or(moving.id.to_string());
         let expected: Vec<String> = expected.iter().map(name).collect();
         assert_eq!(found, expected, "{query}");
-        assert_eq!(seen.status, 200, "{query}");
+        assert_eq!(reply.status, 200, "{query}");
     }
 }
 
@@ -344,9 +346,9 @@ async fn the_reads_of_a_list_follow_its_jobs_and_not_the_retention() {
             }
             tokio::task::yield_now().await;
             world.store.reads.store(0, Ordering::SeqCst);
-            let seen = world.get(&format!("/jobs{query}")).await.json();
-            let found = seen.as_array().unwrap().iter().map(|job| &job["jobId"]);
-            assert!(found.eq(&ids), "{hours:?} {query}: {seen}");
+            let reply = world.get(&format!("/jobs{query}")).await.json();
+            let found = reply.as_array().unwrap().iter().map(|job| &job["jobId"]);
+            assert!(found.eq(&ids), "{hours:?} {query}: {reply}");
             let reads = world.store.reads.load(Ordering::SeqCst) as usize;
             assert!(reads <= 3 + ids.len(), "{hours:?} {query}: {reads} reads");
         }
@@ -361,17 +363,17 @@ async fn a_job_of_which_only_the_key_is_left_is_gone_and_is_not_run_again() {
     world.put_job(&expired);
     assert_eq!(world.get("/jobs").await.body, "[]");
     for path in ["", "/config", "/log"] {
-        let seen = world.get(&format!("/jobs/{}{path}", expired.id)).await;
-        assert_eq!(seen.status, 404, "{path}");
+        let reply = world.get(&format!("/jobs/{}{path}", expired.id)).await;
+        assert_eq!(reply.status, 404, "{path}");
     }
     let answer = Answer::JobDone(Box::new(expired));
     world.gateway.answers.lock().unwrap().push_back(answer);
     let repeat = "POST /jobs?context=etl&cp=file:///a.jar&mainClass=M";
-    let seen = world
+    let reply = world
         .send(repeat, &["Idempotency-Key: k"], Body::empty())
         .await;
-    assert_eq!(seen.status, 410);
-    assert!(seen.body.contains("ended as FINISHED"), "{}", seen.body);
+    assert_eq!(reply.status, 410);
+    assert!(reply.body.contains("ended as FINISHED"), "{}", reply.body);
 }
 
 /// Their records lie by the hour in which they began.
@@ -381,18 +383,18 @@ async fn jobs_that_ran_for_months_are_listed_once_they_have_ended() {
     let etl = context("etl", ContextState::Running);
     let mut ids = Vec::new();
     for (began, ended) in [(1, 0), (2_000, 71), (2_100, 90), (2_400, 2)] {
-        let mut one = job(&etl, JobState::Finished);
-        one.id = id_hours_ago(began);
-        one.started = Stamp(THEN - 3_600_000 * began);
-        world.put_job(&one);
+        let mut record = job(&etl, JobState::Finished);
+        record.id = id_hours_ago(began);
+        record.started = Stamp(THEN - 3_600_000 * began);
+        world.put_job(&record);
         let hour = hour_of(id_hours_ago(ended).as_str()).unwrap();
         let named = LongLivedRecord {
-            record: world.layout.done(&one.id),
+            record: world.layout.done(&record.id),
             rest: Rest::new(),
         };
-        let name = world.layout.long_lived(hour).child(one.id.as_str());
+        let name = world.layout.long_lived(hour).child(record.id.as_str());
         world.put(name, encode(&named));
-        ids.push(one.id.to_string());
+        ids.push(record.id.to_string());
     }
     let behind = format!("?cursor={}", ids[1]);
     for (query, expected) in [
@@ -400,10 +402,10 @@ async fn jobs_that_ran_for_months_are_listed_once_they_have_ended() {
         ("?limit=2", vec![0, 1]),
         (&behind, vec![3]),
     ] {
-        let seen = world.get(&format!("/jobs{query}")).await.json();
-        let found = seen.as_array().unwrap().iter().map(|job| &job["jobId"]);
+        let reply = world.get(&format!("/jobs{query}")).await.json();
+        let found = reply.as_array().unwrap().iter().map(|job| &job["jobId"]);
         let expected = expected.iter().map(|index: &usize| &ids[*index]);
-        assert!(found.eq(expected), "{query}: {seen}");
+        assert!(found.eq(expected), "{query}: {reply}");
     }
 }
 
@@ -417,16 +419,16 @@ async fn a_list_reads_on_in_a_full_hour_until_it_has_what_is_wanted() {
             33 => JobState::Error,
             _ => JobState::Finished,
         };
-        let mut one = job(&etl, state);
-        one.id = id_seconds_ago(seconds);
-        one.started = Stamp(THEN - seconds);
-        world.put_job(&one);
-        ids.push(one.id.to_string());
+        let mut record = job(&etl, state);
+        record.id = id_seconds_ago(seconds);
+        record.started = Stamp(THEN - seconds);
+        world.put_job(&record);
+        ids.push(record.id.to_string());
     }
     for (query, expected) in [("?limit=3", 0..3), ("?limit=2&status=error", 33..34)] {
-        let seen = world.get(&format!("/jobs{query}")).await.json();
-        let found = seen.as_array().unwrap().iter().map(|job| &job["jobId"]);
-        assert!(found.eq(&ids[expected]), "{query}: {seen}");
+        let reply = world.get(&format!("/jobs{query}")).await.json();
+        let found = reply.as_array().unwrap().iter().map(|job| &job["jobId"]);
+        assert!(found.eq(&ids[expected]), "{query}: {reply}");
     }
 }
 
@@ -443,12 +445,12 @@ async fn pages_hold_each_wanted_job_once_over_hours_and_states() {
             1 => JobState::Error,
             _ => JobState::Finished,
         };
-        let mut one = job(&contexts[usize::from(number % 2)], state);
+        let mut record = job(&contexts[usize::from(number % 2)], state);
         let age = u64::from(number) * 700;
-        (one.id, one.started) = (id_seconds_ago(age), Stamp(now - age * 1_000));
-        one.user = format!("user{}", number % 3);
-        world.put_job(&one);
-        jobs.push(one);
+        (record.id, record.started) = (id_seconds_ago(age), Stamp(now - age * 1_000));
+        record.user = format!("user{}", number % 3);
+        world.put_job(&record);
+        jobs.push(record);
     }
     let time = |index: usize| doyen_support::time::instant(jobs[index].started);
     let between = format!("since={}&until={}", time(40), time(9));
@@ -469,8 +471,8 @@ async fn pages_hold_each_wanted_job_once_over_hours_and_states() {
         let mut next = Some(format!("/jobs?limit=4&{filter}"));
         while let Some(path) = next {
             let page = world.get(&path).await;
-            let listed = page.json().as_array().unwrap().clone();
-            found.extend(listed.iter().map(|job| job["jobId"].clone()));
+            let list = page.json().as_array().unwrap().clone();
+            found.extend(list.iter().map(|job| job["jobId"].clone()));
             let link = page.headers.get("link").map(|link| link.to_str().unwrap());
             next = link.map(|link| link[1..link.find('>').unwrap()].to_owned());
         }
@@ -485,10 +487,10 @@ async fn a_filter_scans_the_history_once_and_still_finds_what_ends_or_appears_la
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);
     let put = |seconds: u64, state: JobState| {
-        let mut one = job(&etl, state);
-        (one.id, one.started) = (id_seconds_ago(seconds), Stamp(THEN - seconds));
-        world.put_job(&one);
-        one
+        let mut record = job(&etl, state);
+        (record.id, record.started) = (id_seconds_ago(seconds), Stamp(THEN - seconds));
+        world.put_job(&record);
+        record
     };
     for number in 1..=3_000 {
         put(number * 70, JobState::Finished);
@@ -497,11 +499,11 @@ async fn a_filter_scans_the_history_once_and_still_finds_what_ends_or_appears_la
     let mut long = put(50_000, JobState::Running);
     let list = async |expected: &[&JobRecord]| {
         let before = world.store.reads.load(Ordering::SeqCst);
-        let seen = world.get("/jobs?status=ERROR&limit=5").await.json();
-        let found = seen.as_array().unwrap().iter().map(|job| &job["jobId"]);
+        let reply = world.get("/jobs?status=ERROR&limit=5").await.json();
+        let found = reply.as_array().unwrap().iter().map(|job| &job["jobId"]);
         assert!(
             found.eq(expected.iter().map(|job| job.id.as_str())),
-            "{seen}"
+            "{reply}"
         );
         world.store.reads.load(Ordering::SeqCst) - before
     };
@@ -530,12 +532,12 @@ async fn a_filter_scans_the_history_once_and_still_finds_what_ends_or_appears_la
 async fn requests_that_come_together_share_the_rounds_of_the_store() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
-    let one = job(&etl, JobState::Running);
-    world.put_job(&one);
-    let path = format!("/jobs/{}", one.id);
+    let record = job(&etl, JobState::Running);
+    world.put_job(&record);
+    let path = format!("/jobs/{}", record.id);
     let reads = || world.store.reads.load(Ordering::SeqCst);
-    for seen in join_all((0..9).map(|_| world.get(&path))).await {
-        assert_eq!(seen.json()["status"], "RUNNING");
+    for reply in join_all((0..9).map(|_| world.get(&path))).await {
+        assert_eq!(reply.json()["status"], "RUNNING");
     }
     assert_eq!(reads(), 2, "one to find where it lies, one for the job");
     world.get(&path).await;

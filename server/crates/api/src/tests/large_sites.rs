@@ -34,9 +34,9 @@ fn scans(world: &World, folder: &Key) -> usize {
 async fn burst(world: &World, path: impl Fn(u32) -> String, status: u16) {
     let request = async |number| {
         sleep(Duration::from_millis(20) * number).await;
-        let seen = world.get(&path(number)).await;
-        assert_eq!(seen.status, status, "{}", seen.body);
-        assert_eq!(seen.header("doyen-stale"), None);
+        let reply = world.get(&path(number)).await;
+        assert_eq!(reply.status, status, "{}", reply.body);
+        assert_eq!(reply.header("doyen-stale"), None);
     };
     join_all((0..12).map(request)).await;
 }
@@ -53,8 +53,8 @@ async fn a_failed_list_is_remembered() {
     let world = site(600, TRIP);
     *world.store.failing_folder.lock().unwrap() = Some(world.layout.contexts());
     burst(&world, |number| format!("/contexts/absent-{number}"), 404).await;
-    let seen = world.get("/contexts/sitte-7").await;
-    assert_eq!(seen.header("doyen-error"), Some("unknown-context"));
+    let reply = world.get("/contexts/sitte-7").await;
+    assert_eq!(reply.header("doyen-error"), Some("unknown-context"));
     assert_eq!(scans(&world, &world.layout.contexts()), 1);
     *world.store.failing_folder.lock().unwrap() = None;
     sleep(Duration::from_secs(2)).await;
@@ -130,8 +130,8 @@ async fn a_request_reads_all_contexts_once() {
         "GET /console/cluster",
         "PUT /cluster/drains/127.0.0.1",
     ] {
-        let seen = world.send(line, &[], "").await;
-        assert!(seen.status.is_success(), "{line}: {}", seen.body);
+        let reply = world.send(line, &[], "").await;
+        assert!(reply.status.is_success(), "{line}: {}", reply.body);
         assert_eq!(scans(&world, &world.layout.contexts()), 1, "{line}");
     }
 }
@@ -166,7 +166,7 @@ async fn a_binary_is_in_use_in_the_last_of_many_contexts() {
         .upload("wordcount", "application/x-executable", "x")
         .await;
     world.store.queries.lock().unwrap().clear();
-    let seen = world.send("DELETE /binaries/wordcount", &[], "").await;
-    assert!(seen.body.contains("in use"), "{}", seen.body);
+    let reply = world.send("DELETE /binaries/wordcount", &[], "").await;
+    assert!(reply.body.contains("in use"), "{}", reply.body);
     assert!(world.store.queries.lock().unwrap().len() <= 14);
 }

@@ -43,9 +43,9 @@ async fn arguments_reach_only_their_owner_and_a_rerun() {
         (format!("/console/jobs/{id}"), "monday"),
         ("/contexts/etl/config".to_owned(), "spark.etl.config"),
     ] {
-        let seen = send(&format!("GET {path}"), &bob).await;
-        assert!(seen.body.contains(shown), "{path}: {seen:?}");
-        assert!(!seen.body.contains("sesame"), "{path}: {seen:?}");
+        let reply = send(&format!("GET {path}"), &bob).await;
+        assert!(reply.body.contains(shown), "{path}: {reply:?}");
+        assert!(!reply.body.contains("sesame"), "{path}: {reply:?}");
     }
     let own = send(&format!("GET /jobs/{id}/config"), &alice).await;
     assert_eq!(own.json()["sparkSubmit"]["args"], args);
@@ -62,7 +62,7 @@ async fn a_session_shows_no_secret_of_its_request() {
         "conf": {"spark.etl.config": r#"{"password": "sesame"}"#},
     });
     let world = World::new();
-    let seen = world.send("POST /sessions", &[], request.to_string()).await;
-    assert_eq!(seen.json()["jars"][1], request["jars"][1], "{seen:?}");
-    assert!(!seen.body.contains("sesame"), "{seen:?}");
+    let reply = world.send("POST /sessions", &[], request.to_string()).await;
+    assert_eq!(reply.json()["jars"][1], request["jars"][1], "{reply:?}");
+    assert!(!reply.body.contains("sesame"), "{reply:?}");
 }

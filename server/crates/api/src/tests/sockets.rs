@@ -13,13 +13,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-struct Served {
+struct TestServer {
     at: SocketAddr,
     stop: oneshot::Sender<()>,
     task: JoinHandle<std::io::Result<()>>,
 }
 
-async fn served(world: &World, limits: ServeLimits) -> Served {
+async fn start_server(world: &World, limits: ServeLimits) -> TestServer {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let at = listener.local_addr().unwrap();
     let (stop, stopped) = oneshot::channel();
@@ -27,11 +27,11 @@ async fn served(world: &World, limits: ServeLimits) -> Served {
     let task = tokio::spawn(serve_with(listener, router, limits, async {
         let _ = stopped.await;
     }));
-    Served { at, stop, task }
+    TestServer { at, stop, task }
 }
 
-async fn connect(served: &Served, head: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(served.at).await.unwrap();
+async fn connect(server: &TestServer, head: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(server.at).await.unwrap();
     stream.write_all(head.as_bytes()).await.unwrap();
     stream
 }
@@ -60,36 +60,36 @@ async fn an_upload_of_200_mib_takes_constant_memory() {
     const MIB: usize = 1024 * 1024;
     let world = World::with(|settings| settings.max_content_length = 256 << 20);
     world.objects.keep_max.store(1024, Ordering::SeqCst);
-    let served = served(&world, ServeLimits::default()).await;
+    let server = start_server(&world, ServeLimits::default()).await;
     let head = format!(
         "POST /binaries/big HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
          Content-Type: application/python-wheel\r\nContent-Length: {}\r\n\r\n",
         200 * MIB
     );
-    let mut stream = connect(&served, &head).await;
+    let mut stream = connect(&server, &head).await;
     let mut piece = vec![b'x'; MIB];
     piece[..4].copy_from_slice(b"PK\x03\x04");
     let before = resident_kib();
-    let mut most = before;
+    let mut peak = before;
     for _ in 0..200 {
         stream.write_all(&piece).await.unwrap();
-        most = most.max(resident_kib());
+        peak = peak.max(resident_kib());
     }
     let answer = read_all(stream).await;
-    most = most.max(resident_kib());
+    peak = peak.max(resident_kib());
     assert!(answer.starts_with("HTTP/1.1 201 "), "{answer}");
     assert_eq!(world.objects.counted.load(Ordering::SeqCst), 200 << 20);
     // Other tests run in this process: the bound leaves much room for them, and none for 200 MiB.
-    assert!(most - before < 128 * 1024, "grew by {} KiB", most - before);
+    assert!(peak - before < 128 * 1024, "grew by {} KiB", peak - before);
 }
 
 #[tokio::test]
 async fn a_huge_announced_body_is_413_before_it_is_read() {
     let world = World::new();
-    let served = served(&world, ServeLimits::default()).await;
+    let server = start_server(&world, ServeLimits::default()).await;
     let head = "POST /jobs HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
                 Content-Length: 1000000000000\r\n\r\n";
-    let mut stream = connect(&served, head).await;
+    let mut stream = connect(&server, head).await;
     let mut answer = vec![0; 4096];
     let read = tokio::time::timeout(Duration::from_secs(5), stream.read(&mut answer)).await;
     let answer = String::from_utf8_lossy(&answer[..read.unwrap().unwrap()]).into_owned();
@@ -103,10 +103,10 @@ async fn a_huge_announced_body_is_413_before_it_is_read() {
 #[tokio::test]
 async fn a_client_that_sends_a_refused_body_still_reads_its_answer() {
     let world = World::with(|settings| settings.max_content_length = 1024);
-    let served = served(&world, ServeLimits::default()).await;
+    let server = start_server(&world, ServeLimits::default()).await;
     let head = "POST /binaries/b HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
                 Content-Type: application/java-archive\r\nContent-Length: 8388608\r\n\r\n";
-    let mut stream = connect(&served, head).await;
+    let mut stream = connect(&server, head).await;
     stream.write_all(&vec![b'x'; 8 << 20]).await.unwrap();
     let answer = read_all(stream).await;
     assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
@@ -119,14 +119,14 @@ async fn silent_connections_are_closed_after_the_idle_timeout() {
         idle_timeout: Duration::from_millis(100),
         ..ServeLimits::default()
     };
-    let served = served(&world, limits).await;
+    let server = start_server(&world, limits).await;
     let start = Instant::now();
     for head in ["", "GET /jobs HTTP/1.1\r\nHost: loc"] {
-        let answer = read_all(connect(&served, head).await).await;
+        let answer = read_all(connect(&server, head).await).await;
         assert!(!answer.contains("200 OK"), "{answer}");
     }
     let kept = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
-    let answer = read_all(connect(&served, kept).await).await;
+    let answer = read_all(connect(&server, kept).await).await;
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     assert!(start.elapsed() < Duration::from_secs(15));
 }
@@ -138,16 +138,16 @@ async fn a_connection_over_the_limit_waits_for_a_busy_one_which_then_gives_way()
         connections_max: 1,
         ..ServeLimits::default()
     };
-    let served = served(&world, limits).await;
+    let server = start_server(&world, limits).await;
     let first = connect(
-        &served,
+        &server,
         "DELETE /contexts/etl HTTP/1.1\r\nHost: localhost\r\n\r\n",
     )
     .await;
     called(&world).await;
     let mut byte = [0; 1];
     let close = "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-    let mut second = connect(&served, close).await;
+    let mut second = connect(&server, close).await;
     let early = tokio::time::timeout(Duration::from_millis(1_300), second.read(&mut byte)).await;
     assert!(
         early.is_err(),
@@ -173,25 +173,25 @@ async fn called(world: &World) {
 #[tokio::test]
 async fn shutdown_answers_what_was_begun_and_then_ends() {
     let world = World::new();
-    let served = served(&world, ServeLimits::default()).await;
-    let idle = connect(&served, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
+    let server = start_server(&world, ServeLimits::default()).await;
+    let idle = connect(&server, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
     let begun = connect(
-        &served,
+        &server,
         "DELETE /contexts/etl HTTP/1.1\r\nHost: localhost\r\n\r\n",
     )
     .await;
     called(&world).await;
-    served.stop.send(()).unwrap();
+    server.stop.send(()).unwrap();
     assert!(read_all(idle).await.contains("SUCCESS"));
-    assert!(!served.task.is_finished());
+    assert!(!server.task.is_finished());
     let context = ContextId::new("x");
     // The call waits already: its answer is put where the next one waits.
     world.will_answer(Answer::Call(CallOutcome::ContextStopped { context }));
     world.gateway.wake.notify_waiters();
     let answer = read_all(begun).await;
     assert!(answer.contains("Context stopped"), "{answer}");
-    served.task.await.unwrap().unwrap();
-    assert!(TcpStream::connect(served.at).await.is_err());
+    server.task.await.unwrap().unwrap();
+    assert!(TcpStream::connect(server.at).await.is_err());
 }
 
 #[tokio::test]
@@ -201,22 +201,22 @@ async fn a_drain_is_bounded() {
         drain: Duration::from_millis(100),
         ..ServeLimits::default()
     };
-    let served = served(&world, limits).await;
+    let server = start_server(&world, limits).await;
     let begun = connect(
-        &served,
+        &server,
         "DELETE /contexts/etl HTTP/1.1\r\nHost: localhost\r\n\r\n",
     )
     .await;
     called(&world).await;
-    served.stop.send(()).unwrap();
-    served.task.await.unwrap().unwrap();
+    server.stop.send(()).unwrap();
+    server.task.await.unwrap().unwrap();
     assert_eq!(read_all(begun).await, "");
 }
 
 #[tokio::test]
 async fn a_client_that_expects_100_continue_gets_it_only_if_the_body_is_wanted() {
     let world = World::new();
-    let served = served(&world, ServeLimits::default()).await;
+    let server = start_server(&world, ServeLimits::default()).await;
     for (headers, status) in [
         (
             "Content-Type: application/x-executable\r\nContent-Length: 40000000",
@@ -233,7 +233,7 @@ async fn a_client_that_expects_100_continue_gets_it_only_if_the_body_is_wanted()
             "POST /binaries/b HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n{headers}\r\n\r\n"
         );
         let mut first = [0; 12];
-        let mut stream = connect(&served, &head).await;
+        let mut stream = connect(&server, &head).await;
         stream.read_exact(&mut first).await.unwrap();
         assert_eq!(
             String::from_utf8_lossy(&first),
@@ -249,10 +249,10 @@ async fn a_client_that_expects_100_continue_gets_it_only_if_the_body_is_wanted()
 #[tokio::test]
 async fn head_announces_the_length_of_get() {
     let world = World::new();
-    let served = served(&world, ServeLimits::default()).await;
+    let server = start_server(&world, ServeLimits::default()).await;
     for (line, length) in [("HEAD /binaries", 2), ("POST /binaries?_method=HEAD", 0)] {
         let head = format!("{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-        let answer = read_all(connect(&served, &head).await).await;
+        let answer = read_all(connect(&server, &head).await).await;
         assert!(
             answer.contains(&format!("content-length: {length}\r\n")),
             "{answer}"
@@ -264,11 +264,11 @@ async fn head_announces_the_length_of_get() {
 #[tokio::test]
 async fn a_head_past_its_limit_is_431() {
     let world = World::new();
-    let served = served(&world, ServeLimits::default()).await;
+    let server = start_server(&world, ServeLimits::default()).await;
     for (bytes, status) in [(63 * 1024, "200"), (64 * 1024, "431")] {
         let filler = "x".repeat(bytes);
         let head = format!("GET /healthz HTTP/1.1\r\nHost: localhost\r\nX: {filler}");
-        let mut stream = connect(&served, &head).await;
+        let mut stream = connect(&server, &head).await;
         if status == "200" {
             stream.write_all(b"\r\n\r\n").await.unwrap();
         }

@@ -13,39 +13,39 @@ async fn while_the_store_is_away_reads_are_answered_from_the_last_answer_and_mar
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);
-    let one = job(&etl, JobState::Running);
-    world.put_job(&one);
+    let record = job(&etl, JobState::Running);
+    world.put_job(&record);
     let known = [
         String::from("/contexts"),
         String::from("/contexts/etl"),
         String::from("/jobs?limit=5"),
-        format!("/jobs/{}", one.id),
-        format!("/jobs/{}/config", one.id),
+        format!("/jobs/{}", record.id),
+        format!("/jobs/{}/config", record.id),
         String::from("/binaries"),
     ];
     let mut before = Vec::new();
     for path in &known {
-        let seen = world.get(path).await;
+        let reply = world.get(path).await;
         assert_eq!(
-            (seen.status.as_u16(), seen.header("doyen-stale")),
+            (reply.status.as_u16(), reply.header("doyen-stale")),
             (200, None),
             "{path}"
         );
-        before.push(seen.body);
+        before.push(reply.body);
     }
-    world.store.away.store(true, Ordering::SeqCst);
+    world.store.is_unavailable.store(true, Ordering::SeqCst);
     for (path, before) in known.iter().zip(before) {
-        let seen = world.get(path).await;
-        seen.is(path, 200, &before);
-        let seconds: u64 = seen.header("doyen-stale").unwrap().parse().unwrap();
+        let reply = world.get(path).await;
+        reply.is(path, 200, &before);
+        let seconds: u64 = reply.header("doyen-stale").unwrap().parse().unwrap();
         assert!((1..60).contains(&seconds), "{path}: {seconds}");
     }
-    let seen = world.get("/contexts/other").await;
+    let reply = world.get("/contexts/other").await;
     assert_eq!(
-        (seen.status.as_u16(), seen.header("retry-after")),
+        (reply.status.as_u16(), reply.header("retry-after")),
         (503, Some("1"))
     );
-    let text = seen.json()["result"].as_str().unwrap().to_owned();
+    let text = reply.json()["result"].as_str().unwrap().to_owned();
     assert!(text.starts_with("the store is out of reach: "), "{text}");
 }
 
@@ -53,27 +53,27 @@ async fn while_the_store_is_away_reads_are_answered_from_the_last_answer_and_mar
 async fn a_store_that_comes_back_in_time_is_waited_for() {
     let world = World::with(|settings| settings.short_timeout = Duration::from_secs(20));
     world.put_context(&context("etl", ContextState::Running));
-    world.store.away.store(true, Ordering::SeqCst);
+    world.store.is_unavailable.store(true, Ordering::SeqCst);
     let back = async {
         while world.store.reads.load(Ordering::SeqCst) < 3 {
             tokio::task::yield_now().await;
         }
-        world.store.away.store(false, Ordering::SeqCst);
+        world.store.is_unavailable.store(false, Ordering::SeqCst);
     };
-    let (seen, ()) = tokio::join!(world.get("/contexts"), back);
-    seen.is("B3", 200, r#"["etl"]"#);
-    assert_eq!(seen.header("doyen-stale"), None);
+    let (reply, ()) = tokio::join!(world.get("/contexts"), back);
+    reply.is("B3", 200, r#"["etl"]"#);
+    assert_eq!(reply.header("doyen-stale"), None);
 }
 
 #[tokio::test]
 async fn writes_wait_for_a_store_that_is_away_for_a_moment() {
     let world = World::with(|settings| settings.gateway_hold = Duration::from_secs(20));
-    let seen = world.upload("b", "application/x-executable", "x").await;
-    assert_eq!(seen.status, 201);
+    let reply = world.upload("b", "application/x-executable", "x").await;
+    assert_eq!(reply.status, 201);
     let etl = context("etl", ContextState::Running);
-    let one = job(&etl, JobState::Running);
-    world.put_job(&one);
-    let kill = format!("DELETE /jobs/{}", one.id);
+    let record = job(&etl, JobState::Running);
+    world.put_job(&record);
+    let kill = format!("DELETE /jobs/{}", record.id);
     let submit = "POST /jobs?cp=b&mainClass=m&context=etl";
     for (line, answer, status) in [
         (kill.as_str(), Some(Answer::JobNotFound), 404),
@@ -81,16 +81,16 @@ async fn writes_wait_for_a_store_that_is_away_for_a_moment() {
         ("DELETE /binaries/b", None, 200),
     ] {
         world.gateway.answers.lock().unwrap().extend(answer);
-        world.store.away.store(true, Ordering::SeqCst);
+        world.store.is_unavailable.store(true, Ordering::SeqCst);
         let before = world.store.reads.load(Ordering::SeqCst);
         let back = async {
             while world.store.reads.load(Ordering::SeqCst) < before + 3 {
                 tokio::task::yield_now().await;
             }
-            world.store.away.store(false, Ordering::SeqCst);
+            world.store.is_unavailable.store(false, Ordering::SeqCst);
         };
-        let (seen, ()) = tokio::join!(world.send(line, &[], Body::empty()), back);
-        assert_eq!(seen.status.as_u16(), status, "{line}: {}", seen.body);
+        let (reply, ()) = tokio::join!(world.send(line, &[], Body::empty()), back);
+        assert_eq!(reply.status.as_u16(), status, "{line}: {}", reply.body);
     }
 }
 
@@ -100,12 +100,12 @@ async fn a_server_that_is_not_listed_marks_its_reads_and_takes_no_writes() {
     world.change_view(|view| {
         view.ready = false;
         view.takes_calls = false;
-        view.not_ready = Some("left out".into());
+        view.not_ready = Some("downed".into());
         view.store_age_ms = Some(2_500);
     });
-    let seen = world.get("/contexts").await;
+    let reply = world.get("/contexts").await;
     assert_eq!(
-        (seen.status.as_u16(), seen.header("doyen-stale")),
+        (reply.status.as_u16(), reply.header("doyen-stale")),
         (200, Some("3"))
     );
     for line in [
@@ -114,17 +114,17 @@ async fn a_server_that_is_not_listed_marks_its_reads_and_takes_no_writes() {
         "POST /jobs?cp=a&mainClass=b",
     ] {
         let headers = ["content-type: application/java-archive"];
-        let seen = world.send(line, &headers, Body::empty()).await;
-        seen.is(
+        let reply = world.send(line, &headers, Body::empty()).await;
+        reply.is(
             line,
             503,
-            r#"{"status":"ERROR","result":"this server takes no calls now: left out"}"#,
+            r#"{"status":"ERROR","result":"this server takes no calls now: downed"}"#,
         );
     }
     world.change_view(|view| view.cluster = None);
-    let seen = world.get("/jobs").await;
+    let reply = world.get("/jobs").await;
     assert_eq!(
-        (seen.status.as_u16(), seen.header("retry-after")),
+        (reply.status.as_u16(), reply.header("retry-after")),
         (503, Some("1"))
     );
 }

@@ -19,10 +19,10 @@ fn plain(text: &str) -> String {
 
 async fn world() -> World {
     let world = World::new();
-    let seen = world
+    let reply = world
         .upload("wordcount", "application/python-wheel", ZIP)
         .await;
-    assert_eq!(seen.status, 201);
+    assert_eq!(reply.status, 201);
     world
 }
 
@@ -96,13 +96,13 @@ async fn a_hang_up_in_an_outage_drops_a_synchronous_job() {
     for (sync, outage_ms, submitted) in [(true, 200, 0), (true, 10, 1), (false, 200, 1)] {
         let world = world().await;
         world.will_answer(Answer::JobAccepted(Box::new(taken(JobState::Running))));
-        world.store.away.store(true, Ordering::SeqCst);
+        world.store.is_unavailable.store(true, Ordering::SeqCst);
         tokio::time::pause();
         let line = format!("{SUBMIT}&sync={sync}");
         let sent = tokio::time::timeout(millis(5), world.send(&line, &[], "")).await;
         assert!(sent.is_err());
         tokio::time::sleep(millis(outage_ms)).await;
-        world.store.away.store(false, Ordering::SeqCst);
+        world.store.is_unavailable.store(false, Ordering::SeqCst);
         tokio::time::sleep(millis(1_000)).await;
         tokio::time::resume();
         let jobs = world.gateway.jobs.lock().unwrap().len();
@@ -114,15 +114,15 @@ async fn a_hang_up_in_an_outage_drops_a_synchronous_job() {
 async fn an_asynchronous_job_is_202_started_whatever_it_has_become() {
     let world = world().await;
     for state in [JobState::Running, JobState::Finished, JobState::Error] {
-        let mut one = taken(state);
-        one.result = Some(Payload::Inline("1".into()));
-        world.will_answer(Answer::JobAccepted(Box::new(one.clone())));
-        let seen = world.send(SUBMIT, &[], r#"{"input":{"a":1}}"#).await;
+        let mut record = taken(state);
+        record.result = Some(Payload::Inline("1".into()));
+        world.will_answer(Answer::JobAccepted(Box::new(record.clone())));
+        let reply = world.send(SUBMIT, &[], r#"{"input":{"a":1}}"#).await;
         let body = format!(
             r#"{{"jobId":"{}","startTime":"2024-03-05T09:10:11.120Z","classPath":"com.acme.Count","kind":"job","title":"com.acme.Count","name":"com.acme.Count","user":"anonymous","binaries":[{{"name":"wordcount","sha256":"00"}}],"context":"etl","contextId":"{}","duration":"Job not done yet","status":"STARTED"}}"#,
-            one.id, one.context
+            record.id, record.context
         );
-        seen.is("5.4 async", 202, &body);
+        reply.is("5.4 async", 202, &body);
     }
     let jobs = world.gateway.jobs.lock().unwrap();
     assert_eq!(
@@ -170,15 +170,15 @@ async fn a_synchronous_job_answers_with_its_result_or_error() {
             r#""status":"ERROR","result":{"message":"boom","errorClass":"E","stack":""}"#,
         ),
     ] {
-        let mut one = taken(state);
-        one.result = result.map(|text| Payload::Inline(text.into()));
-        one.error = error;
-        world.will_answer(Answer::JobDone(Box::new(one.clone())));
-        let seen = world.send(&line, &[], "").await;
-        seen.is(
+        let mut record = taken(state);
+        record.result = result.map(|text| Payload::Inline(text.into()));
+        record.error = error;
+        world.will_answer(Answer::JobDone(Box::new(record.clone())));
+        let reply = world.send(&line, &[], "").await;
+        reply.is(
             "5.4 sync",
             200,
-            &format!(r#"{{"jobId":"{}",{more}}}"#, one.id),
+            &format!(r#"{{"jobId":"{}",{more}}}"#, record.id),
         );
     }
     let jobs = world.gateway.jobs.lock().unwrap();
@@ -192,16 +192,16 @@ async fn a_synchronous_job_answers_with_its_result_or_error() {
 #[tokio::test]
 async fn an_asynchronous_job_that_never_ran_is_200_with_its_error() {
     let world = world().await;
-    let mut one = taken(JobState::Error);
-    one.never_ran = true;
-    one.error = Some(JobError::new("ValueError", "validate is broken"));
-    world.will_answer(Answer::JobDone(Box::new(one.clone())));
+    let mut record = taken(JobState::Error);
+    record.never_ran = true;
+    record.error = Some(JobError::new("ValueError", "validate is broken"));
+    world.will_answer(Answer::JobDone(Box::new(record.clone())));
     let body = format!(
         r#"{{"jobId":"{}","status":"ERROR","result":{{"message":"validate is broken","errorClass":"ValueError","stack":""}}}}"#,
-        one.id
+        record.id
     );
-    let seen = world.send(SUBMIT, &[], "").await;
-    seen.is("5.4 async, threw", 200, &body);
+    let reply = world.send(SUBMIT, &[], "").await;
+    reply.is("5.4 async, threw", 200, &body);
     assert!(!world.gateway.jobs.lock().unwrap()[0].sync);
 }
 
@@ -245,11 +245,11 @@ async fn checks_come_in_the_order_of_spark_jobserver_and_nothing_is_submitted() 
     }
     let nested = "[".repeat(100_000);
     for bad in ["{", "[1]", "\"text\"", nested.as_str()] {
-        let seen = world
+        let reply = world
             .send("POST /jobs?callbackUrl=ftp://x", &[], bad.to_owned())
             .await;
-        assert_eq!(seen.status, 400, "the body is parsed first");
-        assert!(seen.body.contains("Cannot parse config: "));
+        assert_eq!(reply.status, 400, "the body is parsed first");
+        assert!(reply.body.contains("Cannot parse config: "));
     }
     assert!(world.gateway.jobs.lock().unwrap().is_empty());
     assert!(world.gateway.calls.lock().unwrap().is_empty());
@@ -261,8 +261,8 @@ async fn without_a_context_a_job_asks_for_one_of_its_own() {
     let body = r#"{"spark":{"context-settings":{"doyen":{"engine":"process"}}},"x":1}"#;
     world.will_answer(Answer::JobRefused(JobRefusal::NoSlots { max: 8 }));
     let line = "POST /jobs?cp=wordcount&mainClass=com.acme.Count&spark.proxy.user=alice";
-    let seen = world.send(line, &["idempotency-key: k1"], body).await;
-    seen.is(
+    let reply = world.send(line, &["idempotency-key: k1"], body).await;
+    reply.is(
         "5.5 slots",
         503,
         r#"{"status":"NO SLOTS AVAILABLE","result":"Too many running jobs (8) for job context 'ad-hoc'"}"#,
@@ -342,8 +342,8 @@ async fn a_job_whose_adhoc_context_ends_before_taking_it_is_told_to_retry() {
             (SUBMIT, &["Idempotency-Key: k"], status_if_named),
         ] {
             world.will_answer(answer.clone());
-            let seen = world.send(line, headers, "").await;
-            assert_eq!(seen.status, status, "{line} {headers:?}: {answer:?}");
+            let reply = world.send(line, headers, "").await;
+            assert_eq!(reply.status, status, "{line} {headers:?}: {answer:?}");
         }
     }
 }
@@ -387,8 +387,8 @@ async fn context_settings_for_an_existing_context_get_a_warning() {
         ("", block, true),
     ] {
         world.will_answer(Answer::JobAccepted(Box::new(taken(JobState::Running))));
-        let seen = world.send(&format!("{SUBMIT}{query}"), &[], body).await;
-        assert_eq!(seen.status, 202);
-        assert_eq!(seen.header("warning").is_some(), warns, "{query} {body}");
+        let reply = world.send(&format!("{SUBMIT}{query}"), &[], body).await;
+        assert_eq!(reply.status, 202);
+        assert_eq!(reply.header("warning").is_some(), warns, "{query} {body}");
     }
 }

@@ -33,13 +33,13 @@ pub(crate) const THEN: u64 = 1_709_629_811_120;
 
 /// What a client sees.
 #[derive(Debug)]
-pub(crate) struct Seen {
+pub(crate) struct Reply {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: String,
 }
 
-impl Seen {
+impl Reply {
     pub(crate) fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.body).unwrap_or_else(|e| panic!("{e}: {}", self.body))
     }
@@ -193,32 +193,32 @@ impl World {
     }
 
     /// Sends `METHOD /path` with headers `name: value` and a body.
-    pub(crate) async fn send(&self, line: &str, headers: &[&str], body: impl Into<Body>) -> Seen {
+    pub(crate) async fn send(&self, line: &str, headers: &[&str], body: impl Into<Body>) -> Reply {
         let (method, uri) = line.split_once(' ').unwrap();
         let mut request = Request::builder().method(method).uri(uri);
         for header in headers {
             let (name, value) = header.split_once(": ").unwrap();
             request = request.header(name, value);
         }
-        self.ask(request.body(body.into()).unwrap()).await
+        self.send_request(request.body(body.into()).unwrap()).await
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Seen {
+    pub(crate) async fn get(&self, path: &str) -> Reply {
         self.send(&format!("GET {path}"), &[], Body::empty()).await
     }
 
-    pub(crate) async fn ask(&self, request: Request<Body>) -> Seen {
+    pub(crate) async fn send_request(&self, request: Request<Body>) -> Reply {
         let response = self.router.clone().oneshot(request).await.unwrap();
         let (parts, body) = response.into_parts();
         let body = body.collect().await.unwrap().to_bytes();
-        Seen {
+        Reply {
             status: parts.status,
             headers: parts.headers,
             body: String::from_utf8(body.to_vec()).unwrap(),
         }
     }
 
-    pub(crate) async fn upload(&self, name: &str, kind: &str, body: impl Into<Body>) -> Seen {
+    pub(crate) async fn upload(&self, name: &str, kind: &str, body: impl Into<Body>) -> Reply {
         let line = format!("POST /binaries/{name}");
         self.send(&line, &[&format!("content-type: {kind}")], body)
             .await

@@ -28,7 +28,7 @@ const SPNEGO: Oid = Oid::of(b"\x2b\x06\x01\x05\x05\x02");
 const HOST_BASED_SERVICE: Oid = Oid::of(b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04");
 
 /// A client whose ticket is valid.
-pub(super) struct Accepted {
+pub(super) struct AcceptedClient {
     pub(super) principal: String,
     /// What `auth_to_local` of `krb5.conf` makes of the principal.
     pub(super) local_name: Option<String>,
@@ -40,7 +40,7 @@ pub(super) struct Accepted {
 /// The keys of all principals `HTTP/…` in a keytab.
 pub(super) struct Acceptor {
     api: &'static Api,
-    credential: Owned,
+    credential: OwnedHandle,
 }
 
 impl Acceptor {
@@ -49,13 +49,13 @@ impl Acceptor {
         let api = API.as_ref().map_err(|error| {
             anyhow!("cannot load {LIBRARY} ({error}): install libgssapi-krb5-2 or krb5-libs")
         })?;
-        let mut name = Owned::new(api.gss_release_name);
+        let mut name = OwnedHandle::new(api.gss_release_name);
         let service = Buffer::of(b"HTTP");
         // SAFETY: all pointers are to live values, and the library copies its inputs.
         api.call(|minor| unsafe {
             (api.gss_import_name)(minor, &service, &HOST_BASED_SERVICE, &mut name.handle)
         })?;
-        let mut credential = Owned::new(api.gss_release_cred);
+        let mut credential = OwnedHandle::new(api.gss_release_cred);
         let oids = [KERBEROS, SPNEGO];
         let mechanisms = OidSet {
             count: oids.len(),
@@ -85,9 +85,9 @@ impl Acceptor {
 
     /// Reads the keytab and writes the replay cache, but contacts no KDC. A ticket that the client
     /// delegates is dropped.
-    pub(super) fn accept(&self, token: &[u8]) -> anyhow::Result<Accepted> {
+    pub(super) fn accept(&self, token: &[u8]) -> anyhow::Result<AcceptedClient> {
         let api = self.api;
-        let mut client = Owned::new(api.gss_release_name);
+        let mut client = OwnedHandle::new(api.gss_release_name);
         let mut reply = Buffer::EMPTY;
         let mut context = null_mut();
         let mut flags = 0;
@@ -125,7 +125,7 @@ impl Acceptor {
         if flags & ANONYMOUS_FLAG != 0 || principal.starts_with(b"WELLKNOWN/ANONYMOUS@") {
             bail!("the ticket is anonymous");
         }
-        Ok(Accepted {
+        Ok(AcceptedClient {
             principal: String::from_utf8(principal)?,
             local_name: Some(String::from_utf8(local_name)?).filter(|name| !name.is_empty()),
             valid_for: Duration::from_secs(seconds.into()),
@@ -215,19 +215,19 @@ type Handle = *mut c_void;
 type Release = unsafe extern "C" fn(*mut u32, *mut Handle) -> u32;
 
 /// A name or a credential of the library.
-struct Owned {
+struct OwnedHandle {
     handle: Handle,
     release: Release,
 }
 
-impl Owned {
+impl OwnedHandle {
     const fn new(release: Release) -> Self {
         let handle = null_mut();
         Self { handle, release }
     }
 }
 
-impl Drop for Owned {
+impl Drop for OwnedHandle {
     fn drop(&mut self) {
         if !self.handle.is_null() {
             // SAFETY: the library has made the handle, and nothing else releases it.

@@ -26,13 +26,13 @@ pub(super) struct User {
 
 /// How `[users]` holds passwords.
 #[derive(Clone, Copy)]
-pub(super) enum Stored {
+pub(super) enum PasswordFormat {
     Plain,
     Sha256Hex,
     Sha256Base64,
 }
 
-impl Stored {
+impl PasswordFormat {
     pub(super) fn of(
         mut realm: Object,
         all: &Objects,
@@ -59,7 +59,11 @@ impl Stored {
 }
 
 impl User {
-    pub(super) fn of(line: &Line, stored: Stored, warnings: &mut Warnings) -> anyhow::Result<Self> {
+    pub(super) fn of(
+        line: &Line,
+        stored: PasswordFormat,
+        warnings: &mut Warnings,
+    ) -> anyhow::Result<Self> {
         check_is_user(line)?;
         check_name(&line.key).map_err(|message| line.error(message))?;
         let mut items = items(line, warnings).into_iter();
@@ -76,7 +80,7 @@ impl User {
             line.warn(warnings, message);
         }
         let digest = match stored {
-            Stored::Plain => {
+            PasswordFormat::Plain => {
                 let cause = |message| {
                     if has_open_quote(line) {
                         OPEN_QUOTE
@@ -87,8 +91,10 @@ impl User {
                 check_is_password(&password.text).map_err(|message| line.error(cause(message)))?;
                 hex(&Sha256::digest(password.text))
             }
-            Stored::Sha256Hex => password.text.to_ascii_lowercase(),
-            Stored::Sha256Base64 => hex(&BASE64_STANDARD.decode(password.text).unwrap_or_default()),
+            PasswordFormat::Sha256Hex => password.text.to_ascii_lowercase(),
+            PasswordFormat::Sha256Base64 => {
+                hex(&BASE64_STANDARD.decode(password.text).unwrap_or_default())
+            }
         };
         if digest.len() != 64 || !digest.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(line.error("expected the SHA-256 of the password"));

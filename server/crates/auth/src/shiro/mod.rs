@@ -13,7 +13,7 @@ use super::identity::UserName;
 use super::settings::{Grants, RoleNames};
 use super::watched::Content;
 use super::{Identity, KnownNames, Permissions, Rejection, Verdict};
-use accounts::{Stored, User};
+use accounts::{PasswordFormat, User};
 use doyen_support::hex::hex;
 use ini::{Line, Section};
 use ldap::{LdapRealm, Member};
@@ -67,7 +67,7 @@ impl Shiro {
         users.sort_by_key(|line| line.number);
         for realm in objects.realms(&mut warnings)? {
             if realm.class == Class::IniRealm {
-                let stored = Stored::of(realm, &objects, &mut warnings)?;
+                let stored = PasswordFormat::of(realm, &objects, &mut warnings)?;
                 for line in &users {
                     let user = User::of(line, stored, &mut warnings)?;
                     shiro.users.insert(line.key.clone(), user);
@@ -233,13 +233,13 @@ impl Shiro {
 
     /// Groups count as roles, and `[users]` gives roles to a user of any realm.
     fn accept(&self, member: &Member, grants: &Grants, method: &str) -> Verdict {
-        let listed = member
+        let file_roles = member
             .name
             .entries(&self.users)
             .flat_map(|user| &user.roles);
-        let roles = listed.clone().chain(&member.groups).map(String::as_str);
+        let roles = file_roles.clone().chain(&member.groups).map(String::as_str);
         let mut permissions = grants.of(&member.name, roles.clone());
-        permissions |= listed.map(|role| grants.of_role(role)).collect();
+        permissions |= file_roles.map(|role| grants.of_role(role)).collect();
         let all_roles = grants.roles_of(&member.name, roles.clone());
         permissions |= roles
             .filter_map(|role| self.roles.get(role).copied())

@@ -209,9 +209,9 @@ impl Objects {
             )
         };
         let mut manager = self.0[0].clone();
-        let listed = manager.take("realms").or_else(|| manager.take("realm"));
+        let selection = manager.take("realms").or_else(|| manager.take("realm"));
         manager.finish()?;
-        let realms: Vec<Object> = match listed {
+        let realms: Vec<Object> = match selection {
             None => self
                 .0
                 .iter()
@@ -228,11 +228,11 @@ impl Objects {
         };
         for object in &self.0 {
             let name = &object.name;
-            let is_listed = realms.iter().any(|realm| realm.name == *name);
+            let is_selected = realms.iter().any(|realm| realm.name == *name);
             let mut values = realms.iter().flat_map(|realm| realm.properties.values());
             let is_referred_to = values.any(|line| line.value.strip_prefix('$') == Some(name));
             let reason = match object.class {
-                Class::LdapRealm | Class::LdapGroupRealm if !is_listed => {
+                Class::LdapRealm | Class::LdapGroupRealm if !is_selected => {
                     "securityManager.realms lacks this realm"
                 }
                 Class::LdapContextFactory | Class::Sha256Matcher if !is_referred_to => {

@@ -63,7 +63,7 @@ impl Connection {
 
 /// Marks the response to a submission, for the audit log.
 #[derive(Clone)]
-pub(crate) struct Submitted {
+pub(crate) struct SubmittedJob {
     pub(crate) job: Option<JobId>,
     pub(crate) context: String,
 }
@@ -144,8 +144,8 @@ impl Access {
             {
                 return refusals::rejected(Rejection::Missing, logins);
             }
-            let asked = cookies.ask_for_login(request, &rejection);
-            asked.unwrap_or_else(|| refusals::rejected(rejection, logins))
+            let login_prompt = cookies.ask_for_login(request, &rejection);
+            login_prompt.unwrap_or_else(|| refusals::rejected(rejection, logins))
         })?;
         Ok(request.caller.require(required).map_err(Error::from)?)
     }
@@ -204,17 +204,17 @@ impl Access {
             _ if ErrorCode::OutcomeUnknown.is_of(&response) => Outcome::Unknown,
             _ => Outcome::Failed,
         };
-        let submitted = response.extensions().get::<Submitted>();
+        let submission = response.extensions().get::<SubmittedJob>();
         let entry = Entry {
             address: None,
             caller: &request.caller,
             claimed_user: None,
             method: request.method.as_str(),
             path: request.uri.path(),
-            context: submitted
+            context: submission
                 .map(|job| job.context.as_str())
                 .or(request.query.get("context")),
-            job: submitted.and_then(|submitted| submitted.job.as_ref().map(JobId::as_str)),
+            job: submission.and_then(|submission| submission.job.as_ref().map(JobId::as_str)),
             detail: response.extensions().get::<Detail>(),
             status: response.status().as_u16(),
             outcome,

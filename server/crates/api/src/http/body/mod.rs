@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
 
 /// A body that is read piece by piece, within its bound of bytes and of time between pieces.
-pub(crate) struct Bounded {
+pub(crate) struct BodyReader {
     body: Body,
     left: u64,
     limit: Limit,
@@ -48,7 +48,7 @@ pub(crate) fn announced(headers: &HeaderMap) -> Option<u64> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
-impl Bounded {
+impl BodyReader {
     /// A binary or a data file, which is stored as it comes. The path ends with its name.
     pub(crate) fn upload(app: &App, request: &ApiRequest, body: Body) -> Result<Self, Failure> {
         Self::file(app, request, body, Limit::of_upload(app))
@@ -188,14 +188,14 @@ pub(crate) async fn parse<T: Send + 'static>(
 ) -> Result<ParsedText<T>, Failure> {
     encoding(&request.headers)?;
     // The request timeout begins when this is dropped, so the wait for memory does not shorten it.
-    let mut bounded = Bounded::new(
+    let mut reader = BodyReader::new(
         app,
         &request.headers,
         body,
         limit.at(app),
         "the body".to_owned(),
     )?;
-    let pieces = stream::try_unfold(&mut bounded, |body| async move {
+    let pieces = stream::try_unfold(&mut reader, |body| async move {
         Ok(body.next().await?.map(|piece| (piece, body)))
     })
     .boxed();

@@ -192,7 +192,7 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     let all = contexts::list(&app.service, &request.caller).await?;
     if has_details {
         let silences = silence::read(&app.service).await?;
-        let listed = all.iter().map(
+        let entries = all.iter().map(
             |VisibleContext {
                  name,
                  record,
@@ -207,7 +207,7 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
                 driver_silent_since: silences.since(record).map(instant),
             },
         );
-        return Ok(reply::json(StatusCode::OK, &listed.collect::<Vec<_>>()));
+        return Ok(reply::json(StatusCode::OK, &entries.collect::<Vec<_>>()));
     }
     let started = all
         .iter()

@@ -2,7 +2,7 @@
 
 use super::report::{JobDescription, JobReport};
 use crate::App;
-use crate::http::reply::{self, Failure, Outcome, Remembered};
+use crate::http::reply::{self, CacheableBody, Failure, Outcome};
 use crate::http::request::ApiRequest;
 use crate::http::request::Params;
 use axum::http::header::LINK;
@@ -64,7 +64,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     }
     if request.query.get("cursor").is_some() {
         // A stale repeat has no headers, and would pass for the last page.
-        response.extensions_mut().remove::<Remembered>();
+        response.extensions_mut().remove::<CacheableBody>();
     }
     Ok(response)
 }

@@ -139,22 +139,26 @@ pub(super) async fn config(app: &App, request: &ApiRequest) -> Outcome {
 
 /// The same JSON with a line for each value.
 pub(crate) fn indented(json: &str) -> serde_json::Result<String> {
-    serde_json::to_string_pretty(&Nested(serde_json::from_str(json)?))
+    serde_json::to_string_pretty(&IndentableJson(serde_json::from_str(json)?))
 }
 
 /// JSON that a serializer can indent. Numbers are copied, not converted to doubles and back.
-struct Nested<'a>(&'a RawValue);
+struct IndentableJson<'a>(&'a RawValue);
 
-impl Serialize for Nested<'_> {
+impl Serialize for IndentableJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let text = self.0.get();
         if text.starts_with('{') {
             let fields: BTreeMap<String, _> =
                 serde_json::from_str(text).map_err(S::Error::custom)?;
-            serializer.collect_map(fields.into_iter().map(|(key, value)| (key, Nested(value))))
+            serializer.collect_map(
+                fields
+                    .into_iter()
+                    .map(|(key, value)| (key, IndentableJson(value))),
+            )
         } else if text.starts_with('[') {
             let items: Vec<_> = serde_json::from_str(text).map_err(S::Error::custom)?;
-            serializer.collect_seq(items.into_iter().map(Nested))
+            serializer.collect_seq(items.into_iter().map(IndentableJson))
         } else {
             self.0.serialize(serializer)
         }

@@ -25,29 +25,29 @@ use std::fmt;
 struct Posted {
     sql: String,
     #[serde(default, deserialize_with = "each_once")]
-    parameters: Given,
+    parameters: RawValues,
     #[serde(default, deserialize_with = "each_once")]
-    conf: Given,
+    conf: RawValues,
     #[serde(default, deserialize_with = "each_once")]
-    variables: Given,
+    variables: RawValues,
     #[serde(default, deserialize_with = "each_once")]
-    env: Given,
+    env: RawValues,
 }
 
-type Given = BTreeMap<String, Box<RawValue>>;
+type RawValues = BTreeMap<String, Box<RawValue>>;
 
 /// A map would keep the last of two values in silence.
-fn each_once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Given, D::Error> {
+fn each_once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<RawValues, D::Error> {
     struct EachOnce;
     impl<'de> Visitor<'de> for EachOnce {
-        type Value = Given;
+        type Value = RawValues;
 
         fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
             formatter.write_str("an object of names and values")
         }
 
-        fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Given, A::Error> {
-            let mut given = Given::new();
+        fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<RawValues, A::Error> {
+            let mut given = RawValues::new();
             while let Some((name, value)) = entries.next_entry::<String, _>()? {
                 if given.insert(name.clone(), value).is_some() {
                     let twice = format!("{name} is given twice");
@@ -144,7 +144,7 @@ fn config(body: &str) -> anyhow::Result<String> {
 }
 
 /// Numbers and booleans stay as they were written.
-fn texts(given: Given) -> anyhow::Result<BTreeMap<String, String>> {
+fn texts(given: RawValues) -> anyhow::Result<BTreeMap<String, String>> {
     let text = |(name, value): (String, Box<RawValue>)| {
         if name.is_empty() || name.contains(|c: char| c <= ' ' || c == '=' || c == '}') {
             bail!("the name {name:?} is empty, or has white space, = or }}");

@@ -2,7 +2,7 @@
 
 use super::report::{JobReport, JobStatus, error_as_result, with_result};
 use crate::App;
-use crate::http::access::Submitted;
+use crate::http::access::SubmittedJob;
 use crate::http::body::{self, cannot_parse};
 use crate::http::open::Open;
 use crate::http::reply::{self, Failure, Outcome};
@@ -64,14 +64,14 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
     let callback = callback
         .map(|url| Callback::check(&app.service, url))
         .transpose()?;
-    let wanted = wanted(query, &parsed.settings)?;
+    let target = target_of(query, &parsed.settings)?;
     let settings = || query.iter().filter(|(name, _)| is_context_setting(name));
     let named = query.get("context").filter(|name| !name.is_empty());
     let ignores_settings =
         named.is_some() && (has_block(&parsed.settings) || settings().next().is_some());
     let submission = Submission {
-        main_class: &wanted.main_class,
-        class_path: &wanted.entries,
+        main_class: &target.main_class,
+        class_path: &target.entries,
         config,
         memory: posted.memory,
         sync: query.boolean("sync")?.unwrap_or(false),
@@ -110,7 +110,9 @@ pub(super) async fn respond(app: &App, submitted: submit::Receipt) -> Response {
     mark_repeat(&mut response, submitted.earlier);
     let job = submitted.job;
     let context = submitted.context;
-    response.extensions_mut().insert(Submitted { job, context });
+    response
+        .extensions_mut()
+        .insert(SubmittedJob { job, context });
     response
 }
 
@@ -155,7 +157,7 @@ async fn ended(app: &App, job: &JobRecord) -> Response {
 
 /// What to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Wanted {
+struct JobTarget {
     /// The class, or the first argument of an executable.
     main_class: String,
     /// Names of binaries and URIs, in order.
@@ -163,14 +165,14 @@ struct Wanted {
 }
 
 /// The class and the class path, by either style of parameters; the URL wins over the body.
-fn wanted(query: &Params, body: &Map<String, Value>) -> Result<Wanted, Failure> {
+fn target_of(query: &Params, body: &Map<String, Value>) -> Result<JobTarget, Failure> {
     let parameter = |name: &str| query.get(name).filter(|value| !value.is_empty());
-    let wanted = if let Some(app_name) = parameter("appName") {
+    let target = if let Some(app_name) = parameter("appName") {
         let main_class = parameter("classPath")
             .ok_or_else(|| cannot_parse("classPath parameter is missing!"))?;
         let mut entries = class_path::texts(body.get("dependent-jar-uris"));
         entries.push(app_name.to_owned());
-        Wanted {
+        JobTarget {
             main_class: main_class.to_owned(),
             entries,
         }
@@ -186,14 +188,14 @@ fn wanted(query: &Params, body: &Map<String, Value>) -> Result<Wanted, Failure> 
         let main_class = parameter("mainClass")
             .or_else(|| body.get("mainClass").and_then(Value::as_str))
             .ok_or_else(|| cannot_parse("mainClass parameter is missing!"))?;
-        Wanted {
+        JobTarget {
             main_class: main_class.to_owned(),
             entries,
         }
     };
-    class_path::check(&wanted.main_class, &wanted.entries)
+    class_path::check(&target.main_class, &target.entries)
         .map_err(|error| cannot_parse(&error.to_string()))?;
-    Ok(wanted)
+    Ok(target)
 }
 
 #[cfg(test)]
@@ -230,9 +232,9 @@ mod tests {
                 vec!["d1", "d2", "x"],
             ),
         ] {
-            let wanted = wanted(&Params::parse(query), body.as_object().unwrap()).unwrap();
-            assert_eq!(wanted.main_class, class, "{query}");
-            assert_eq!(wanted.entries, entries, "{query}");
+            let target = target_of(&Params::parse(query), body.as_object().unwrap()).unwrap();
+            assert_eq!(target.main_class, class, "{query}");
+            assert_eq!(target.entries, entries, "{query}");
         }
     }
 }

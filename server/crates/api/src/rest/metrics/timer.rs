@@ -102,9 +102,9 @@ mod tests {
             timer.record(start + Duration::from_millis(100 * tenth), Duration::ZERO);
         }
         timer.advance(start + Duration::from_secs(600));
-        let [one, five, _] = timer.rates();
-        assert!((one - 10.0).abs() < 0.01, "{one}");
-        assert!((five - 10.0 * (1.0 - (-2.0_f64).exp())).abs() < 0.01);
+        let [one_minute, five_minutes, _] = timer.rates();
+        assert!((one_minute - 10.0).abs() < 0.01, "{one_minute}");
+        assert!((five_minutes - 10.0 * (1.0 - (-2.0_f64).exp())).abs() < 0.01);
         timer.advance(start + Duration::from_secs(660));
         assert!((timer.rates()[0] - 10.0 / std::f64::consts::E).abs() < 0.01);
     }

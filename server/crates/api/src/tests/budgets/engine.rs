@@ -68,7 +68,7 @@ impl Site {
             },
             Effect::DeleteObjects { .. } | Effect::Lease { .. } | Effect::Adopt { .. } => return,
         };
-        self.tell(node, Input::EffectReport(report));
+        self.deliver(node, Input::EffectReport(report));
     }
 
     /// Confirms the requests to drop named objects, if this record holds any.
@@ -127,6 +127,6 @@ impl Site {
             job: job.id.clone(),
             result: Payload::Inline(result.to_string()),
         };
-        self.in_next_round(move |site| site.tell(driver, Input::EffectReport(finished)));
+        self.in_next_round(move |site| site.deliver(driver, Input::EffectReport(finished)));
     }
 }

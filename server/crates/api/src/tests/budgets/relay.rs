@@ -86,19 +86,19 @@ impl Site {
         }
         let role = if node < SERVERS { "server" } else { "driver" };
         self.operate((role, node), request, move |site, response| {
-            site.tell(node, to_input(response));
+            site.deliver(node, to_input(response));
         });
     }
 
     pub(super) fn notify(&mut self, change: &Change) {
         for server in 0..self.relays.len() {
-            self.tell(server, Input::StoreChanged(change.clone()));
+            self.deliver(server, Input::StoreChanged(change.clone()));
             self.with_relay(server, |relay, now| relay.changed(now, change));
         }
         if self.access == DriverAccess::Direct {
             for (context, driver) in self.drivers.clone() {
                 if Heeded::new(&ClusterId::new(CLUSTER), &context).has(change) {
-                    self.tell(driver, Input::StoreChanged(change.clone()));
+                    self.deliver(driver, Input::StoreChanged(change.clone()));
                 }
             }
         }
@@ -150,9 +150,9 @@ impl Site {
             }
             RouteOutput::Complete(ticket, response) => {
                 let to_input = store.waiting.remove(&ticket).unwrap();
-                self.tell(driver, to_input(response));
+                self.deliver(driver, to_input(response));
             }
-            RouteOutput::Watching => self.tell(driver, Input::StoreChanged(Change::Everything)),
+            RouteOutput::Watching => self.deliver(driver, Input::StoreChanged(Change::Everything)),
             other => panic!("the site does not know {other:?}"),
         }
     }
@@ -200,7 +200,7 @@ impl Site {
             RelayOutput::Notify(attempt, change) => {
                 let driver = self.drivers[&attempt.context];
                 // It stays behind the responses, which pass the route first.
-                self.soon(move |site| site.tell(driver, Input::StoreChanged(change)));
+                self.soon(move |site| site.deliver(driver, Input::StoreChanged(change)));
             }
             other => panic!("the site does not know {other:?}"),
         }

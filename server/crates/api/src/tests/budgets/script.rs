@@ -30,7 +30,7 @@ use tower::ServiceExt;
 use url::Url;
 
 /// The server that gets the requests. It never holds the singleton.
-const ASKED: NodeId = SERVERS - 1;
+const ENTRY_SERVER: NodeId = SERVERS - 1;
 /// For so long after a response, what the request has caused still counts.
 const AFTERMATH: Duration = Duration::from_millis(150);
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -102,7 +102,7 @@ impl Script {
                 let replace =
                     |line: String, (name, value): (&String, &String)| line.replace(name, value);
                 let line = self.variables.iter().fold(line.trim().to_owned(), replace);
-                self.line(&routers[ASKED], &line).await;
+                self.line(&routers[ENTRY_SERVER], &line).await;
             }
         });
     }

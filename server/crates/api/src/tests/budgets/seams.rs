@@ -25,8 +25,8 @@ pub(super) struct Seams {
 }
 
 impl Seams {
-    async fn ask(&self, command: impl FnOnce(RequestId) -> Command) -> Answer {
-        let answer = lock(&self.site).ask(self.server, command);
+    async fn send_request(&self, command: impl FnOnce(RequestId) -> Command) -> Answer {
+        let answer = lock(&self.site).send_request(self.server, command);
         answer.await.unwrap()
     }
 
@@ -80,7 +80,7 @@ impl FolderList for Seams {
 #[async_trait]
 impl Gateway for Seams {
     async fn send(&self, sent: GatewayRequest) -> Answer {
-        self.ask(|request| match sent {
+        self.send_request(|request| match sent {
             GatewayRequest::CreateContext { call, account } => {
                 let call = call.into();
                 Command::Call { request, call }.charged(account)
@@ -108,6 +108,6 @@ impl Gateway for Seams {
     }
 
     fn leave(&self) {
-        lock(&self.site).tell(self.server, Input::Command(Command::Leave));
+        lock(&self.site).deliver(self.server, Input::Command(Command::Leave));
     }
 }

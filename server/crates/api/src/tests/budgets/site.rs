@@ -167,7 +167,7 @@ impl Site {
         });
         self.soon(move |site| site.drain(node));
         // A watch begins with this.
-        self.tell(node, Input::StoreChanged(Change::Everything));
+        self.deliver(node, Input::StoreChanged(Change::Everything));
     }
 
     /// Ends a process as `kill -9` does.
@@ -177,7 +177,7 @@ impl Site {
         self.alive.remove(&peer.address);
         for other in mem::take(&mut self.nodes[node].links) {
             self.nodes[other].links.remove(&node);
-            self.tell(other, Input::Link(LinkEvent::Down { peer: peer.clone() }));
+            self.deliver(other, Input::Link(LinkEvent::Down { peer: peer.clone() }));
             if self.nodes[other].dials.contains(&peer.address) {
                 self.dial(other, peer.address.clone());
             }
@@ -185,7 +185,7 @@ impl Site {
         self.close_routes(node);
     }
 
-    pub(super) fn ask(
+    pub(super) fn send_request(
         &mut self,
         server: NodeId,
         command: impl FnOnce(RequestId) -> Command,
@@ -194,7 +194,7 @@ impl Site {
         let request = RequestId(self.sequence);
         let (client, answer) = oneshot::channel();
         self.clients.insert(request, client);
-        self.tell(server, Input::Command(command(request)));
+        self.deliver(server, Input::Command(command(request)));
         answer
     }
 
@@ -257,7 +257,7 @@ impl Site {
         self.round.push((self.cause, Box::new(event)));
     }
 
-    pub(super) fn tell(&mut self, node: NodeId, input: Input) {
+    pub(super) fn deliver(&mut self, node: NodeId, input: Input) {
         self.soon(move |site| site.handle(node, input));
     }
 
@@ -348,7 +348,7 @@ impl Site {
             Output::Send { to, message } => {
                 if let Some(&to) = self.alive.get(&to.address) {
                     let from = self.nodes[node].identity.clone();
-                    self.tell(to, Input::Message { from, message });
+                    self.deliver(to, Input::Message { from, message });
                 }
             }
             Output::Dial { addresses } => {
@@ -389,26 +389,26 @@ impl Site {
 
     fn dial(&mut self, node: NodeId, address: Address) {
         let Some(&server) = self.alive.get(&address) else {
-            return self.tell(node, Input::Link(LinkEvent::Refused { address }));
+            return self.deliver(node, Input::Link(LinkEvent::Refused { address }));
         };
         for (here, there) in [(node, server), (server, node)] {
             if self.nodes[here].links.insert(there) {
                 let peer = self.nodes[there].identity.clone();
-                self.tell(here, Input::Link(LinkEvent::Up { peer }));
+                self.deliver(here, Input::Link(LinkEvent::Up { peer }));
             }
         }
     }
 
     fn send_heartbeats(&mut self, server: NodeId) {
         let plan = self.nodes[server].heartbeats.clone();
-        let Some(mut beat) = plan.beat.filter(|_| self.nodes[server].process.is_some()) else {
+        let Some(mut heartbeat) = plan.beat.filter(|_| self.nodes[server].process.is_some()) else {
             return;
         };
         self.sequence += 1;
-        beat.sequence = self.sequence;
+        heartbeat.sequence = self.sequence;
         for address in plan.targets.keys() {
             if let Some(&target) = self.alive.get(address) {
-                self.tell(target, Input::Beat(beat.clone()));
+                self.deliver(target, Input::Beat(heartbeat.clone()));
             }
         }
     }
