@@ -1,4 +1,4 @@
-//! What every request passes through.
+//! The path of every request: guards, timeout, routing, login, admission, handler and audit.
 
 use super::App;
 use super::console::{self, Page, notice};
@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-/// Answers a request: who may ask, then the work, which goes on when its time is over.
+/// Checks `Host` and `Origin`, and then runs the request. A write continues after its timeout.
 pub(crate) async fn answer(State(app): State<Arc<App>>, request: Request<Body>) -> Response {
     let (request, unread) = unread::watch(request);
     let response = match guard::refusal(&app, &request) {
@@ -50,7 +50,8 @@ pub(crate) async fn answer(State(app): State<Arc<App>>, request: Request<Body>) 
     unread.finish(response)
 }
 
-/// Runs the handler within its time. What changes nothing need not go on when nobody waits for it.
+/// Runs the handler within the request timeout. A GET is cancelled when that expires or the client
+/// hangs up, since it changes nothing.
 async fn within_time(app: Arc<App>, request: Request<Body>) -> Response {
     if !(request.method() == Method::GET && request.body().is_end_stream()) {
         return as_task(app, request).await;
@@ -77,8 +78,8 @@ fn timed_out() -> Response {
     ))
 }
 
-/// Runs the handler as a task of its own. Its time counts from the end of the request and of the
-/// files that it copies, so that a long upload is not cut; a body that stands still has the idle timeout.
+/// Runs the handler as a task of its own. Its timeout starts once the body has arrived and its
+/// files are copied, so that a long upload is not aborted. A stalled body has the idle timeout.
 async fn as_task(app: Arc<App>, mut request: Request<Body>) -> Response {
     let abandoned = CancellationToken::new();
     request.extensions_mut().insert(abandoned.clone());
@@ -98,7 +99,7 @@ async fn as_task(app: Arc<App>, mut request: Request<Body>) -> Response {
     let handler = async move { handle(&app, request).await };
     let mut work = tokio::spawn(copying.clone().follow(handler));
     let deadline = async {
-        // The sender is dropped with the body: read to its end, refused or given up.
+        // The sender is dropped with the body: read to its end, refused or abandoned.
         let _ = ended.await;
         copying.time_out(limit).await;
     };
@@ -125,7 +126,7 @@ async fn handle(app: &Arc<App>, request: Request<Body>) -> Response {
         Err(refused) => return *refused,
     };
     let head = method == Method::HEAD;
-    // Only a POST has a body that matters; the time of the others begins now (see `within_time`).
+    // Only the body of a POST is read. Dropping any other starts the timeout (see `as_task`).
     let body = if method == Method::POST && !body.is_end_stream() {
         body
     } else {
@@ -185,7 +186,8 @@ async fn route(
         return Ok(response);
     }
     check_escapes(&request.uri)?;
-    // Nothing has such a name, and its key would fill a frame that others' reads are in, too.
+    // No object has so long a name, and its key would fill a frame that other requests' reads
+    // share.
     let is_long = request
         .segments
         .iter()
@@ -268,7 +270,7 @@ async fn perform(
     if let (Operation::Health | Operation::Live | Operation::Ready, Some(core)) =
         (operation, &app.extras.core_runtime)
     {
-        // It fails only while the process exits.
+        // A probe hangs if core's thread does. The task fails only while the process exits.
         let _ = core.spawn(async {}).await;
     }
     // Livy's routes wait by themselves, until their own deadline.

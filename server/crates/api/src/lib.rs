@@ -43,15 +43,15 @@ use http::stale::AnswerCache;
 use rest::metrics::Meters;
 use std::sync::Arc;
 
-/// What the HTTP interface stands on.
+/// The dependencies of the HTTP interface.
 pub struct Http {
-    /// Where writes of contexts and jobs go, and what knows the cluster.
+    /// Takes the writes of contexts and jobs, and has the view of the cluster.
     pub gateway: Arc<dyn Gateway>,
     /// Where records are read.
     pub metadata: Arc<dyn MetaDataDao>,
-    /// Where binaries and large payloads lie.
+    /// Where binaries and large payloads are stored.
     pub binaries: Arc<dyn BinaryDao>,
-    /// Bounds, times and defaults.
+    /// Limits, timeouts and defaults.
     pub settings: HttpSettings,
 }
 

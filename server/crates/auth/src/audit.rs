@@ -36,7 +36,7 @@ pub struct Entry<'a> {
     pub detail: Option<&'a Detail>,
     pub status: u16,
     pub outcome: Outcome,
-    /// Why it was refused; the caller is not told.
+    /// Why it was refused. This is not sent to the caller.
     pub reason: Option<&'a str>,
 }
 

@@ -18,7 +18,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::OnceLock;
 
-/// Tells the keeper the account, as `UID:GID`.
+/// Passes the account to the keeper, as `UID:GID`.
 const VARIABLE: &str = "DOYEN_ENGINE_USER";
 const NAME: &str = "DOYEN_ENGINE_USER_NAME";
 const HOME: &str = "DOYEN_ENGINE_USER_HOME";
@@ -132,7 +132,7 @@ pub fn current() -> Option<&'static EngineUser> {
 /// Makes a folder and those on the way to it, the last one for its user only.
 ///
 /// # Errors
-/// What the file system said, with the path.
+/// The error of the file system, with the path.
 pub fn make_private(folder: &Path) -> io::Result<()> {
     // With an engine's account, running engines may be using a folder that is shared already.
     if current().is_some() && folder.is_dir() {

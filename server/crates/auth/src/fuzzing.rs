@@ -9,8 +9,8 @@ use doyen_support::encoding::{text as decode, trimmed_lines};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Users come only from lines below `[users]`, and none of those lines is lost in silence. Messages
-/// name a line. Comments and line endings change nothing, and no permission is a password.
+/// Users come only from lines below `[users]`, and none of those lines is silently dropped.
+/// Messages name a line. Comments and line endings change nothing, and no permission is a password.
 pub fn shiro_ini(bytes: &[u8]) {
     let text = decode(bytes);
     let grants = Grants::default();

@@ -67,7 +67,7 @@ use tokens::Tokens;
 use tokio::sync::Semaphore;
 use watched::WatchedFile;
 
-/// Passwords that are at a provider at once; more wait their turn.
+/// The maximum number of concurrent password checks at a provider; further ones wait.
 const PROVIDER_CALLS_MAX: usize = 32;
 pub const FIRST_TOKEN_FILE: &str = "doyen.access.first-token-file";
 
@@ -98,7 +98,7 @@ struct Roles {
 
 /// The logins of one server.
 pub struct Logins {
-    /// As at the start. The current grants are in `roles`.
+    /// The settings at start-up. The current grants are in `roles`.
     settings: LoginSettings,
     tokens: Option<WatchedFile<Tokens>>,
     pub stored_tokens: Option<Arc<StoredTokens>>,

@@ -1,4 +1,4 @@
-//! Connections to login providers: which certificates are trusted, and bounded HTTP requests.
+//! Connections to login providers: trusted certificates, and HTTP requests with limits.
 
 use super::Rejection;
 use anyhow::anyhow;

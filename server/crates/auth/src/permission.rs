@@ -88,7 +88,7 @@ impl Permissions {
     /// The same for a name that a person typed.
     ///
     /// # Errors
-    /// It grants nothing.
+    /// The name grants nothing.
     pub fn parse(text: &str) -> anyhow::Result<Self> {
         Some(Self::named(text))
             .filter(|found| !found.is_empty())

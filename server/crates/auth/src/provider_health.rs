@@ -25,7 +25,7 @@ impl Logins {
         tokio::join!(oidc, keycloak);
     }
 
-    /// They name no host, because `/readyz` needs no login.
+    /// The warnings name no host, because `/readyz` needs no login.
     pub fn provider_warnings(&self) -> Vec<String> {
         let keys = self.signing_keys().into_iter().flatten();
         let mut warnings: Vec<_> = keys.filter_map(SigningKeys::warning).collect();
@@ -42,7 +42,7 @@ impl Logins {
         warnings
     }
 
-    /// Asks the providers. It logs nobody in.
+    /// Queries the providers, without logging anybody in.
     pub async fn diagnose_providers(&self) -> Vec<Diagnosis> {
         let mut found = Vec::new();
         for keys in self.signing_keys().into_iter().flatten() {

@@ -88,7 +88,7 @@ pub struct SignOnSettings {
     pub client: String,
     pub secret_file: Option<PathBuf>,
     pub scopes: Vec<String>,
-    /// After it the browser visits the provider again.
+    /// How long a login lasts before the browser must visit the provider again.
     pub lifetime: Duration,
     pub claims_from: ClaimSource,
     /// Further parameters of the authorization request.

@@ -39,7 +39,7 @@ pub const CALLBACK_PATH: &str = "/console/login/callback";
 pub const LOGGED_OUT_PATH: &str = "/console/logged-out";
 /// Web servers commonly refuse an address of more than 8 KB.
 const HINT_BYTES_MAX: usize = 7_500;
-/// Their cookie passes a default nginx.
+/// Tokens up to this size fit in a cookie that nginx accepts by default.
 const SMALL_TOKENS_BYTES_MAX: usize = 2_200;
 const ANOTHER_LOGIN: Rejection = Rejection::Invalid("the ID token belongs to another login");
 

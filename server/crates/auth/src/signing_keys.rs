@@ -137,7 +137,7 @@ impl SigningKeys {
             None => {}
         }
         let began = Instant::now();
-        // This stays if the caller gives up.
+        // This result remains if the caller is cancelled.
         let text = format!("{} did not answer in time", self.base_url);
         *last = Some((began, Err(Rejection::Unavailable(text))));
         let fetched = self.fetch().await.map(Arc::new);

@@ -24,7 +24,7 @@ use time::format_description::well_known::Rfc3339;
 
 /// Every token begins with this, so that secret scanners can find it.
 pub const PREFIX: &str = "doyen_";
-/// The most permissions, and the most roles, of a token in the store.
+/// The maximum number of permissions, and of roles, of a token in the store.
 pub const NAMES_MAX: usize = 32;
 pub const COMMENT_CHARS_MAX: usize = 1_000;
 
@@ -195,7 +195,7 @@ impl Tokens {
     }
 }
 
-/// What a known token gives.
+/// The user and permissions of a known token, or why it is rejected.
 pub(super) fn verdict(token: &TokenRecord) -> Verdict {
     if token.revoked.is_some() {
         Err(Rejection::Invalid("the token was revoked"))

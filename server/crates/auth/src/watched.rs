@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 
 /// A change takes effect within this time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// An editor may be in the middle of writing, so an invalid file gets a second look.
+/// An editor may be in the middle of writing, so an invalid file is read again after this time.
 const SECOND_LOOK_AFTER: Duration = Duration::from_millis(100);
 
 /// Parses a file. An error begins with the number of the line.

@@ -32,9 +32,9 @@ const NOT_THE_OWNER: &str = "the object belongs to another user";
 /// A call that is not passed on.
 struct Refusal {
     status: Status,
-    /// For the audit log, if the caller may not make the call. The caller is not told.
+    /// For the audit log, if the caller may not make the call. It is not sent to the caller.
     reason: Option<String>,
-    /// With the seconds after which to try again.
+    /// The cause of an overload, and the seconds after which to try again.
     overload: Option<(Overload, u32)>,
 }
 
@@ -105,7 +105,7 @@ async fn admit(
     })?;
     let limits = &client.app.service.limits;
     let memory = limits.memory.empty_share(Some(caller.owner()));
-    // A call that ends another must not fail for the memory of that one.
+    // A call that ends other work must not fail because that work holds the memory.
     if !method.ends_work() {
         charge(&memory, WINDOW_BYTES as usize)?;
     }
@@ -156,7 +156,7 @@ fn pass_back(
     }
 }
 
-/// The line of a call that is passed on does not say how Spark ends it.
+/// Writes a call to the audit log. For a forwarded call, the line does not have Spark's outcome.
 async fn audit(client: &Client, head: &Parts, caller: &Caller, refusal: Option<&Refusal>) {
     let reason = refusal.and_then(|refusal| refusal.reason.as_deref());
     let outcome = match (refusal, reason) {
@@ -219,7 +219,7 @@ impl From<Error> for Refusal {
             Error::Invalid(_) => (Code::FailedPrecondition, None),
             Error::Overloaded { .. } => (Code::Unavailable, None),
             _ if error.is_transient() => {
-                // Clients retry for minutes without a word.
+                // Clients retry silently for minutes.
                 tracing::warn!(%error, "a Spark Connect client is told to try again");
                 (Code::Unavailable, None)
             }

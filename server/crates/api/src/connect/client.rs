@@ -39,7 +39,7 @@ pub(super) struct Client {
     pub(super) closed: CancellationToken,
     port_slot: Arc<connections::Slot>,
     clients: Pool,
-    /// Its place among the clients, which counts for the user of its first call.
+    /// Its share of the limit on clients, charged to the user of its first call.
     admission: OnceLock<(Share, BusyGuard)>,
     cluster_tls: Option<ServerTls>,
     links: Mutex<VecDeque<Slot>>,

@@ -18,7 +18,8 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    /// The calls that have ended, by method and status code. Successful queries are always listed.
+    /// The calls that have ended, by method and status code. The count of successful queries is
+    /// present even if it is zero.
     pub(crate) fn calls(&self) -> BTreeMap<(&'static str, u8), u64> {
         let mut calls = lock(&self.calls).clone();
         calls.entry(("ExecutePlan", 0)).or_default();

@@ -46,7 +46,7 @@ use tokio::time::timeout;
 
 /// Connections that have passed the login.
 const CLIENTS_MAX: usize = 1_024;
-/// With those that have not, which give way to newer ones.
+/// All connections. Those that have not passed the login are displaced by newer ones.
 const CONNECTIONS_MAX: usize = CLIENTS_MAX + 128;
 /// Calls at once on one connection; the client queues further ones.
 const STREAMS_MAX: u32 = 64;

@@ -74,7 +74,7 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Result<Markup, Error> {
     })
 }
 
-/// The delay before the store, the backlog, and the refusals since this server started.
+/// The wait for the store, the backlog, and the refusals since this server started.
 fn load(app: &App) -> String {
     let status = app.service.admission_status();
     let refusals = app.extras.meters.requests().overloads.clone();

@@ -24,7 +24,7 @@ pub(super) fn link(context: &VisibleContext) -> Markup {
     html! { a href=(url("/console/contexts/", address)) { (context.name) } }
 }
 
-/// What stands for a context in a path. The name of an ended one can pass to another.
+/// The name or id of a context for a path. The name of an ended context can be reused.
 fn address<'a>(context: &'a ContextRecord, name: &'a str) -> &'a str {
     match context.state.is_final() {
         true => context.id.as_str(),
@@ -146,7 +146,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
     let name = caller
         .visible_name(&record.name, &record.user, &found.owner)
         .unwrap_or(&record.name);
-    // This bounds the search of the history, with room for clocks that differ.
+    // This limits the search of the history, with a margin for clock skew.
     let since = Some(Stamp(record.started.0.saturating_sub(60_000)));
     let mut query = JobQuery {
         since,

@@ -141,7 +141,7 @@ pub(super) async fn recent(
     Ok(card("Recent jobs", &content))
 }
 
-/// The table of one page, the cursor of the next, and what a search has left out.
+/// The table of one page, the cursor of the next, and a note on what a search has skipped.
 async fn list(
     app: &App,
     caller: &Caller,
@@ -202,7 +202,7 @@ fn row(
     ]
 }
 
-/// It goes by the id, since the name may have passed to another context.
+/// Links by id, since another context may have the name by now.
 pub(super) fn context_link(name: &str, id: &ContextId, caller: &Caller) -> Markup {
     match name {
         "" => text("ad hoc"),

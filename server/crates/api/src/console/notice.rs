@@ -15,7 +15,8 @@ pub(crate) fn page(status: StatusCode, content: &Markup) -> Response {
     fill(response, content)
 }
 
-/// It keeps the status and the headers. The page of a passing failure reloads itself.
+/// A failure as a page, with its status and headers. The page of a transient failure reloads
+/// itself.
 pub(crate) async fn of_failure(failure: Failure, more: Markup) -> Response {
     let mut response = failure.into_response();
     let text = frame::message(&mut response).await;

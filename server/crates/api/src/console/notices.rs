@@ -13,9 +13,9 @@ use maud::{Markup, Render, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// The failure of a context, or a warning about a peer, is shown for so long.
+/// How long the failure of a context, or a warning about a peer, is shown.
 const RECENT_MS: u64 = 3_600_000;
-/// The others are folded away.
+/// Further notices are collapsed.
 const NOTICES_SHOWN: usize = 4;
 const NAMES_SHOWN: usize = 3;
 const CAUSE_CHARACTERS: usize = 300;
@@ -110,7 +110,7 @@ pub(super) fn list(mut notices: Vec<Notice>) -> Markup {
     }
 }
 
-/// One notice for the neighbours that have the same cause.
+/// One notice for each run of problems that have the same cause.
 pub(super) fn of_problems(problems: &[Problem]) -> impl Iterator<Item = Notice> {
     problems.chunk_by(|a, b| a.cause == b.cause).map(|group| {
         let cause = group[0].cause;
@@ -138,7 +138,7 @@ enum ContextProblem {
     StartFailed,
 }
 
-/// One notice for all contexts that have the same trouble for the same cause.
+/// One notice for all contexts that have the same problem for the same cause.
 pub(super) fn of_contexts(live: &[VisibleContext], ended: &[VisibleContext]) -> Vec<Notice> {
     let mut groups = BTreeMap::<(ContextProblem, String), Vec<&VisibleContext>>::new();
     let is_replaced = |context: &&VisibleContext| live.iter().any(|live| live.name == context.name);

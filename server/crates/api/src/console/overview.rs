@@ -105,7 +105,7 @@ async fn work(app: &App, caller: &Caller) -> Result<Work, Error> {
     })
 }
 
-/// What `/readyz` tells everybody.
+/// The notices about this server. `/readyz` shows the same without a login.
 fn of_server(app: &App, view: &ClusterView, read_error: Option<&String>) -> Vec<Notice> {
     let mut problems = Vec::new();
     if !view.ready {

@@ -58,7 +58,8 @@ fn form(caller: &Caller, contexts: &[VisibleContext], job: Option<&JobRecord>) -
     let running = contexts
         .iter()
         .filter(|context| context.record.state == ContextState::Running && !context.record.adhoc);
-    // Anybody can share a context with the caller or hand it over, and would then read the query and its rows.
+    // Anybody can share a context with the caller or transfer it to them, and would then read the
+    // query and its rows.
     let own = running
         .clone()
         .filter(|context| caller.right_to(&context.owner).is_some())

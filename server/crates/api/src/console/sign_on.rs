@@ -22,7 +22,7 @@ use url::Url;
 
 /// The time that a user has at the provider.
 const PENDING_SECONDS: u64 = 1_800;
-/// So many tabs can log in at once. More cookies would exceed what a proxy accepts.
+/// One cookie for each tab that is logging in. More cookies would exceed what a proxy accepts.
 const PENDING: [&str; 4] = ["pending-1", "pending-2", "pending-3", "pending-4"];
 const RETURN_BYTES_MAX: usize = 600;
 
@@ -234,7 +234,7 @@ impl Flow<'_> {
         }))
     }
 
-    /// After [`Self::identify`].
+    /// Stores the login in the response's cookies. Call [`Self::identify`] first.
     async fn keep(&self, login: &BrowserLogin, response: &mut Response) -> Result<(), Failure> {
         let user = self.request.caller.name().unwrap_or_default();
         match self.cookies.keep(login, user, response).await {

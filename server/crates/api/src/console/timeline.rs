@@ -10,7 +10,7 @@ use doyen_support::terminal::readable;
 use maud::{Markup, html};
 
 struct Step {
-    /// `None` for what goes on, and where the time was not recorded.
+    /// `None` for a step that is in progress, or whose time was not recorded.
     at: Option<Stamp>,
     tone: &'static str,
     what: String,

@@ -90,7 +90,7 @@ pub(super) fn card(title: &str, content: &Markup) -> Markup {
     html! { section class="card" { h2 { (title) } (content) } }
 }
 
-/// Labelled values; empty ones are left out.
+/// Labelled values; empty ones are omitted.
 pub(super) fn facts(facts: &[(&str, Markup)]) -> Markup {
     html! {
         dl class="card facts" {

@@ -1,5 +1,5 @@
-//! What a request holds from its login until its response is sent: a place among the open requests,
-//! a seat at the store, and memory.
+//! The resources that a request holds from its login until its response is sent: a place among the
+//! open requests, a seat (its turn at the store), and memory.
 
 use super::reply::{CacheableBody, Outcome};
 use super::request::ApiRequest;
@@ -37,7 +37,7 @@ impl Demand {
         }
     }
 
-    /// The flow in which it waits for the store; `None` if it never waits.
+    /// The class in which it queues for the store; `None` if it never waits.
     pub(crate) fn class(self, route: &Route, request: &ApiRequest) -> Option<Class> {
         Some(match self {
             Self::Probe => return None,

@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// A client has so long for its handshake and its request before it can be displaced.
+/// The time that a client has for its handshake and its request before it can be displaced.
 const IDLE_MIN: Duration = Duration::from_secs(1);
 /// The pause after a failed accept, and between two searches for an idle connection.
 const PAUSE: Duration = Duration::from_millis(100);

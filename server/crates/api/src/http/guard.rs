@@ -30,7 +30,7 @@ pub(crate) fn refusal<B>(app: &App, request: &Request<B>) -> Option<Response> {
         return Some(reply::text(StatusCode::FORBIDDEN, text));
     }
     if !names.is_empty()
-        // No browser leaves it out.
+        // Browsers always send `Host`.
         && !host_of(headers, request.uri())
             .is_none_or(|host| is_address(host) || is_one_of(names, name_of(host)))
     {
@@ -59,7 +59,7 @@ pub(crate) fn is_of_operator(peer: Option<Peer>, headers: &HeaderMap, uri: &Uri)
             .is_some_and(|user| user == 0 || user == rustix::process::geteuid().as_raw())
 }
 
-/// Whose process is at the other end, which is on this host; `None` when it is gone.
+/// The user id of the local process at the other end; `None` if that has exited.
 fn user_of(peer: Peer) -> Option<u32> {
     let plain = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
     // What is left of a closed socket is shown as root's, and has no inode.
@@ -94,7 +94,7 @@ pub(crate) fn preflight(headers: &HeaderMap) -> Option<Response> {
 const EXPOSED_HEADERS: &str = "Link, Doyen-Next-Cursor, Doyen-Stale, Doyen-Log-Offset, Doyen-Log-End, Doyen-Log-State, \
      Doyen-Error, Doyen-Log-Stream, Doyen-Log-Mixed, Doyen-Log-Loss, Doyen-Submitted";
 
-/// Tells the browser that this origin may read the answer.
+/// Allows this origin to read the response.
 pub(crate) fn allow_origin(origin: Option<HeaderValue>, response: &mut Response) {
     let Some(origin) = origin else {
         return;
@@ -143,8 +143,8 @@ fn is_one_of(list: &[String], text: &str) -> bool {
     list.iter().any(|item| item.eq_ignore_ascii_case(text))
 }
 
-/// Whether a page of this server's own asks. Who serves other pages may give its name to our address
-/// (DNS rebinding), so a name proves nothing; an address does.
+/// Whether the request comes from a page of this server. Another site can point its name at our
+/// address (DNS rebinding), so only an address proves that.
 fn is_own(origin: &HeaderValue, host: Option<&str>) -> bool {
     let origin = origin.to_str().ok();
     let named = origin.and_then(|text| text.split_once("://").map(|(_, rest)| rest));

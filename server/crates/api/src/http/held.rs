@@ -1,4 +1,4 @@
-//! A response that keeps something until its client has taken it.
+//! A response body that holds a guard until the client has received it.
 
 use axum::body::{Body, Bytes};
 use hyper::body::{Frame, SizeHint};

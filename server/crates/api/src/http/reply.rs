@@ -21,7 +21,7 @@ use utoipa::ToSchema;
 /// The class of the exception for a URI that cannot be loaded.
 pub(crate) const MALFORMED_URL: &str = "java.net.MalformedURLException";
 
-/// A streamed response begins once it has so many bytes. Until then an error has its own status.
+/// A streamed response is buffered up to this size. Until then an error has its own status.
 const GATHERED_BYTES: usize = 128 * 1024;
 
 /// Why a handler has no ordinary response.
@@ -124,7 +124,7 @@ fn without_code(failure: Error) -> Response {
 #[derive(Clone, Debug)]
 pub(crate) struct CacheableBody(pub(crate) Bytes);
 
-/// Marks a response as a refusal for the audit log, with a reason that the caller may not be told.
+/// Marks a response as a refusal for the audit log, with a reason that the caller must not see.
 #[derive(Clone)]
 pub(crate) struct Refusal(pub(crate) Cow<'static, str>);
 

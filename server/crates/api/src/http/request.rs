@@ -126,7 +126,7 @@ impl Params {
         self.parsed(name, "a valid 32-bit signed integer value")
     }
 
-    /// A parameter in seconds; a negative one counts as none at all.
+    /// A parameter in seconds; a negative one counts as zero.
     pub fn seconds(&self, name: &str) -> Result<Option<Duration>, Failure> {
         let seconds = self.integer(name)?;
         Ok(seconds.map(|s| Duration::from_secs(u64::try_from(s).unwrap_or(0))))

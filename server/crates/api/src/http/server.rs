@@ -1,4 +1,5 @@
-//! The accept loop: connections are bounded in number and in time, and drained at the end.
+//! The accept loop: it limits the number of connections and their idle time, and drains them at
+//! shutdown.
 
 use super::admission::HoldsPlace;
 use super::connections::{Connections, Slot};
@@ -23,9 +24,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tower::ServiceExt;
 
-/// The most bytes of a request's head. It is held before any login, and a URL cannot be longer in `http`.
+/// The maximum size of a request's head, which is held before any login. The crate `http` allows no
+/// longer URL.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// A client has so long for its TLS handshake.
+/// The time that a client has for its TLS handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const NOT_TLS: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\
@@ -34,21 +36,21 @@ const NOT_TLS: &[u8] =
 /// The two ends of a request's connection; an extension of every request.
 #[derive(Clone, Copy, Debug)]
 pub struct Peer {
-    /// Who asks.
+    /// The client's address.
     pub remote: SocketAddr,
     /// Where the server listens.
     pub bound: SocketAddr,
 }
 
-/// Bounds of the accept loop.
+/// The limits of the accept loop.
 #[derive(Clone, Copy, Debug)]
 pub struct ServeLimits {
     /// Connections at once; a further one displaces an idle one, or waits.
     pub connections_max: usize,
-    /// How long a connection may wait for a request, a head may take, and a peer may take nothing
-    /// of an answer (`akka.http.server.idle-timeout`).
+    /// The timeout for an idle connection, for a request's head, and for a client that stops
+    /// reading a response (`akka.http.server.idle-timeout`).
     pub idle_timeout: Duration,
-    /// How long requests that began may go on after shutdown.
+    /// How long open requests may continue after shutdown.
     pub drain: Duration,
 }
 
@@ -62,7 +64,7 @@ impl Default for ServeLimits {
     }
 }
 
-/// Serves until `shutdown`, then answers what was begun, within the default limits.
+/// Serves until `shutdown`, then finishes open requests, within the default limits.
 ///
 /// # Errors
 /// The listener has no address.
@@ -74,7 +76,7 @@ pub async fn serve(
     serve_with(listener, router, ServeLimits::default(), shutdown).await
 }
 
-/// Serves until `shutdown`, then answers what was begun, within these limits.
+/// Serves until `shutdown`, then finishes open requests, within these limits.
 ///
 /// # Errors
 /// The listener has no address.
@@ -107,7 +109,7 @@ pub async fn serve_on(
             accepted = slots.accept(&listener) => accepted,
         };
         while connections.try_join_next().is_some() {}
-        // Answers are small: they must not wait for acknowledgements.
+        // Responses are small, and must not wait for acknowledgements.
         let _ = stream.set_nodelay(true);
         let peer = Peer { remote, bound };
         let connection = Connection {
@@ -170,7 +172,7 @@ impl Connection {
         self.serve(stream, client).await
     }
 
-    /// Serves until the connection ends; after `closed` it answers what was begun and no more.
+    /// Serves until the connection ends. After `closed` it only finishes the open request.
     async fn serve(
         self,
         stream: impl AsyncRead + AsyncWrite + Unpin,

@@ -1,4 +1,4 @@
-//! Bounds, times and defaults of the HTTP interface, as plain values.
+//! The limits, timeouts and defaults of the HTTP interface, as plain values.
 
 use super::body::CONTENT_BYTES_DEFAULT;
 use doyen_service as service;
@@ -10,18 +10,18 @@ use std::time::Duration;
 /// message. It gets the body for a context, and of the body for a job the keys that the server reads.
 pub type ParseBody = fn(&str) -> Result<Value, String>;
 
-/// Bounds, times and defaults. The names in brackets are the predecessor's keys.
+/// Limits, timeouts and defaults. The names in brackets are spark-jobserver's keys.
 #[derive(Clone, Debug)]
 pub struct HttpSettings {
-    /// The most bytes of a request body (`akka.http.server.parsing.max-content-length`).
+    /// The maximum size of a request body (`akka.http.server.parsing.max-content-length`).
     pub max_content_length: u64,
-    /// The most bytes of a posted configuration.
+    /// The maximum size of a posted configuration.
     pub max_text_length: u64,
     /// From the end of a request to its answer (`akka.http.server.request-timeout`).
     pub request_timeout: Duration,
-    /// How long a body may stand still (`akka.http.server.idle-timeout`).
+    /// How long a body may stall (`akka.http.server.idle-timeout`).
     pub idle_timeout: Duration,
-    /// Bound of reads while the store is away and no older answer is known
+    /// The timeout of a read while the store is unavailable and no response is cached
     /// (`spark.jobserver.short-timeout`).
     pub short_timeout: Duration,
     /// How long `POST /jobs` waits without `timeout`.
@@ -30,13 +30,13 @@ pub struct HttpSettings {
     pub context_creation_timeout: Duration,
     /// How long a context may take to stop (`context-deletion-timeout`).
     pub context_deletion_timeout: Duration,
-    /// How long a write is tried again while the store is away.
+    /// How long a write is retried while the store is unavailable.
     pub gateway_hold: Duration,
-    /// After so long without the store a read is answered from an older answer (rule B3).
+    /// How long a read waits for the store before it gets a cached response (rule B3).
     pub read_deadline: Duration,
-    /// A store that did not answer for so long counts as lost in `/readyz`.
+    /// How long the store may be silent before `/readyz` reports it as lost.
     pub store_lost_after: Duration,
-    /// How long final jobs are kept (`dao-cleanup-after`): how far lists look back.
+    /// How long ended jobs are kept (`dao-cleanup-after`), and so how far lists look back.
     pub retention: Duration,
     /// The defaults of every context (`spark.context-settings`).
     pub context_defaults: Value,
@@ -55,7 +55,7 @@ pub struct HttpSettings {
 }
 
 impl HttpSettings {
-    /// The predecessor's defaults.
+    /// The defaults of spark-jobserver.
     #[must_use]
     pub fn new(spool_dir: PathBuf, parse_body: ParseBody) -> Self {
         Self {

@@ -14,15 +14,15 @@ use std::borrow::Cow;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-/// How stale an answer is, in seconds.
+/// The age of a stale response, in seconds.
 const STALE: HeaderName = HeaderName::from_static("doyen-stale");
 /// The pause between two tries of a store that fails at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// The most answers that are remembered.
+/// The maximum number of cached responses.
 const ANSWERS_MAX: usize = 256;
-/// The most bytes of one remembered answer; larger ones are not worth the memory.
+/// The maximum size of a cached response; larger ones are not worth the memory.
 const ANSWER_BYTES_MAX: usize = 512 * 1024;
-/// The most bytes of all remembered answers: a server at rest is below 20 MiB.
+/// The maximum size of the cache. An idle server stays below 20 MiB.
 const ALL_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Runs a read. After `read-deadline` without the store, the response is this caller's last one for
@@ -69,7 +69,7 @@ fn resource_of(request: &ApiRequest) -> Cow<'_, str> {
         .cache_key(uri.map_or("/", PathAndQuery::as_str))
 }
 
-/// Remembers a good answer; marks it when this server is not a member (rule F8).
+/// Caches a successful response, and marks it as stale if this server is not a member (rule F8).
 fn fresh(app: &App, resource: &str, response: Response) -> Response {
     if response.status() == StatusCode::OK
         && let Some(CacheableBody(bytes)) = response.extensions().get()
@@ -94,7 +94,7 @@ fn stale(mut response: Response, age: Duration) -> Response {
     response
 }
 
-/// Answers by resource; the one that the store gave longest ago goes first.
+/// Responses by resource. The one that was read longest ago is evicted first.
 #[derive(Default)]
 pub(crate) struct AnswerCache {
     inner: Mutex<Inner>,

@@ -1,4 +1,4 @@
-//! A connection whose peer takes nothing for too long is closed.
+//! Closes a connection whose peer has stopped reading.
 
 use std::io::{Error, ErrorKind, Result};
 use std::pin::Pin;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
-/// A stream whose writes fail when they made no progress for the bound.
+/// A stream whose writes fail once they have made no progress for `timeout`.
 pub(crate) struct WriteTimeout<S> {
     stream: S,
     timeout: Duration,

@@ -39,7 +39,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest, kind: Kind) -> Outcome 
             size: end - next,
         };
         let (_, page) = read(&reader, kind, &id.to_string(), range).await?;
-        // A response has no gap, and must not pass for whole.
+        // A gap aborts the response, so that the client cannot take it for complete.
         if page.from != next || page.lines.is_empty() {
             return Err(Error::unavailable(
                 "that part of the log was dropped just now; ask again",

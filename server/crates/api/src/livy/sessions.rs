@@ -146,7 +146,7 @@ pub(crate) async fn interrupt(app: &App, request: &ApiRequest) -> Outcome {
     Ok(super::message("interrupted"))
 }
 
-/// The refusal of a request of Livy's own job API. It tells nothing of any session.
+/// The refusal of a request of Livy's own job API. It reveals nothing about any session.
 pub(crate) fn refuse_job_api(request: &ApiRequest) -> Option<Response> {
     let route = request.segments.get(2).map(String::as_str)?;
     (request.segment(0) == "sessions" && JOB_API.contains(&route)).then(|| {

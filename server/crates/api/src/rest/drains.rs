@@ -116,7 +116,7 @@ pub(super) async fn all(app: &App, request: &ApiRequest) -> Option<Vec<Drain>> {
     Some(drains.servers.into_iter().map(shown).collect())
 }
 
-/// Never stale: an operator switches a host off on its word.
+/// Never stale: an operator relies on it to switch a host off.
 pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
     let report = drains::report(&app.service, &request.caller, request.segment(2));
     Ok(respond(report.await?))

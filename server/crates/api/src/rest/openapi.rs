@@ -70,7 +70,7 @@ override its method with `_method`. |
 effect, unless its code is `in-progress` or `outcome-unknown`. Either way, repeat it with the \
 same key, at any server. |";
 
-/// The types of the responses; those that they refer to come along.
+/// The types of the responses. The types that they refer to are included automatically.
 #[derive(OpenApi)]
 #[openapi(components(schemas(
     applications::ApplicationFile,

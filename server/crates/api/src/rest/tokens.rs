@@ -89,7 +89,7 @@ impl From<Belonging> for UserObject {
     }
 }
 
-/// Never stale: an administrator relies on what it leaves out.
+/// Never stale: an administrator relies on the list being complete.
 pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     request.query.allow_only(&["user"])?;
     let found = tokens::list(&app.service, &request.caller, request.query.get("user")).await?;

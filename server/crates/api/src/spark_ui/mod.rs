@@ -57,7 +57,7 @@ const CONNECTIONS_MAX: usize = 512;
 /// Requests that are open at drivers. No user gets all.
 const REQUESTS_MAX: usize = 384;
 
-/// Its holder reads the UI as the viewer.
+/// Lets its holder read one attempt's UI as the viewer.
 #[derive(Serialize, Deserialize)]
 struct Pass {
     context: ContextId,
@@ -65,7 +65,7 @@ struct Pass {
     viewer: Excerpt,
     login: Option<LoginId>,
     ends: Stamp,
-    /// The origin that issues the next one.
+    /// The console's origin, which issues the next pass.
     console: String,
     /// Only the browser that got it may use it.
     #[serde(default)]
@@ -117,7 +117,8 @@ async fn answer(State(door): State<Arc<Door>>, request: Request) -> Response {
         return proxy::preflight();
     }
     if ![Method::GET, Method::HEAD].contains(&request.method) {
-        // A page, like every answer here: that tells a client of the REST API its mistake.
+        // A page, like every response on this port, which shows a client of the REST API its
+        // mistake.
         let text = html! { p { "This port only shows Spark's UI." } };
         let mut page = notice::page(StatusCode::METHOD_NOT_ALLOWED, &text);
         page.headers_mut()

@@ -17,8 +17,9 @@ use tokio::task::JoinSet;
 use url::{Position, Url};
 
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// Without `allow-same-origin`, each page is a stranger to every other. Its own requests are then
-/// cross-origin too, and carry no cookie. With `*`, no script could read the response to one that did.
+/// Without `allow-same-origin`, each page has an origin of its own. Its requests are then
+/// cross-origin too, and carry no cookie. With `*`, no script could read the response to one that
+/// did.
 const HEADERS: [(&str, &str); 4] = [
     (
         "content-security-policy",
@@ -44,7 +45,7 @@ pub(super) async fn get(tunnel: Tunnel, visit: &Visit) -> anyhow::Result<Respons
     let Visit {
         sealed: pass, page, ..
     } = visit;
-    // A page gets a prelude, so it must be plain.
+    // A page gets a prelude, so it must not be compressed.
     let encoding = if visit.takes_gzip && page.is_static() {
         "gzip"
     } else {

@@ -71,9 +71,9 @@ async fn uploads_are_checked_by_content_type_and_format() {
 #[tokio::test]
 async fn lists_and_reports_show_the_newest_version_of_each_name() {
     let world = World::new();
-    world.get("/binaries").await.is("3.1 empty", 200, "{}");
+    world.get("/binaries").await.is("empty", 200, "{}");
     world.get("/binaries/wordcount").await.is(
-        "3.2 unknown",
+        "unknown",
         404,
         r#"{"status":"ERROR","result":"Can't find binary with name wordcount"}"#,
     );

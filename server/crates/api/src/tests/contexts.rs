@@ -22,7 +22,7 @@ fn error(class: &str, message: &str) -> JobError {
     JobError::new(class, message)
 }
 
-/// An exception shape.
+/// The body of an error with an exception.
 fn shape(label: &str, class: &str, message: &str) -> String {
     format!(
         r#"{{"status":"{label}","result":{{"message":"{message}","errorClass":"{class}","stack":""}}}}"#
@@ -254,7 +254,7 @@ async fn uploaded_jars_of_the_class_path_are_fixed_and_what_cannot_be_there_is_n
     let settings: Value = serde_json::from_str(settings).unwrap();
     let hash = hex(&Sha256::digest(&zip));
     let jar = |name: &str| json!({"name": name, "hash": hash});
-    // Of the configuration's two only the URI can be there.
+    // Of the configuration's two entries, only the URI exists.
     let path = json!([jar("lib"), "file:/a.jar", jar("com.acme:lib"), "s3://b/c"]);
     assert_eq!(settings["doyen"]["class-path"], path);
 }
@@ -318,7 +318,7 @@ async fn a_forced_stop_is_passed_on_under_every_master() {
         .send("DELETE /contexts/etl?force=maybe", &[], "")
         .await
         .is(
-            "1.6",
+            "malformed force",
             400,
             "The query parameter 'force' was malformed:\n'maybe' is not a valid Boolean value",
         );
@@ -333,7 +333,7 @@ async fn a_forced_stop_is_passed_on_under_every_master() {
 #[tokio::test]
 async fn lists_show_running_stopping_and_restarting_ones_newest_first() {
     let world = World::new();
-    world.get("/contexts").await.is("4.1 empty", 200, "[]");
+    world.get("/contexts").await.is("empty", 200, "[]");
     for (age, (name, state)) in [
         ("a", ContextState::Running),
         ("b", ContextState::Started),
@@ -351,21 +351,20 @@ async fn lists_show_running_stopping_and_restarting_ones_newest_first() {
     world
         .get("/contexts")
         .await
-        .is("4.1", 200, r#"["d","c","a"]"#);
+        .is("newest first", 200, r#"["d","c","a"]"#);
     world
         .get("/contexts/")
         .await
-        .is("1.7", 200, r#"["d","c","a"]"#);
+        .is("trailing slash", 200, r#"["d","c","a"]"#);
 }
 
 #[tokio::test]
 async fn a_context_is_shown_in_whatever_state_the_live_one_first() {
     let world = World::new();
-    world.get("/contexts/etl").await.is(
-        "4.2 unknown",
-        404,
-        &plain("can't find context with name etl"),
-    );
+    world
+        .get("/contexts/etl")
+        .await
+        .is("unknown", 404, &plain("can't find context with name etl"));
     let mut old = context("etl", ContextState::Finished);
     old.application_id = Some("app-0".into());
     world.put_context(&old);
@@ -373,10 +372,7 @@ async fn a_context_is_shown_in_whatever_state_the_live_one_first() {
         r#"{{"id":"{}","name":"etl","user":"anonymous","startTime":"2024-03-05T09:10:11.120Z","endTime":"2024-03-05T09:10:12.120Z","state":"FINISHED"}}"#,
         old.id
     );
-    world
-        .get("/contexts/etl")
-        .await
-        .is("4.2 final", 200, &ended);
+    world.get("/contexts/etl").await.is("ended", 200, &ended);
     let live = context("etl", ContextState::Running);
     world.put_context(&live);
     let head = format!(
@@ -386,7 +382,7 @@ async fn a_context_is_shown_in_whatever_state_the_live_one_first() {
     world
         .get("/contexts/etl")
         .await
-        .is("4.2 live", 200, &format!("{head}}}"));
+        .is("live", 200, &format!("{head}}}"));
     let driver_status = LifeRecord {
         driver: None,
         phase: DriverPhase::Ready {
@@ -399,10 +395,7 @@ async fn a_context_is_shown_in_whatever_state_the_live_one_first() {
     };
     world.put(world.layout.life(&live.id), encode(&driver_status));
     let ready = format!(r#"{head},"applicationId":"app-1","url":"http://10.0.0.7:4040"}}"#);
-    world
-        .get("/contexts/etl")
-        .await
-        .is("4.2 ready", 200, &ready);
+    world.get("/contexts/etl").await.is("ready", 200, &ready);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Damaged data is reported, and never passes for something that is missing or empty.
+//! Damaged data is reported, and never shown as missing or empty.
 
 use super::support::{Reply, THEN, World, context, job};
 use axum::body::{Body, Bytes};

@@ -1,4 +1,4 @@
-//! Doubles of the seams: a store, a binary store and a gateway that tests can see and steer.
+//! Test doubles for the metadata store, the binary store and the gateway.
 
 use super::support::THEN;
 use crate::{Gateway, GatewayRequest};
@@ -34,13 +34,13 @@ pub(crate) struct TestStore {
     pub(crate) round_trip: Mutex<Duration>,
     /// The pages of this folder cannot be read.
     pub(crate) failing_folder: Mutex<Option<Key>>,
-    /// So many commits are refused before the next one is carried out.
+    /// How many commits are refused before the next one is carried out.
     pub(crate) refuse: AtomicU32,
-    /// So many commits are carried out, but their answers are lost.
+    /// How many commits are carried out with their responses lost.
     pub(crate) lose: AtomicU32,
     /// The store is unavailable after its next commit.
     pub(crate) fails_after_commit: AtomicBool,
-    /// Those who watch. They hear only what a test sends them.
+    /// The watchers. They get only the changes that a test sends them.
     pub(crate) watchers: Mutex<Vec<UnboundedSender<Change>>>,
     clock: AtomicU64,
 }

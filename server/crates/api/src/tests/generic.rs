@@ -84,7 +84,7 @@ async fn only_a_post_may_override_its_method() {
         .send("POST /contexts/c1?_method=delete", &[], "")
         .await;
     reply.is(
-        "1.4",
+        "overridden method",
         200,
         r#"{"status":"SUCCESS","result":"Context stopped"}"#,
     );
@@ -151,7 +151,7 @@ async fn on_loopback_the_host_must_be_this_host() {
     }
 }
 
-/// Who serves a page may give its name to our address (DNS rebinding), and then ask from it.
+/// Another site can point its name at our address (DNS rebinding), and then send requests.
 #[tokio::test]
 async fn a_server_that_knows_its_names_answers_to_no_other() {
     let world = World::with(|settings| settings.host_names = vec!["jobs.example".into()]);
@@ -188,11 +188,11 @@ async fn foreign_origins_are_refused_unless_listed() {
         let code = (status == 403).then_some("origin-refused");
         assert_eq!(reply.header("doyen-error"), code);
     }
-    let asks = [
+    let preflight = [
         "origin: https://ui.example",
         "access-control-request-method: DELETE",
     ];
-    let reply = world.send("OPTIONS /contexts/c", &asks, "").await;
+    let reply = world.send("OPTIONS /contexts/c", &preflight, "").await;
     assert_eq!(reply.status, 200);
     assert_eq!(reply.header("access-control-max-age"), Some("1800"));
 }
@@ -256,7 +256,7 @@ async fn a_server_leaves_only_when_its_own_user_asks_on_its_own_host() {
         remote: client.local_addr().unwrap(),
         bound,
     };
-    let ask = |headers: &[(&str, &str)], peer| {
+    let leave = |headers: &[(&str, &str)], peer| {
         let mut request = Request::builder().method("POST").uri("/cluster/leave");
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -269,14 +269,14 @@ async fn a_server_leaves_only_when_its_own_user_asks_on_its_own_host() {
     let local = ("host", "localhost:8090");
     let mut far = loopback();
     far.remote = "10.0.0.9:4000".parse().unwrap();
-    assert_eq!(ask(&[local], None).await.status, 403);
-    assert_eq!(ask(&[local], Some(far)).await.status, 403);
+    assert_eq!(leave(&[local], None).await.status, 403);
+    assert_eq!(leave(&[local], Some(far)).await.status, 403);
     let proxied = [local, ("x-forwarded-for", "10.0.0.9")];
-    assert_eq!(ask(&proxied, Some(operator)).await.status, 403);
+    assert_eq!(leave(&proxied, Some(operator)).await.status, 403);
     // No process is at the other end.
-    assert_eq!(ask(&[local], Some(loopback())).await.status, 403);
+    assert_eq!(leave(&[local], Some(loopback())).await.status, 403);
     assert!(!world.gateway.left.load(Ordering::SeqCst));
-    assert_eq!(ask(&[local], Some(operator)).await.status, 202);
+    assert_eq!(leave(&[local], Some(operator)).await.status, 202);
     assert!(world.gateway.left.load(Ordering::SeqCst));
 }
 
@@ -309,13 +309,13 @@ async fn a_request_that_takes_too_long_is_500_and_its_work_goes_on() {
     let world = World::with(|settings| settings.request_timeout = Duration::from_millis(50));
     for line in ["DELETE /contexts/etl", "POST /contexts/etl"] {
         world.send(line, &[], r"{}").await.is(
-            "1.6 request timeout",
+            "request timeout",
             500,
             r#"{"status":"ERROR","result":"Request timed out. Try using the /jobs/<jobID>, /jobs APIs to get status/results"}"#,
         );
     }
     assert_eq!(world.gateway.calls.lock().unwrap().len(), 2);
-    // Both wait still, and take the answers that come now.
+    // Both are still waiting, and take the answers that come now.
     world.will_answer(Answer::Unknown);
     world.will_answer(Answer::Unknown);
     world.gateway.wake.notify_waiters();

@@ -95,7 +95,7 @@ async fn reports_by_state() {
         } else {
             more.to_owned()
         };
-        reply.is("6.2", 200, &report(&record, duration, status, &more));
+        reply.is("report", 200, &report(&record, duration, status, &more));
     }
     for odd in ["x", "..", "a%2Fb"] {
         assert_eq!(world.get(&format!("/jobs/{odd}")).await.status, 404);
@@ -129,7 +129,11 @@ async fn results_are_inserted_or_streamed_or_left_out() {
             .header("warning")
             .is_some_and(|it| it.contains("is lost"));
         assert_eq!(is_warned, record.result.is_some() && more.is_empty());
-        reply.is("6.3", 200, &report(&record, "6.341 secs", "FINISHED", more));
+        reply.is(
+            "result",
+            200,
+            &report(&record, "6.341 secs", "FINISHED", more),
+        );
         assert_eq!(reply.header("content-type"), Some("application/json"));
     }
 }
@@ -142,7 +146,7 @@ async fn configurations_are_shown_of_asynchronous_jobs() {
     world.put_job(&record);
     let reply = world.get(&format!("/jobs/{}/config", record.id)).await;
     assert_eq!(reply.json(), json!({"a": {"c": "x"}, "b": 1}));
-    assert!(reply.body.contains("\n  "), "6.4: pretty-printed");
+    assert!(reply.body.contains("\n  "), "pretty-printed");
     let mut large = job(&etl, JobState::Running);
     large.config = Payload::Object("config-1".into());
     world.put_job(&large);
@@ -161,7 +165,11 @@ async fn configurations_are_shown_of_asynchronous_jobs() {
     world.put_job(&sync);
     for id in [sync.id.as_str(), "unknown"] {
         let reply = world.get(&format!("/jobs/{id}/config")).await;
-        reply.is("6.4", 404, &plain(&format!("No such job ID {id}")));
+        reply.is(
+            "no configuration",
+            404,
+            &plain(&format!("No such job ID {id}")),
+        );
     }
 }
 
@@ -270,7 +278,7 @@ fn id_seconds_ago(seconds: u64) -> JobId {
 #[tokio::test]
 async fn lists_filter_then_limit_newest_first_over_live_jobs_and_history() {
     let world = World::new();
-    world.get("/jobs").await.is("6.1 empty", 200, "[]");
+    world.get("/jobs").await.is("empty", 200, "[]");
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);
     let mut ids = Vec::new();
@@ -291,7 +299,7 @@ async fn lists_filter_then_limit_newest_first_over_live_jobs_and_history() {
         world.put_job(&record);
         ids.push(record.id.to_string());
     }
-    // Seen twice while it moves: the final one counts.
+    // The list reads this job twice while its record moves. The terminal state counts.
     let mut moving = job(&etl, JobState::Running);
     moving.id = id_seconds_ago(100);
     moving.started = Stamp(THEN + 3_600_000 * 1_000 - 1);
@@ -376,7 +384,7 @@ async fn a_job_of_which_only_the_key_is_left_is_gone_and_is_not_run_again() {
     assert!(reply.body.contains("ended as FINISHED"), "{}", reply.body);
 }
 
-/// Their records lie by the hour in which they began.
+/// Their records are filed under the hour in which they began.
 #[tokio::test]
 async fn jobs_that_ran_for_months_are_listed_once_they_have_ended() {
     let world = World::new();

@@ -1,4 +1,4 @@
-//! Over real connections: streaming, bounds, drain.
+//! Over real connections: streaming, limits and draining.
 
 use super::support::World;
 use crate::{ServeLimits, serve_with};
@@ -79,7 +79,7 @@ async fn an_upload_of_200_mib_takes_constant_memory() {
     peak = peak.max(resident_kib());
     assert!(answer.starts_with("HTTP/1.1 201 "), "{answer}");
     assert_eq!(world.objects.counted.load(Ordering::SeqCst), 200 << 20);
-    // Other tests run in this process: the bound leaves much room for them, and none for 200 MiB.
+    // Other tests run in this process: the limit leaves much room for them, and none for 200 MiB.
     assert!(peak - before < 128 * 1024, "grew by {} KiB", peak - before);
 }
 

@@ -1,4 +1,4 @@
-//! Reads while the store is away, and servers that are not listed (rules B3, F8).
+//! Requests while the store is unavailable, or the server is not a member (rules B3, F8).
 
 use super::support::{World, context, job};
 use axum::body::Body;

@@ -122,7 +122,7 @@ async fn an_asynchronous_job_is_202_started_whatever_it_has_become() {
             r#"{{"jobId":"{}","startTime":"2024-03-05T09:10:11.120Z","classPath":"com.acme.Count","kind":"job","title":"com.acme.Count","name":"com.acme.Count","user":"anonymous","binaries":[{{"name":"wordcount","sha256":"00"}}],"context":"etl","contextId":"{}","duration":"Job not done yet","status":"STARTED"}}"#,
             record.id, record.context
         );
-        reply.is("5.4 async", 202, &body);
+        reply.is("asynchronous", 202, &body);
     }
     let jobs = world.gateway.jobs.lock().unwrap();
     assert_eq!(
@@ -176,7 +176,7 @@ async fn a_synchronous_job_answers_with_its_result_or_error() {
         world.will_answer(Answer::JobDone(Box::new(record.clone())));
         let reply = world.send(&line, &[], "").await;
         reply.is(
-            "5.4 sync",
+            "synchronous",
             200,
             &format!(r#"{{"jobId":"{}",{more}}}"#, record.id),
         );
@@ -188,7 +188,7 @@ async fn a_synchronous_job_answers_with_its_result_or_error() {
     );
 }
 
-/// The last row of 200 in 5.4: core answers so for a job that ended before it was acknowledged.
+/// Core answers `JobDone` for a job that ended before it was acknowledged. The response is 200.
 #[tokio::test]
 async fn an_asynchronous_job_that_never_ran_is_200_with_its_error() {
     let world = world().await;
@@ -201,7 +201,7 @@ async fn an_asynchronous_job_that_never_ran_is_200_with_its_error() {
         record.id
     );
     let reply = world.send(SUBMIT, &[], "").await;
-    reply.is("5.4 async, threw", 200, &body);
+    reply.is("validation threw", 200, &body);
     assert!(!world.gateway.jobs.lock().unwrap()[0].sync);
 }
 
@@ -263,7 +263,7 @@ async fn without_a_context_a_job_asks_for_one_of_its_own() {
     let line = "POST /jobs?cp=wordcount&mainClass=com.acme.Count&spark.proxy.user=alice";
     let reply = world.send(line, &["idempotency-key: k1"], body).await;
     reply.is(
-        "5.5 slots",
+        "no slots",
         503,
         r#"{"status":"NO SLOTS AVAILABLE","result":"Too many running jobs (8) for job context 'ad-hoc'"}"#,
     );
@@ -290,7 +290,7 @@ async fn what_may_become_of_an_ad_hoc_context_is_told() {
     let error = JobError::new("java.io.IOException", "no java");
     for (row, answer, status, body) in [
         (
-            "5.4 last row",
+            "start failed",
             Answer::Call(CallOutcome::ContextFailed { context: context.clone(), error }),
             500,
             r#"{"status":"ERROR","result":{"message":"java.io.IOException: no java","errorClass":"java.lang.RuntimeException","stack":""}}"#.to_owned(),

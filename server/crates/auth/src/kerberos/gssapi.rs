@@ -202,7 +202,7 @@ impl Api {
         if buffer.value.is_null() {
             return Vec::new();
         }
-        // SAFETY: the library has allocated so many bytes.
+        // SAFETY: the library has allocated a buffer of this length.
         unsafe {
             let bytes = std::slice::from_raw_parts(buffer.value, buffer.length).to_vec();
             (self.gss_release_buffer)(&mut 0, &mut buffer);

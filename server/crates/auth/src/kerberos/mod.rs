@@ -60,7 +60,7 @@ impl Kerberos {
         Ok(kerberos)
     }
 
-    /// A principal without a local name keeps its realm, so it is nobody else.
+    /// A principal without a local name keeps its realm, so it cannot collide with another user.
     pub(super) async fn accept(&self, token: &[u8]) -> Result<(UserName, Ticket), Rejection> {
         let call = Arc::clone(&self.calls).acquire_owned().await;
         let kerberos = self.clone();

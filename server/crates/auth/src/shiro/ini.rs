@@ -1,6 +1,6 @@
 //! The syntax of Shiro's ini files. Messages name lines and keys, never values: those may be passwords.
 //!
-//! Shiro takes almost any line for an entry, so a slip there makes a user. Here it is an error.
+//! Shiro takes almost any line for an entry, so a typo there creates a user. Here it is an error.
 
 use super::warnings::Warnings;
 use anyhow::{anyhow, bail};

@@ -1,4 +1,4 @@
-//! Who may do what: every request is admitted here before its handler runs, and audited afterwards.
+//! Access control: every request is admitted here before its handler runs, and audited afterwards.
 
 pub(crate) mod cookies;
 mod credentials;
@@ -40,7 +40,7 @@ pub struct Policy {
     pub trusted_proxies: Vec<IpNet>,
 }
 
-/// What the connection of a request tells about its sender.
+/// The properties of a request's connection.
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) peer: Option<Peer>,
@@ -290,7 +290,7 @@ impl Access {
         }
     }
 
-    /// Anybody can cause it. The audit log has every one.
+    /// Rate-limited, since anybody can cause it. The audit log has every refusal.
     pub(crate) fn warn_refused(&self, reason: &str) {
         if is_due(&self.warned_of_refusal) {
             tracing::warn!(reason, "a single sign-on has failed");
@@ -298,7 +298,7 @@ impl Access {
     }
 }
 
-/// Whether a warning may be logged now, which it records.
+/// Whether a warning may be logged now. If so, the next interval begins.
 fn is_due(warned: &Mutex<Option<Instant>>) -> bool {
     let mut warned = lock(warned);
     let is_due = warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);

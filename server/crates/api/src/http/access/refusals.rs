@@ -50,7 +50,7 @@ pub(super) fn rejected(rejection: Rejection, logins: &Logins) -> Response {
             Refusal::mark(response, "too many failed logins")
         }
         Rejection::Unavailable(reason) => {
-            // The reason names internal hosts and files, and the caller is a stranger so far.
+            // The reason names internal hosts and files, and the caller is not authenticated yet.
             let text = "the login cannot be checked now; the server's log has the reason";
             Refusal::mark(
                 reply::unavailable("ERROR", text, UNAVAILABLE_RETRY_SECONDS),

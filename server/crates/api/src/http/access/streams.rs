@@ -59,8 +59,8 @@ pub(crate) fn while_logged_in(
     let caller = request.caller.clone();
     let headers = request.headers.clone();
     let connection = connection.clone();
-    // A task of its own: the body of a stalled client is not polled, and a check that stood still in
-    // the queue for the token file would hold up every login.
+    // A task of its own: the body of a stalled client is not polled, and a check that stalled in
+    // the queue for the token file would block every login.
     let mut check = JoinSet::new();
     check.spawn(async move {
         let access = &app.extras.access;

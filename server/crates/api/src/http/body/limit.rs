@@ -7,7 +7,7 @@ use doyen_config::BODY_MAX;
 use doyen_service::jobs::application::TOO_LARGE_REMEDY;
 
 const CONTENT_LENGTH_KEY: &str = "akka.http.server.parsing.max-content-length";
-/// The default of that key, which is spark-jobserver's.
+/// The default of `max-content-length`, which is spark-jobserver's.
 pub(in crate::http) const CONTENT_BYTES_DEFAULT: u64 = 30 << 20;
 const RAISE_IT: &str = "have the operator raise that key";
 /// How Akka begins the refusal. On spark-jobserver's routes, clients may look for it.

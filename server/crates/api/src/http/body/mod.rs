@@ -32,7 +32,7 @@ use std::time::{Duration, Instant};
 /// The slowest rate at which a body may arrive once the idle timeout has passed.
 const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
 
-/// A body that is read piece by piece, within its bound of bytes and of time between pieces.
+/// Reads a body piece by piece, with a limit on its size and on the time between pieces.
 pub(crate) struct BodyReader {
     body: Body,
     left: u64,
@@ -43,7 +43,7 @@ pub(crate) struct BodyReader {
     since: Instant,
 }
 
-/// The length of a body, if its request tells it.
+/// The `Content-Length` of a request.
 pub(crate) fn announced(headers: &HeaderMap) -> Option<u64> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }

@@ -186,7 +186,7 @@ pub(super) struct ContextConfig {
     tokens_expire_at: Option<String>,
 }
 
-/// Without `details`, those that are still starting are left out, as in spark-jobserver.
+/// Without `details`, contexts that are still starting are omitted, as in spark-jobserver.
 pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     let has_details = super::wants_details(request)?;
     let all = contexts::list(&app.service, &request.caller).await?;

@@ -63,7 +63,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
         link_next(&mut response, request, cursor);
     }
     if request.query.get("cursor").is_some() {
-        // A stale repeat has no headers, and would pass for the last page.
+        // A stale response has no headers, and would look like the last page.
         response.extensions_mut().remove::<CacheableBody>();
     }
     Ok(response)

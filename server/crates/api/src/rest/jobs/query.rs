@@ -36,7 +36,7 @@ struct Posted {
 
 type RawValues = BTreeMap<String, Box<RawValue>>;
 
-/// A map would keep the last of two values in silence.
+/// Refuses a repeated key, of which a map would silently keep the last value.
 fn each_once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<RawValues, D::Error> {
     struct EachOnce;
     impl<'de> Visitor<'de> for EachOnce {

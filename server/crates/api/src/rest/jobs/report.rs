@@ -234,7 +234,7 @@ impl<'a> JobReport<'a> {
     }
 }
 
-/// Tells a result that is `null` from one that is absent.
+/// Distinguishes a result that is `null` from one that is absent.
 fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Box<RawValue>>, D::Error> {
     Deserialize::deserialize(field).map(Some)
 }

@@ -116,7 +116,7 @@ pub(super) async fn respond(app: &App, submitted: submit::Receipt) -> Response {
     response
 }
 
-/// Tells the client that an earlier request with its key has made the job, and when.
+/// Adds the time at which an earlier request with the same key created the job.
 pub(in crate::rest) fn mark_repeat(response: &mut Response, earlier: Option<Stamp>) {
     if let Some(Ok(time)) = earlier.map(|time| HeaderValue::from_str(&instant(time))) {
         response.headers_mut().insert("doyen-submitted", time);

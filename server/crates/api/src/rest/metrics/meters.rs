@@ -37,7 +37,7 @@ pub(crate) struct Requests {
     pub(crate) overloads: BTreeMap<Overload, u64>,
 }
 
-/// One metric as it stands.
+/// One metric with its current value.
 pub(crate) struct Metric {
     pub(crate) group: &'static str,
     pub(crate) name: String,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 /// The period at which the moving averages are updated.
 const TICK_SECONDS: u32 = 5;
 const WINDOWS_SECONDS: [f64; 3] = [60.0, 300.0, 900.0];
-/// Quantiles are those of so many of the latest durations.
+/// How many of the latest durations the quantiles cover.
 const SAMPLES_MAX: usize = 1_024;
 
 /// Events with durations. Recording takes constant time, and no background task is needed.

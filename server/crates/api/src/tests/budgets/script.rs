@@ -31,7 +31,7 @@ use url::Url;
 
 /// The server that gets the requests. It never holds the singleton.
 const ENTRY_SERVER: NodeId = SERVERS - 1;
-/// For so long after a response, what the request has caused still counts.
+/// The time after a response in which the operations that its request caused still count.
 const AFTERMATH: Duration = Duration::from_millis(150);
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -87,7 +87,7 @@ impl Script {
                 Some(_) => Some(provider::start().await),
                 None => None,
             };
-            // Servers' periodic timers ring together, and would hide a request's timer.
+            // Servers' periodic timers fire together, and would hide a request's timer.
             self.until(|site| {
                 site.now
                     .before(TICK)

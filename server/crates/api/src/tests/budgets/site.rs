@@ -1,8 +1,8 @@
 //! Core's servers and drivers with one store, in simulated time and without faults.
 //!
-//! The store answers all waiting operations in one round. The clock stands still while anything
-//! waits, so periodic work never mixes with a request's. Each event inherits the cause of the one
-//! that made it.
+//! The store answers all waiting operations in one round. The clock is paused while anything waits,
+//! so periodic work never mixes with a request's. Each event inherits the cause of the one that
+//! made it.
 
 use super::relay::{DriverStore, ServerRelay};
 use super::table::Counts;
@@ -37,7 +37,7 @@ type Event = (Cause, Box<dyn FnOnce(&mut Site) + Send>);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
     Periodic,
-    /// The one that began at this time.
+    /// The measurement that began at this time.
     Measurement(Time),
 }
 
@@ -261,7 +261,7 @@ impl Site {
         self.soon(move |site| site.handle(node, input));
     }
 
-    /// A timer belongs to the measurement if that has made it ring sooner.
+    /// A timer belongs to the measurement if that has made it fire sooner.
     pub(super) fn arm(&mut self, node: NodeId, machine: Machine, due: Option<Time>) {
         let due = due.map(|due| due.before(self.nodes[node].ahead));
         let timer = &mut self.nodes[node].timers[machine as usize];
