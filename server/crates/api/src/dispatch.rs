@@ -329,8 +329,9 @@ fn accepts_json(headers: &HeaderMap) -> bool {
 mod tests {
     use super::*;
 
+    /// After any 5xx sparkmagic would post again.
     #[test]
-    fn a_timeout_gets_no_status_that_makes_sparkmagic_post_twice() {
+    fn sparkmagic_timeout_is_409() {
         for (path, status) in [
             ("/sessions", 409),
             ("/sessions/0/statements", 409),

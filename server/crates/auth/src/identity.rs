@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_name_in_any_case_matches_other_spellings() {
+    fn only_caseless_names_match_spellings() {
         let any_case = |typed| UserName::in_any_case(lower_case(typed), typed);
         assert!(any_case("JÜRGEN").matches("Jürgen"));
         assert!(!UserName::exact("alice").matches("Alice"));

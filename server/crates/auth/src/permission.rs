@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_grants_itself_or_its_group_and_nothing_else() {
+    fn name_grants_itself_or_group() {
         for (text, granted) in [
             ("jobs:read", "jobs:read"),
             ("jobs", "jobs:read jobs:start jobs:delete jobs:log"),
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn wildcards_imply_what_they_do_in_shiro() {
+    fn wildcards_match_shiro() {
         for (pattern, granted) in [
             ("Jobs:read, start", "jobs:read jobs:start"),
             ("cluster:*", "cluster:read cluster:leave"),

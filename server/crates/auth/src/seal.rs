@@ -60,8 +60,9 @@ mod tests {
         const PURPOSE: &str = "another";
     }
 
+    /// It also needs the same cluster and the same type.
     #[test]
-    fn a_value_opens_only_unchanged_in_its_cluster_and_as_its_type() {
+    fn opens_only_unchanged_value() {
         let seal = |secret: &str| Seal::of(&Secret(secret.to_owned()));
         let text = seal("a").close(&7_u32);
         assert_eq!(seal("a").open(&text), Some(7_u32));

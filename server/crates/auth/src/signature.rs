@@ -78,7 +78,7 @@ mod tests {
 
     /// The example that the specification's libraries test with.
     #[test]
-    fn each_secret_gives_the_published_signature() {
+    fn matches_the_published_signature() {
         let signer = Signer::parse(&format!("\u{feff}{SECRET}\r\n\r\n{SECRET}")).unwrap();
         let mut message = signer.begin("msg_p5jXN8AQM9LWM0D4loKWxJek", 1_614_265_330);
         message.update(b"{\"test\": ");
@@ -91,8 +91,9 @@ mod tests {
         assert_eq!(Signer::default().begin("id", 1).finish(), None);
     }
 
+    /// The secret itself is never shown.
     #[test]
-    fn a_bad_secret_is_named_by_its_line_and_never_shown() {
+    fn bad_secret_reported_by_line() {
         let error = Signer::parse(&format!("{SECRET}\nhunter22")).err().unwrap();
         let error = format!("{error:#}");
         assert!(error.contains("line 2") && !error.contains("hunter22"));

@@ -133,8 +133,9 @@ mod tests {
         Bucket::of_password(address.parse().unwrap(), user)
     }
 
+    /// Ten failures are free, and then one every six seconds.
     #[test]
-    fn ten_failures_are_free_and_then_one_in_six_seconds() {
+    fn burst_then_steady_rate() {
         let throttle = Throttle::default();
         let now = Instant::now();
         let alice = buckets("2001:db8::1", "alice");
@@ -155,8 +156,9 @@ mod tests {
         assert_eq!(throttle.charge(&alice, now + wait), Err(wait));
     }
 
+    /// Successful logins are not counted.
     #[test]
-    fn one_address_cannot_try_many_users_and_successes_are_free() {
+    fn address_limit_spans_users() {
         let throttle = Throttle::default();
         let now = Instant::now();
         let of = |user: &str| buckets("192.0.2.1", user);

@@ -277,8 +277,9 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<String>)) -> anyhow::Result<()
 mod tests {
     use super::*;
 
+    /// Comments are kept, and so are concurrent edits.
     #[test]
-    fn edits_keep_comments_and_concurrent_edits_lose_nothing() {
+    fn edits_lose_nothing() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("tokens");
         fs::write(&path, "\u{feff}# for the nightly build\r\n").unwrap();
@@ -297,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_another_encoding_is_read_and_edited() {
+    fn file_in_another_encoding() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("tokens");
         let entry = |user| Entry::generate(user, &[]).unwrap().1;
@@ -313,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_line_is_named_and_not_quoted() {
+    fn invalid_line_named_not_quoted() {
         let (token, entry) = Entry::generate("alice", &["jobs".to_owned()]).unwrap();
         let good = serde_json::to_string(&entry).unwrap();
         for (line, expected) in [

@@ -206,8 +206,9 @@ mod tests {
         [&[0], &length.to_be_bytes()[..], content].concat()
     }
 
+    /// Each message gets the user, however the stream is split.
     #[test]
-    fn each_message_gets_the_user_however_the_stream_is_cut() {
+    fn user_added_despite_any_split() {
         let long = field(3, &[7; 300]);
         let numbers = b"\x20\xff\x01\x29aaaaaaaa\x35bbbb\xba\x3e\x00";
         let messages: [&[u8]; 4] = [b"\x12\x04\x0a\x02al", b"", &long, numbers];
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_does_not_end_with_a_whole_field_is_never_completed() {
+    fn truncated_field_never_completed() {
         for message in [
             &b"\x1a\x0a"[..],
             b"\x1a",
@@ -247,8 +248,9 @@ mod tests {
         }
     }
 
+    /// A user id must fit into a job tag and a URL.
     #[test]
-    fn a_user_id_fits_into_a_job_tag_and_a_url() {
+    fn user_id_is_escaped() {
         assert_eq!(user_id("al.b@example.org"), "al.b@example.org");
         assert_eq!(user_id("a;user_id=b%41"), "a~3Buser_id~3Db~2541");
         assert_eq!(user_id("a~2Cb"), "a~7E2Cb");
@@ -258,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_counts_the_addition() {
+    fn limit_includes_added_user() {
         let rewrite = |max| Binding::new(Some("bo"), max).rewrite(&framed(b"\x20\x01"));
         assert!(rewrite(12).is_ok());
         assert_eq!(rewrite(11).unwrap_err().code, Code::ResourceExhausted);

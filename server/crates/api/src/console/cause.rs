@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cause_comes_first() {
+    fn cause_comes_first() {
         for (text, cause) in [
             (
                 "Py4JJavaError: org.apache.spark.SparkException: Job 1 cancelled",
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_is_whole_wherever_its_traceback_is_cut() {
+    fn truncated_traceback_keeps_cause() {
         let cause = "ZeroDivisionError: division by zero";
         let start = format!("py4j.E: {cause}\nTraceback (most recent call last):\n");
         let text = format!("{start}  File \"a.py\"\n{cause}\n\n\tat b");

@@ -90,7 +90,7 @@ mod tests {
     use doyen_auth::Permissions;
 
     #[test]
-    fn warnings_are_only_for_users_who_may_see_all_contexts() {
+    fn warnings_need_all_users() {
         let journal = Journal::default();
         let text = "the driver of context private was not launched".to_owned();
         let event = (now(), ClusterEvent::Warning { text });

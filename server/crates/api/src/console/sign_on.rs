@@ -287,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_login_returns_to_no_other_site() {
+    fn no_return_to_other_sites() {
         let console = Url::parse("https://a.example").unwrap();
         for foreign in [
             "//b.example",

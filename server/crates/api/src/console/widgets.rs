@@ -178,8 +178,9 @@ pub(super) fn log(path: &str, id: &str) -> Markup {
 mod tests {
     use super::*;
 
+    /// A browser would resolve such a path to the object's parent.
     #[test]
-    fn no_button_deletes_the_parent_of_its_object() {
+    fn no_delete_button_for_dots() {
         for (name, has_button) in [("..", false), (".", false), ("../..", true), ("a..", true)] {
             let button = delete_button("Drop", &url("/contexts/etl/objects/", name), "Drop it?");
             assert_eq!(!button.into_string().is_empty(), has_button, "{name}");

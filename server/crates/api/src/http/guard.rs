@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_of_loopback_pass() {
+    fn only_loopback_names_pass() {
         for host in [
             "localhost",
             "LOCALHOST:8090",

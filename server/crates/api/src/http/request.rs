@@ -165,8 +165,9 @@ pub fn segments(path: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
+    /// Dots in a path are ordinary names.
     #[test]
-    fn a_path_is_decoded_once_and_its_dots_are_names() {
+    fn path_is_decoded_once() {
         for (path, parts) in [
             ("/contexts", vec!["contexts"]),
             ("/contexts/", vec!["contexts"]),
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_typed_and_a_bad_one_is_named() {
+    fn typed_and_malformed_parameters() {
         let params = Params::parse("sync=Yes&limit=5&a=b+c%2Cd&timeout=-1&bad=x&flag");
         assert_eq!(params.boolean("sync").unwrap(), Some(true));
         assert_eq!(params.integer("limit").unwrap(), Some(5));

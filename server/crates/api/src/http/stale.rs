@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_keeps_the_latest_answers_within_its_bounds() {
+    fn cache_keeps_latest_within_limits() {
         let cache = AnswerCache::default();
         for number in 0..=ANSWERS_MAX {
             cache.remember(&format!("/jobs/{number}"), Bytes::from_static(b"{}"));

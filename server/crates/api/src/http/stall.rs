@@ -88,7 +88,7 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     #[tokio::test]
-    async fn a_peer_that_takes_nothing_is_given_up() {
+    async fn stalled_peer_times_out() {
         let (near, _far) = tokio::io::duplex(16);
         let mut stream = WriteTimeout::new(near, Duration::from_millis(30));
         let error = stream.write_all(&[0; 64]).await.unwrap_err();

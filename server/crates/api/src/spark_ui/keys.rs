@@ -61,7 +61,7 @@ mod tests {
     use doyen_core::records::cluster::Secret;
 
     #[test]
-    fn a_key_counts_only_in_its_place_and_for_its_pass() {
+    fn key_needs_place_and_pass() {
         let seal = Seal::of(&Secret("a".to_owned()));
         let proof = |name: &'static str, value: &str, pass| {
             let mut headers = HeaderMap::new();

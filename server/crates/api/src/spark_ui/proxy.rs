@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_driver_does_not_choose_how_the_prelude_is_decoded() {
+    fn driver_cannot_choose_charset() {
         let page = [
             (CONTENT_TYPE, "text/html;charset=utf-16"),
             (CONTENT_ENCODING, "br"),
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_redirect_stays_below_its_pass() {
+    fn redirect_stays_below_pass() {
         let page = UiPage::parse("jobs/job?id=1").unwrap();
         for (target, expected) in [
             ("http://localhost/jobs/job/?id=1", "/P/jobs/job/?id=1"),

@@ -48,7 +48,7 @@ pub(super) fn with_logins(folder: &Path) -> (World, [String; 2]) {
 }
 
 #[tokio::test]
-async fn a_write_is_pinned_to_the_context_whose_owner_was_checked() {
+async fn write_pinned_to_checked_context() {
     let folder = tempfile::tempdir().unwrap();
     let (world, [alice, _]) = with_logins(folder.path());
     let mut etl = context("etl", ContextState::Running);
@@ -66,7 +66,7 @@ async fn a_write_is_pinned_to_the_context_whose_owner_was_checked() {
 }
 
 #[tokio::test]
-async fn a_stale_response_goes_only_to_the_user_it_was_made_for() {
+async fn stale_responses_are_per_user() {
     let folder = tempfile::tempdir().unwrap();
     let (world, [alice, bob]) = with_logins(folder.path());
     let mut etl = context("etl", ContextState::Running);

@@ -20,7 +20,7 @@ const BATCH: &str = r#"{"file": "hdfs:///app.py"}"#;
 const OUTAGE: Duration = Duration::from_millis(600);
 
 #[tokio::test]
-async fn requests_wait_for_the_store_and_for_the_cluster() {
+async fn requests_await_store_and_cluster() {
     let world = World::new();
     world.change_view(|view| view.takes_calls = false);
     let joins = async {
@@ -46,7 +46,7 @@ async fn requests_wait_for_the_store_and_for_the_cluster() {
 }
 
 #[tokio::test]
-async fn a_request_that_has_waited_in_vain_gets_livys_error_before_its_timeout() {
+async fn livy_error_precedes_request_timeout() {
     let world = World::with(|settings| settings.request_timeout = Duration::from_secs(3));
     world.store.is_unavailable.store(true, Ordering::SeqCst);
     let reply = world.send("POST /batches", &[], BATCH).await;
@@ -56,8 +56,9 @@ async fn a_request_that_has_waited_in_vain_gets_livys_error_before_its_timeout()
     );
 }
 
+/// A batch whose context did not start is dead only once its log is complete.
 #[tokio::test]
-async fn a_batch_whose_context_did_not_start_is_dead_only_once_its_log_is_complete() {
+async fn failed_start_awaits_complete_log() {
     for closed in [false, true] {
         let world = World::new();
         world.send("POST /batches", &[], BATCH).await;
@@ -85,7 +86,7 @@ async fn a_batch_whose_context_did_not_start_is_dead_only_once_its_log_is_comple
 }
 
 #[tokio::test]
-async fn the_wait_for_a_server_that_never_joins_counts_against_the_same_deadline() {
+async fn join_wait_shares_the_deadline() {
     let world = World::with(|settings| {
         settings.request_timeout = Duration::from_secs(3);
         settings.gateway_hold = Duration::from_secs(30);
@@ -117,8 +118,9 @@ fn put_batch_after_an_outage(world: &World, log: &LogRecord) {
     world.put_job(&finished);
 }
 
+/// A batch that ends during an outage runs until its driver has closed the log.
 #[tokio::test]
-async fn a_batch_that_ends_during_an_outage_runs_until_its_driver_has_closed_the_log() {
+async fn end_during_outage_awaits_log() {
     for (closed, state) in [(false, "running"), (true, "success")] {
         let world = World::new();
         world.send("POST /batches", &[], BATCH).await;
@@ -135,7 +137,7 @@ async fn a_batch_that_ends_during_an_outage_runs_until_its_driver_has_closed_the
 }
 
 #[tokio::test]
-async fn a_batch_whose_driver_has_removed_its_log_does_not_fail_the_list() {
+async fn list_survives_removed_log() {
     let world = World::new();
     for _ in 0..2 {
         world.send("POST /batches", &[], BATCH).await;
@@ -156,7 +158,7 @@ async fn a_batch_whose_driver_has_removed_its_log_does_not_fail_the_list() {
 }
 
 #[tokio::test]
-async fn what_livy_passes_on_to_spark_is_accepted() {
+async fn accepts_what_livy_forwards() {
     let batch = json!({
         "file": "hdfs:///app.py",
         "className": "org.apache.spark.deploy.PythonRunner",
@@ -177,7 +179,7 @@ async fn what_livy_passes_on_to_spark_is_accepted() {
 }
 
 #[tokio::test]
-async fn a_setting_that_cannot_apply_is_refused_by_name() {
+async fn inapplicable_setting_refused_by_name() {
     for (key, value) in [
         ("doyen.context", json!("etl")),
         ("spark.a", json!(null)),
@@ -189,8 +191,9 @@ async fn a_setting_that_cannot_apply_is_refused_by_name() {
     }
 }
 
+/// sparkmagic repeats a request after any 5xx.
 #[tokio::test]
-async fn a_session_that_may_exist_gets_no_status_that_sparkmagic_repeats() {
+async fn unknown_session_outcome_is_409() {
     for (lost_responses, status, code) in [(0, 201, None), (1, 409, Some("outcome-unknown"))] {
         let world = World::with(|settings| settings.request_timeout = Duration::from_secs(3));
         world.store.lose.store(lost_responses, Ordering::SeqCst);

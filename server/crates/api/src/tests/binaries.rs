@@ -33,7 +33,7 @@ const UPLOADS: &str = "
     short and wrong   | application/python-egg                  | PQ           | 400 | -";
 
 #[tokio::test]
-async fn uploads_are_checked_by_content_type_and_format() {
+async fn upload_type_and_format_checks() {
     let world = World::new();
     let unsupported = |kind: &str| {
         let result = format!(
@@ -69,7 +69,7 @@ async fn uploads_are_checked_by_content_type_and_format() {
 }
 
 #[tokio::test]
-async fn lists_and_reports_show_the_newest_version_of_each_name() {
+async fn newest_version_is_shown() {
     let world = World::new();
     world.get("/binaries").await.is("empty", 200, "{}");
     world.get("/binaries/wordcount").await.is(
@@ -99,7 +99,7 @@ async fn lists_and_reports_show_the_newest_version_of_each_name() {
 }
 
 #[tokio::test]
-async fn odd_names_are_names_like_any_other() {
+async fn odd_names_are_accepted() {
     let world = World::new();
     for (path, name) in [
         ("a%2Fb", "a/b"),
@@ -126,8 +126,9 @@ async fn odd_names_are_names_like_any_other() {
     assert_eq!(world.upload(&long, JAR, ZIP).await.status, 400);
 }
 
+/// Versions are limited in number, and survive refused commits and lost responses.
 #[tokio::test]
-async fn versions_are_bounded_and_survive_refusals_and_lost_answers() {
+async fn version_limit_and_commit_failures() {
     let world = World::new();
     for round in 0..BINARY_VERSIONS_MAX + 2 {
         world
@@ -157,8 +158,9 @@ fn versions(world: &World) -> usize {
     record.versions.len()
 }
 
+/// A failing store is a storage failure, and a full spool names its folder.
 #[tokio::test]
-async fn failing_stores_are_a_storage_failure_and_a_full_spool_names_its_folder() {
+async fn store_and_spool_failures() {
     let world = World::new();
     *world.objects.failure.lock().unwrap() = Some(String::from("no space left"));
     let reply = world.upload("b", JAR, ZIP).await;
@@ -215,7 +217,7 @@ async fn responses_to_deleting_a_binary() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_stalled_store_times_out() {
+async fn only_stalled_store_times_out() {
     let world = World::new();
     for (seconds_per_piece, status) in [(30, 201), (50, 500)] {
         *world.objects.pause.lock().unwrap() = Some(Duration::from_secs(seconds_per_piece));
@@ -268,8 +270,9 @@ async fn a_413_has_size_and_remedy() {
     }
 }
 
+/// Whether or not its length was announced.
 #[tokio::test]
-async fn bodies_over_the_bound_are_413_announced_or_not() {
+async fn oversized_body_is_413() {
     let world = World::with(|settings| settings.max_content_length = 100);
     let large = vec![b'x'; 101];
     let announced = world

@@ -59,8 +59,9 @@ fn check(page: &str, present: &[&str], absent: &[&str]) {
     }
 }
 
+/// No kind of job is shown in its stored form.
 #[tokio::test]
-async fn each_kind_is_titled_found_and_shown_without_its_stored_form() {
+async fn titles_and_search_by_kind() {
     let world = World::new();
     let etl = running(&world);
     let config = json!({"sparkSubmit": {
@@ -110,7 +111,7 @@ async fn each_kind_is_titled_found_and_shown_without_its_stored_form() {
 }
 
 #[tokio::test]
-async fn a_statement_is_green_only_if_its_output_says_so() {
+async fn statement_colour_follows_output() {
     let raised = |bytes| {
         let message = "x".repeat(bytes);
         format!(r#"{{"status": "error", "ename": "IndexError", "evalue": "{message}"}}"#)
@@ -140,7 +141,7 @@ async fn a_statement_is_green_only_if_its_output_says_so() {
 }
 
 #[tokio::test]
-async fn a_search_reads_a_limited_number_of_texts_and_can_be_continued() {
+async fn search_is_limited_and_resumable() {
     for (newer, are_objects) in [(1_000, false), (100, true)] {
         let world = World::with(|settings| settings.read_deadline *= 100);
         let etl = running(&world);
@@ -168,8 +169,9 @@ async fn a_search_reads_a_limited_number_of_texts_and_can_be_continued() {
     }
 }
 
+/// A text that the reader may not see is in no title, search or stage.
 #[tokio::test]
-async fn a_text_that_a_reader_may_not_see_is_in_no_title_search_or_stage() {
+async fn hidden_text_never_shown() {
     let folder = tempfile::tempdir().unwrap();
     let (world, [alice, _]) = with_logins(folder.path());
     let etl = running(&world);

@@ -91,8 +91,9 @@ async fn creation_answers(row: &str, answer: Answer, status: u16, body: &str) {
     assert_eq!(content_type, Some("application/json"), "{row}");
 }
 
+/// The response has `Retry-After`.
 #[tokio::test]
-async fn what_the_cluster_cannot_settle_is_503_with_a_time_to_come_again() {
+async fn undecided_request_is_503() {
     let unknown = "unknown: whether the request was taken is not known; a retry with the same \
                    Idempotency-Key tells";
     for (row, answer, status, body) in [
@@ -139,8 +140,9 @@ async fn what_the_cluster_cannot_settle_is_503_with_a_time_to_come_again() {
     }
 }
 
+/// A refused name causes no call to the gateway.
 #[tokio::test]
-async fn the_name_must_begin_with_a_letter_and_nothing_is_called_otherwise() {
+async fn name_must_start_with_letter() {
     let world = World::new();
     for name in ["1a", "_a", "..", "%2Fx", "-"] {
         let reply = world.send(&format!("POST /contexts/{name}"), &[], "").await;
@@ -166,7 +168,7 @@ async fn the_name_must_begin_with_a_letter_and_nothing_is_called_otherwise() {
 }
 
 #[tokio::test]
-async fn settings_are_merged_and_a_bad_body_is_named() {
+async fn merged_settings_and_bad_body() {
     let world = World::with(|settings| {
         settings.context_defaults = json!({"num-cpu-cores": 4, "memory-per-node": "512m"});
     });
@@ -211,8 +213,9 @@ async fn settings_are_merged_and_a_bad_body_is_named() {
     assert_eq!(world.gateway.calls.lock().unwrap().len(), 1);
 }
 
+/// Uploaded jars are pinned to their versions, and an impossible entry is refused by name.
 #[tokio::test]
-async fn uploaded_jars_of_the_class_path_are_fixed_and_what_cannot_be_there_is_named() {
+async fn class_path_versions_and_refusals() {
     let world = World::with(|settings| {
         settings.context_defaults = json!({"context-factory": "a.b.OfAnOldFile", "dependent-jar-uris": ["gone", "s3://b/c"]});
     });
@@ -312,7 +315,7 @@ async fn responses_to_deleting_a_context() {
 }
 
 #[tokio::test]
-async fn a_forced_stop_is_passed_on_under_every_master() {
+async fn forced_stop_under_every_master() {
     let world = World::new();
     world
         .send("DELETE /contexts/etl?force=maybe", &[], "")
@@ -330,8 +333,9 @@ async fn a_forced_stop_is_passed_on_under_every_master() {
     assert_eq!(calls[0].route, "DELETE /contexts?force=true");
 }
 
+/// The list has running, stopping and restarting contexts, newest first.
 #[tokio::test]
-async fn lists_show_running_stopping_and_restarting_ones_newest_first() {
+async fn list_states_and_order() {
     let world = World::new();
     world.get("/contexts").await.is("empty", 200, "[]");
     for (age, (name, state)) in [
@@ -358,8 +362,9 @@ async fn lists_show_running_stopping_and_restarting_ones_newest_first() {
         .is("trailing slash", 200, r#"["d","c","a"]"#);
 }
 
+/// A context is shown in any state.
 #[tokio::test]
-async fn a_context_is_shown_in_whatever_state_the_live_one_first() {
+async fn get_prefers_live_context() {
     let world = World::new();
     world
         .get("/contexts/etl")
@@ -399,7 +404,7 @@ async fn a_context_is_shown_in_whatever_state_the_live_one_first() {
 }
 
 #[tokio::test]
-async fn a_context_that_becomes_final_between_the_reads_is_found() {
+async fn context_ends_between_reads() {
     let world = World::new();
     // The name still says live; the record has moved already.
     let moved = context("etl", ContextState::Finished);
@@ -409,8 +414,9 @@ async fn a_context_that_becomes_final_between_the_reads_is_found() {
     assert_eq!(world.get("/contexts/etl").await.json()["state"], "FINISHED");
 }
 
+/// A large site reuses its list for suggestions, but not to call a context unknown.
 #[tokio::test(start_paused = true)]
-async fn a_large_site_reuses_its_list_for_suggestions_but_not_to_call_a_context_unknown() {
+async fn cached_list_only_for_suggestions() {
     let world = World::new();
     for number in 0..20 {
         world.put_context(&context(&format!("site-{number}"), ContextState::Running));
@@ -439,7 +445,7 @@ async fn a_large_site_reuses_its_list_for_suggestions_but_not_to_call_a_context_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_repeated_miss_reads_the_contexts_once_a_second() {
+async fn repeated_miss_limits_reads() {
     let world = World::new();
     let suggests = async || {
         world
@@ -456,7 +462,7 @@ async fn a_repeated_miss_reads_the_contexts_once_a_second() {
 }
 
 #[tokio::test]
-async fn the_code_of_an_error_names_its_cause() {
+async fn error_code_names_cause() {
     for (answer, code) in [
         (Answer::Unknown, "outcome-unknown"),
         (Answer::CallInProgress { context: id() }, "in-progress"),

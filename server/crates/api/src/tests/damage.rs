@@ -24,7 +24,7 @@ fn assert_damaged(reply: &Reply, path: &str) {
 }
 
 #[tokio::test]
-async fn a_damaged_record_is_not_missing() {
+async fn damaged_record_is_not_missing() {
     let world = World::new();
     let layout = &world.layout;
     let [etl, other] = ["etl", "other"].map(|name| context(name, ContextState::Running));
@@ -71,7 +71,7 @@ async fn damaged_settings_are_not_empty() {
 }
 
 #[tokio::test]
-async fn a_lost_result_is_not_empty() {
+async fn lost_result_is_not_empty() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     let mut finished = job(&etl, JobState::Finished);
@@ -85,7 +85,7 @@ async fn a_lost_result_is_not_empty() {
 }
 
 #[tokio::test]
-async fn a_session_with_damaged_details_takes_no_statement() {
+async fn damaged_session_refuses_statements() {
     let world = World::new();
     let created = world.send("POST /sessions", &[], "{}").await;
     assert_eq!(created.status, 201, "{created:?}");

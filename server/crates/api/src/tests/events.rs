@@ -33,8 +33,9 @@ fn is_of(event: &str, job: &JobRecord, status: &str) -> bool {
     event.starts_with("event: job\n") && event.contains(job.id.as_str()) && event.contains(status)
 }
 
+/// It is notified of the gap, and delays no other client.
 #[tokio::test(start_paused = true)]
-async fn a_stalled_client_is_told_that_it_missed_events_and_holds_up_nobody() {
+async fn stalled_client_misses_events() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     let mut stalled = subscribe(&world).await;
@@ -62,8 +63,9 @@ async fn a_stalled_client_is_told_that_it_missed_events_and_holds_up_nobody() {
     assert!(watchers.len() == 1 && watchers[0].is_closed());
 }
 
+/// The end of a known job is reported exactly once.
 #[tokio::test(start_paused = true)]
-async fn the_end_of_a_known_job_is_reported_once_although_its_notification_was_lost() {
+async fn job_end_despite_lost_notification() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);
@@ -89,7 +91,7 @@ async fn the_end_of_a_known_job_is_reported_once_although_its_notification_was_l
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_followed_log_ends_with_its_job() {
+async fn followed_log_ends_with_job() {
     for (is_notified, within_ms) in [(true, 10), (false, 510)] {
         let world = World::new();
         let etl = context("etl", ContextState::Running);

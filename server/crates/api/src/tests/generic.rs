@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const NO_ROUTE: &str = "The requested resource could not be found.";
 
 #[tokio::test]
-async fn generic_responses_are_those_of_spark_jobserver() {
+async fn responses_match_spark_jobserver() {
     let world = World::new();
     let methods = |names: &str| format!("HTTP method not allowed, supported methods: {names}");
     for (line, status, body) in [
@@ -60,7 +60,7 @@ async fn generic_responses_are_those_of_spark_jobserver() {
 }
 
 #[tokio::test]
-async fn health_and_life_answer_whatever_the_store_does() {
+async fn liveness_ignores_the_store() {
     let world = World::new();
     world.store.is_unavailable.store(true, Ordering::SeqCst);
     for path in ["/healthz", "/healthz/x", "/livez"] {
@@ -73,7 +73,7 @@ async fn health_and_life_answer_whatever_the_store_does() {
 }
 
 #[tokio::test]
-async fn only_a_post_may_override_its_method() {
+async fn only_post_overrides_method() {
     let world = World::new();
     let stopped = || {
         let context = doyen_core::identity::ContextId::new("x");
@@ -98,7 +98,7 @@ async fn only_a_post_may_override_its_method() {
 }
 
 #[tokio::test]
-async fn head_is_get_without_its_body() {
+async fn head_is_get_without_body() {
     let world = World::new();
     world.put_context(&context("etl", ContextState::Running));
     for (line, status) in [
@@ -114,7 +114,7 @@ async fn head_is_get_without_its_body() {
 }
 
 #[tokio::test]
-async fn an_accept_without_json_is_406() {
+async fn accept_without_json_is_406() {
     let world = World::new();
     for (accept, status) in [
         ("text/html", 406),
@@ -131,7 +131,7 @@ async fn an_accept_without_json_is_406() {
 }
 
 #[tokio::test]
-async fn on_loopback_the_host_must_be_this_host() {
+async fn host_check_on_loopback() {
     let world = World::new();
     for (host, status) in [
         (Some("localhost:8090"), 200),
@@ -153,7 +153,7 @@ async fn on_loopback_the_host_must_be_this_host() {
 
 /// Another site can point its name at our address (DNS rebinding), and then send requests.
 #[tokio::test]
-async fn a_server_that_knows_its_names_answers_to_no_other() {
+async fn host_check_with_configured_names() {
     let world = World::with(|settings| settings.host_names = vec!["jobs.example".into()]);
     for (host, status) in [
         ("host: Jobs.example:8090", 200),
@@ -170,7 +170,7 @@ async fn a_server_that_knows_its_names_answers_to_no_other() {
 }
 
 #[tokio::test]
-async fn foreign_origins_are_refused_unless_listed() {
+async fn foreign_origins_need_allowing() {
     let world =
         World::with(|settings| settings.allowed_origins = vec!["https://ui.example".into()]);
     for (origin, status) in [
@@ -198,7 +198,7 @@ async fn foreign_origins_are_refused_unless_listed() {
 }
 
 #[tokio::test]
-async fn readiness_follows_listing_and_store() {
+async fn readiness_follows_membership_and_store() {
     let world = World::with(|settings| settings.warnings = vec!["binds beyond loopback".into()]);
     let reply = world.get("/readyz").await;
     reply.is(
@@ -233,7 +233,7 @@ async fn readiness_follows_listing_and_store() {
 }
 
 #[tokio::test]
-async fn the_cluster_is_shown_with_its_members() {
+async fn cluster_shows_its_members() {
     let shown = World::new().get("/cluster").await.json();
     let own = serde_json::json!({"address": "127.0.0.1:2552", "incarnation": "0000000000000007"});
     assert_eq!(shown["epoch"], 3);
@@ -247,7 +247,7 @@ async fn the_cluster_is_shown_with_its_members() {
 }
 
 #[tokio::test]
-async fn a_server_leaves_only_when_its_own_user_asks_on_its_own_host() {
+async fn leave_needs_local_operator() {
     let world = World::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let bound = listener.local_addr().unwrap();
@@ -282,7 +282,7 @@ async fn a_server_leaves_only_when_its_own_user_asks_on_its_own_host() {
 
 #[tokio::test]
 #[ignore = "needs Root"]
-async fn a_server_does_not_leave_when_another_user_of_its_host_asks() {
+async fn leave_refuses_other_local_user() {
     let world = World::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let bound = listener.local_addr().unwrap();
@@ -305,7 +305,7 @@ async fn a_server_does_not_leave_when_another_user_of_its_host_asks() {
 }
 
 #[tokio::test]
-async fn a_request_that_takes_too_long_is_500_and_its_work_goes_on() {
+async fn work_continues_after_timeout() {
     let world = World::with(|settings| settings.request_timeout = Duration::from_millis(50));
     for line in ["DELETE /contexts/etl", "POST /contexts/etl"] {
         world.send(line, &[], r"{}").await.is(
@@ -327,7 +327,7 @@ async fn a_request_that_takes_too_long_is_500_and_its_work_goes_on() {
 }
 
 #[tokio::test]
-async fn a_body_that_stands_still_is_408() {
+async fn stalled_body_is_408() {
     let world = World::with(|settings| settings.idle_timeout = Duration::from_millis(30));
     for line in [
         "POST /binaries/b",
@@ -342,7 +342,7 @@ async fn a_body_that_stands_still_is_408() {
 }
 
 #[tokio::test]
-async fn keys_of_idempotency_are_digested_and_bounded() {
+async fn idempotency_key_digest_and_limit() {
     let world = World::new();
     let send = async |key: &str, body: &'static str| {
         world.will_answer(Answer::Unknown);

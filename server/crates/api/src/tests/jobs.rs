@@ -28,7 +28,7 @@ fn report(job: &JobRecord, duration: &str, status: &str, more: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_job_has_its_kind_and_title_beside_its_stored_class() {
+async fn kind_and_title_beside_class() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);
@@ -103,7 +103,7 @@ async fn reports_by_state() {
 }
 
 #[tokio::test]
-async fn results_are_inserted_or_streamed_or_left_out() {
+async fn inline_streamed_and_missing_results() {
     let world = World::new();
     let etl = context("etl", ContextState::Finished);
     world.objects.objects.lock().unwrap().insert(
@@ -139,7 +139,7 @@ async fn results_are_inserted_or_streamed_or_left_out() {
 }
 
 #[tokio::test]
-async fn configurations_are_shown_of_asynchronous_jobs() {
+async fn config_only_of_asynchronous_jobs() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     let record = job(&etl, JobState::Running);
@@ -236,8 +236,9 @@ async fn responses_to_killing_a_job() {
         .is("unknown", 404, &plain("No such job ID unknown"));
 }
 
+/// The request waits no longer than those steps take.
 #[tokio::test]
-async fn a_kill_is_awaited_through_all_its_steps_and_no_longer() {
+async fn kill_wait_covers_all_steps() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);
@@ -275,8 +276,9 @@ fn id_seconds_ago(seconds: u64) -> JobId {
     JobId::new(uuid::Uuid::new_v7(stamp).to_string())
 }
 
+/// A list filters first and then limits, newest first, over live jobs and history.
 #[tokio::test]
-async fn lists_filter_then_limit_newest_first_over_live_jobs_and_history() {
+async fn list_filter_limit_and_order() {
     let world = World::new();
     world.get("/jobs").await.is("empty", 200, "[]");
     let etl = context("etl", ContextState::Running);
@@ -335,7 +337,7 @@ async fn lists_filter_then_limit_newest_first_over_live_jobs_and_history() {
 }
 
 #[tokio::test]
-async fn the_reads_of_a_list_follow_its_jobs_and_not_the_retention() {
+async fn list_reads_independent_of_retention() {
     let two_years = std::time::Duration::from_secs(730 * 24 * 3_600);
     let world = World::with(|settings| settings.retention = two_years);
     let etl = context("etl", ContextState::Running);
@@ -363,8 +365,9 @@ async fn the_reads_of_a_list_follow_its_jobs_and_not_the_retention() {
     }
 }
 
+/// Only its idempotency key is left.
 #[tokio::test]
-async fn a_job_of_which_only_the_key_is_left_is_gone_and_is_not_run_again() {
+async fn expired_job_is_not_rerun() {
     let world = World::new();
     let mut expired = job(&context("etl", ContextState::Running), JobState::Finished);
     expired.rest.insert("expired".to_owned(), json!(THEN));
@@ -386,7 +389,7 @@ async fn a_job_of_which_only_the_key_is_left_is_gone_and_is_not_run_again() {
 
 /// Their records are filed under the hour in which they began.
 #[tokio::test]
-async fn jobs_that_ran_for_months_are_listed_once_they_have_ended() {
+async fn list_includes_long_lived_jobs() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     let mut ids = Vec::new();
@@ -418,7 +421,7 @@ async fn jobs_that_ran_for_months_are_listed_once_they_have_ended() {
 }
 
 #[tokio::test]
-async fn a_list_reads_on_in_a_full_hour_until_it_has_what_is_wanted() {
+async fn list_continues_within_full_hour() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     let mut ids = Vec::new();
@@ -441,7 +444,7 @@ async fn a_list_reads_on_in_a_full_hour_until_it_has_what_is_wanted() {
 }
 
 #[tokio::test]
-async fn pages_hold_each_wanted_job_once_over_hours_and_states() {
+async fn pages_have_each_job_once() {
     let world = World::new();
     let contexts = ["etl", "ad\"hoc"].map(|name| context(name, ContextState::Running));
     contexts.iter().for_each(|each| world.put_context(each));
@@ -489,8 +492,9 @@ async fn pages_hold_each_wanted_job_once_over_hours_and_states() {
     }
 }
 
+/// It still finds the jobs that end or appear later.
 #[tokio::test]
-async fn a_filter_scans_the_history_once_and_still_finds_what_ends_or_appears_later() {
+async fn filter_scans_history_once() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);
@@ -537,7 +541,7 @@ async fn a_filter_scans_the_history_once_and_still_finds_what_ends_or_appears_la
 
 /// Rule B2: waiting reads share a round of the store.
 #[tokio::test]
-async fn requests_that_come_together_share_the_rounds_of_the_store() {
+async fn concurrent_requests_share_rounds() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     let record = job(&etl, JobState::Running);
@@ -553,7 +557,7 @@ async fn requests_that_come_together_share_the_rounds_of_the_store() {
 }
 
 #[tokio::test]
-async fn an_unreadable_record_hides_only_itself() {
+async fn unreadable_record_hides_only_itself() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);

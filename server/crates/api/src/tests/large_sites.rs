@@ -103,7 +103,7 @@ async fn concurrent_lists_share_their_reads() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_list_joins_no_read_that_was_sent() {
+async fn list_joins_no_sent_read() {
     let world = site(0, TRIP);
     let later = async {
         sleep(TRIP / 2).await;
@@ -116,14 +116,14 @@ async fn a_list_joins_no_read_that_was_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sharing_makes_no_read_miss_its_deadline() {
+async fn shared_reads_meet_deadlines() {
     for path in ["/contexts", "/contexts/site-0"] {
         burst(&site(1, TRIP * 7), |_| path.to_owned(), 200).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_reads_all_contexts_once() {
+async fn request_reads_all_contexts_once() {
     let world = site(600, TRIP);
     for line in [
         "GET /console/contexts",
@@ -137,7 +137,7 @@ async fn a_request_reads_all_contexts_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_list_of_jobs_takes_four_trips() {
+async fn job_list_takes_four_trips() {
     for contexts in [10, 1_000] {
         let world = site(contexts, TRIP);
         let etl = context("etl", ContextState::Running);
@@ -157,7 +157,7 @@ async fn a_list_of_jobs_takes_four_trips() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_binary_is_in_use_in_the_last_of_many_contexts() {
+async fn binary_used_by_last_context() {
     let world = site(999, Duration::ZERO);
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);

@@ -11,7 +11,7 @@ use doyen_core::store::encode;
 use serde_json::json;
 
 #[tokio::test]
-async fn arguments_reach_only_their_owner_and_a_rerun() {
+async fn arguments_only_for_owner_and_rerun() {
     let folder = tempfile::tempdir().unwrap();
     let (world, [alice, bob]) = with_logins(folder.path());
     let args = json!([
@@ -56,7 +56,7 @@ async fn arguments_reach_only_their_owner_and_a_rerun() {
 }
 
 #[tokio::test]
-async fn a_session_shows_no_secret_of_its_request() {
+async fn session_hides_request_secrets() {
     let request = json!({
         "jars": ["https://anna:sesame@host/a.jar", "hdfs://host/tokenizer.jar"],
         "conf": {"spark.etl.config": r#"{"password": "sesame"}"#},

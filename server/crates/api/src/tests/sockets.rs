@@ -56,7 +56,7 @@ fn resident_kib() -> u64 {
 }
 
 #[tokio::test]
-async fn an_upload_of_200_mib_takes_constant_memory() {
+async fn large_upload_takes_constant_memory() {
     const MIB: usize = 1024 * 1024;
     let world = World::with(|settings| settings.max_content_length = 256 << 20);
     world.objects.keep_max.store(1024, Ordering::SeqCst);
@@ -84,7 +84,7 @@ async fn an_upload_of_200_mib_takes_constant_memory() {
 }
 
 #[tokio::test]
-async fn a_huge_announced_body_is_413_before_it_is_read() {
+async fn announced_oversize_refused_unread() {
     let world = World::new();
     let server = start_server(&world, ServeLimits::default()).await;
     let head = "POST /jobs HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
@@ -101,7 +101,7 @@ async fn a_huge_announced_body_is_413_before_it_is_read() {
 }
 
 #[tokio::test]
-async fn a_client_that_sends_a_refused_body_still_reads_its_answer() {
+async fn refused_sender_still_gets_response() {
     let world = World::with(|settings| settings.max_content_length = 1024);
     let server = start_server(&world, ServeLimits::default()).await;
     let head = "POST /binaries/b HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
@@ -113,7 +113,7 @@ async fn a_client_that_sends_a_refused_body_still_reads_its_answer() {
 }
 
 #[tokio::test]
-async fn silent_connections_are_closed_after_the_idle_timeout() {
+async fn idle_connections_are_closed() {
     let world = World::new();
     let limits = ServeLimits {
         idle_timeout: Duration::from_millis(100),
@@ -131,8 +131,9 @@ async fn silent_connections_are_closed_after_the_idle_timeout() {
     assert!(start.elapsed() < Duration::from_secs(15));
 }
 
+/// A connection over the limit waits until the busy one has finished its request.
 #[tokio::test]
-async fn a_connection_over_the_limit_waits_for_a_busy_one_which_then_gives_way() {
+async fn busy_connection_gives_way() {
     let world = World::new();
     let limits = ServeLimits {
         connections_max: 1,
@@ -171,7 +172,7 @@ async fn called(world: &World) {
 }
 
 #[tokio::test]
-async fn shutdown_answers_what_was_begun_and_then_ends() {
+async fn shutdown_finishes_open_requests() {
     let world = World::new();
     let server = start_server(&world, ServeLimits::default()).await;
     let idle = connect(&server, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
@@ -195,7 +196,7 @@ async fn shutdown_answers_what_was_begun_and_then_ends() {
 }
 
 #[tokio::test]
-async fn a_drain_is_bounded() {
+async fn drain_has_a_timeout() {
     let world = World::new();
     let limits = ServeLimits {
         drain: Duration::from_millis(100),
@@ -214,7 +215,7 @@ async fn a_drain_is_bounded() {
 }
 
 #[tokio::test]
-async fn a_client_that_expects_100_continue_gets_it_only_if_the_body_is_wanted() {
+async fn continue_only_for_wanted_body() {
     let world = World::new();
     let server = start_server(&world, ServeLimits::default()).await;
     for (headers, status) in [
@@ -262,7 +263,7 @@ async fn head_announces_the_length_of_get() {
 }
 
 #[tokio::test]
-async fn a_head_past_its_limit_is_431() {
+async fn oversized_head_is_431() {
     let world = World::new();
     let server = start_server(&world, ServeLimits::default()).await;
     for (bytes, status) in [(63 * 1024, "200"), (64 * 1024, "431")] {

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 #[tokio::test]
-async fn while_the_store_is_away_reads_are_answered_from_the_last_answer_and_marked() {
+async fn outage_serves_marked_last_response() {
     let world = World::new();
     let etl = context("etl", ContextState::Running);
     world.put_context(&etl);
@@ -50,7 +50,7 @@ async fn while_the_store_is_away_reads_are_answered_from_the_last_answer_and_mar
 }
 
 #[tokio::test]
-async fn a_store_that_comes_back_in_time_is_waited_for() {
+async fn read_waits_out_short_outage() {
     let world = World::with(|settings| settings.short_timeout = Duration::from_secs(20));
     world.put_context(&context("etl", ContextState::Running));
     world.store.is_unavailable.store(true, Ordering::SeqCst);
@@ -66,7 +66,7 @@ async fn a_store_that_comes_back_in_time_is_waited_for() {
 }
 
 #[tokio::test]
-async fn writes_wait_for_a_store_that_is_away_for_a_moment() {
+async fn write_waits_out_short_outage() {
     let world = World::with(|settings| settings.gateway_hold = Duration::from_secs(20));
     let reply = world.upload("b", "application/x-executable", "x").await;
     assert_eq!(reply.status, 201);
@@ -95,7 +95,7 @@ async fn writes_wait_for_a_store_that_is_away_for_a_moment() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_listed_marks_its_reads_and_takes_no_writes() {
+async fn non_member_marks_reads_refuses_writes() {
     let world = World::new();
     world.change_view(|view| {
         view.ready = false;
@@ -130,7 +130,7 @@ async fn a_server_that_is_not_listed_marks_its_reads_and_takes_no_writes() {
 }
 
 #[tokio::test]
-async fn a_request_to_a_server_that_has_just_started_is_held_until_it_has_joined() {
+async fn request_waits_for_join() {
     let world = World::with(|settings| settings.gateway_hold = std::time::Duration::from_secs(30));
     let mut joined = None;
     world.change_view(|view| {

@@ -90,8 +90,9 @@ async fn responses_to_each_answer_of_core() {
     }
 }
 
+/// The client hangs up during an outage of the store.
 #[tokio::test]
-async fn a_hang_up_in_an_outage_drops_a_synchronous_job() {
+async fn hang_up_drops_synchronous_job() {
     let millis = Duration::from_millis;
     for (sync, outage_ms, submitted) in [(true, 200, 0), (true, 10, 1), (false, 200, 1)] {
         let world = world().await;
@@ -110,8 +111,9 @@ async fn a_hang_up_in_an_outage_drops_a_synchronous_job() {
     }
 }
 
+/// Whatever state the job has reached since.
 #[tokio::test]
-async fn an_asynchronous_job_is_202_started_whatever_it_has_become() {
+async fn asynchronous_job_is_202_started() {
     let world = world().await;
     for state in [JobState::Running, JobState::Finished, JobState::Error] {
         let mut record = taken(state);
@@ -151,7 +153,7 @@ async fn an_asynchronous_job_is_202_started_whatever_it_has_become() {
 }
 
 #[tokio::test]
-async fn a_synchronous_job_answers_with_its_result_or_error() {
+async fn synchronous_result_or_error() {
     let world = world().await;
     let line = format!("{SUBMIT}&sync=true&timeout=70");
     let error = Some(JobError::new("E", "boom"));
@@ -190,7 +192,7 @@ async fn a_synchronous_job_answers_with_its_result_or_error() {
 
 /// Core answers `JobDone` for a job that ended before it was acknowledged. The response is 200.
 #[tokio::test]
-async fn an_asynchronous_job_that_never_ran_is_200_with_its_error() {
+async fn asynchronous_job_that_never_ran() {
     let world = world().await;
     let mut record = taken(JobState::Error);
     record.never_ran = true;
@@ -205,8 +207,9 @@ async fn an_asynchronous_job_that_never_ran_is_200_with_its_error() {
     assert!(!world.gateway.jobs.lock().unwrap()[0].sync);
 }
 
+/// Nothing is submitted after a failed check.
 #[tokio::test]
-async fn checks_come_in_the_order_of_spark_jobserver_and_nothing_is_submitted() {
+async fn check_order_matches_spark_jobserver() {
     let world = world().await;
     let config = |text: &str| plain(&format!("Cannot parse config: {text}"));
     let callback = r#"{"status":"ERROR","result":{"message":"Callback Url has to be 'http'/'https'","errorClass":"java.lang.IllegalArgumentException","stack":""}}"#;
@@ -256,7 +259,7 @@ async fn checks_come_in_the_order_of_spark_jobserver_and_nothing_is_submitted() 
 }
 
 #[tokio::test]
-async fn without_a_context_a_job_asks_for_one_of_its_own() {
+async fn no_context_means_ad_hoc() {
     let world = world().await;
     let body = r#"{"spark":{"context-settings":{"doyen":{"engine":"process"}}},"x":1}"#;
     world.will_answer(Answer::JobRefused(JobRefusal::NoSlots { max: 8 }));
@@ -285,7 +288,7 @@ async fn without_a_context_a_job_asks_for_one_of_its_own() {
 }
 
 #[tokio::test]
-async fn what_may_become_of_an_ad_hoc_context_is_told() {
+async fn ad_hoc_context_outcomes() {
     let context = ContextId::new("x");
     let error = JobError::new("java.io.IOException", "no java");
     for (row, answer, status, body) in [
@@ -327,8 +330,9 @@ async fn what_may_become_of_an_ad_hoc_context_is_told() {
     }
 }
 
+/// If the context ends before it takes the job, the client is asked to retry.
 #[tokio::test]
-async fn a_job_whose_adhoc_context_ends_before_taking_it_is_told_to_retry() {
+async fn ad_hoc_context_ends_early() {
     const ADHOC: &str = "POST /jobs?cp=wordcount&mainClass=M";
     let world = world().await;
     for (answer, status_if_named) in [
@@ -349,7 +353,7 @@ async fn a_job_whose_adhoc_context_ends_before_taking_it_is_told_to_retry() {
 }
 
 #[tokio::test]
-async fn a_large_configuration_is_an_object_that_goes_when_the_job_is_not_taken() {
+async fn untaken_large_configuration_is_deleted() {
     let world = world().await;
     let body = json!({"text": "x".repeat(40_000)}).to_string();
     world.will_answer(Answer::Unknown);
@@ -378,7 +382,7 @@ async fn a_large_configuration_is_an_object_that_goes_when_the_job_is_not_taken(
 }
 
 #[tokio::test]
-async fn context_settings_for_an_existing_context_get_a_warning() {
+async fn ignored_context_settings_warn() {
     let world = world().await;
     let block = r#"{"spark": {"context-settings": {"num-cpu-cores": 2}}}"#;
     for (query, body, warns) in [

@@ -449,7 +449,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_stay_text_in_a_filter() {
+    fn filter_values_are_escaped() {
         assert_eq!(
             fill("(&(cn={0})(uid={1})(x={7}))", &["*)(a={1}", "b\\"]),
             "(&(cn=\\2a\\29\\28a={1})(uid=b\\5c)(x={7}))"

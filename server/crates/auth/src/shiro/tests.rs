@@ -13,7 +13,7 @@ fn permissions(shiro: &Shiro, name: &str, password: &str) -> Option<Permissions>
 }
 
 #[test]
-fn users_get_the_permissions_of_their_roles_and_no_others() {
+fn users_get_only_role_permissions() {
     let shiro = parse(
         "; a comment\r\n[users]\r\nalice = \"p,w\", ops, \\\r\n  data:read\r\nbob: a#b\r\n\
              carol\\ c = pw, unknown\r\n[roles]\r\nops = \"jobs:read,start\", printer:*\r\n",
@@ -35,8 +35,9 @@ fn users_get_the_permissions_of_their_roles_and_no_others() {
     assert_eq!(permissions(&shiro, "alice", "pw"), None);
 }
 
+/// It is reported, and can be configured to grant nothing.
 #[test]
-fn a_group_named_like_a_permission_is_reported_and_can_be_made_to_grant_nothing() {
+fn group_named_like_permission() {
     let text = "[main]\nr = spark.jobserver.auth.LdapGroupRealm\n\
                 r.contextFactory.url = ldaps://localhost\nr.userDnTemplate = cn={0},dc=a\n\
                 r.contextFactory.environment[ldap.searchBase] = dc=a\n\
@@ -73,7 +74,7 @@ fn a_group_named_like_a_permission_is_reported_and_can_be_made_to_grant_nothing(
 }
 
 #[test]
-fn a_stored_hash_is_not_a_password() {
+fn stored_hash_is_no_password() {
     let digest = Sha256::digest("secret");
     for (encoding, stored) in [
         ("true", hex(&digest)),
@@ -91,7 +92,7 @@ fn a_stored_hash_is_not_a_password() {
 }
 
 #[test]
-fn users_of_a_realm_that_is_not_listed_cannot_log_in() {
+fn unselected_realm_cannot_log_in() {
     let shiro = parse(
         "f = org.apache.shiro.realm.ldap.JndiLdapContextFactory\nf.url = ldap://a.example\n\
              r = org.apache.shiro.realm.ldap.DefaultLdapRealm\nr.contextFactory = $f\n\
@@ -109,7 +110,7 @@ fn users_of_a_realm_that_is_not_listed_cannot_log_in() {
 }
 
 #[test]
-fn what_is_not_understood_is_refused_without_its_value() {
+fn unknown_setting_refused_without_value() {
     let realm = "r = spark.jobserver.auth.LdapGroupRealm\nr.contextFactory.url = ldap://h\n";
     let plain = realm.replace(
         "spark.jobserver.auth.LdapGroup",
@@ -156,7 +157,7 @@ fn what_is_not_understood_is_refused_without_its_value() {
 }
 
 #[test]
-fn a_slip_is_an_error_and_not_a_user() {
+fn typo_creates_no_user() {
     for (slip, expected) in [
         ("[roles", "3: expected a header"),
         ("[roles] our teams", "3: expected a header"),
@@ -219,8 +220,9 @@ fn a_slip_is_an_error_and_not_a_user() {
     }
 }
 
+/// They grant nothing and hide no header.
 #[test]
-fn comments_grant_nothing_and_hide_no_header() {
+fn comments_have_no_effect() {
     let shiro = parse(
         "[users] ; see [roles]\neve = pw, \\\n# all-users, \\\n analysts\n\
          \u{feff}[roles] # our teams\nanalysts = jobs:read, data # was: jobs, all-users",
@@ -234,7 +236,7 @@ fn comments_grant_nothing_and_hide_no_header() {
 }
 
 #[test]
-fn a_line_without_its_intended_effect_gets_a_warning() {
+fn ineffective_line_warns() {
     let start = "[roles]\nops = jobs\n[users]\neve = pw, ops\n";
     let realm = "[main]\nr = org.apache.shiro.realm.ldap.JndiLdapRealm\n\
                  r.contextFactory.url = ldaps://h\n";
@@ -297,7 +299,7 @@ fn a_line_without_its_intended_effect_gets_a_warning() {
 }
 
 #[test]
-fn a_role_that_grants_less_than_it_seems_gets_a_warning() {
+fn misleading_role_warns() {
     for (role, expected) in [
         (
             "ops = jobs, context:read",

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_trusted_proxies_may_name_the_client() {
+    fn only_trusted_proxies_name_clients() {
         let address = |text: &str| text.parse::<IpAddr>().unwrap();
         let trusted = ["10.0.0.0/30".parse().unwrap()];
         for (peer, forwarded, client) in [

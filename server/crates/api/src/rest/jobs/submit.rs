@@ -203,8 +203,9 @@ mod tests {
     use super::*;
     use serde_json::json;
 
+    /// The class and the class path come from either style, and the URL wins over the body.
     #[test]
-    fn class_and_class_path_come_from_either_style_and_the_url_wins() {
+    fn class_path_parameter_styles() {
         for (query, body, class, entries) in [
             ("cp=a,%20b&mainClass=M", json!({}), "M", vec!["a", "b"]),
             (

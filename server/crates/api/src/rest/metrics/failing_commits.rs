@@ -102,8 +102,9 @@ impl Failures {
 mod tests {
     use super::*;
 
+    /// Only failures with successful reads between them count.
     #[test]
-    fn only_lasting_failures_between_reads_are_reported() {
+    fn reports_only_lasting_failures() {
         let start = Instant::now();
         for (case, commits, expected) in [
             ("blocked", [(0, true), (3, true), (6, true)], Some(6)),

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_approach_a_steady_load_and_decay_without_one() {
+    fn rates_converge_and_decay() {
         let start = Instant::now();
         let mut timer = Timer::new(start);
         for tenth in 0..6_000 {
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_are_those_of_the_latest_durations() {
+    fn quantiles_cover_latest_durations() {
         let start = Instant::now();
         let mut timer = Timer::new(start);
         assert_eq!(timer.quantiles([500]), [Duration::ZERO]);
