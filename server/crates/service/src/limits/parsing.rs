@@ -8,7 +8,7 @@ use super::{Limits, SMALL_BYTES, Share, SpoolFile};
 use crate::Error;
 use bytes::Bytes;
 use doyen_auth::caller::Caller;
-use doyen_support::allowance::{self, Exceeded};
+use doyen_support::allowance::{self, LimitExceeded};
 use doyen_support::gather::{Gathered, gather};
 use futures_util::TryStreamExt;
 use futures_util::stream::BoxStream;
@@ -148,8 +148,8 @@ impl Text {
 }
 
 /// No client sees it: [`Limits::parse`] discards the result of such an attempt.
-impl From<Exceeded> for Error {
-    fn from(exceeded: Exceeded) -> Self {
+impl From<LimitExceeded> for Error {
+    fn from(exceeded: LimitExceeded) -> Self {
         Self::Internal(exceeded.to_string())
     }
 }
