@@ -10,7 +10,8 @@ use crate::identity::{Address, ClusterId, ContextId, Identity, Incarnation, JobI
 use crate::input::{LinkEvent, Ticket};
 use crate::jobs::application::is_cluster_mode;
 use crate::jobs::server::ServerProcess;
-use crate::records::cluster::Secret;
+use crate::records::cluster::{ClusterRecord, Secret};
+use crate::records::context::ContextRecord;
 use crate::records::fields::{Shape, Table};
 use crate::records::job::JobRecord;
 use crate::records::restart::{RestartPolicy, RestartWhen};
@@ -164,6 +165,18 @@ fn unknown_fields_and_records_are_omitted() {
     let recorded = Redaction::Placeholders(&secret()).record(JobRecord::SHAPE, &job);
     let recorded: JobRecord = serde_json::from_value(recorded.unwrap()).unwrap();
     assert_eq!(json!(recorded).to_string().len(), job.len());
+}
+
+/// Without them a replay would launch a context a second time, or miss a replaced cluster.
+#[test]
+fn lost_spare_and_repairs_are_recorded() {
+    for (shape, record) in [
+        (ContextRecord::SHAPE, json!({ "lost_spare": true })),
+        (ClusterRecord::SHAPE, json!({ "former": ["k"] })),
+    ] {
+        let recorded = Redaction::Placeholders(&secret()).of(shape, &record);
+        assert_eq!(recorded, record);
+    }
 }
 
 #[test]
