@@ -84,7 +84,7 @@ impl Supervisor {
             if self.view.contexts.contains_key(&context) {
                 self.evaluate(node, &context, drivers);
             } else if !self.may_appear(&context, now) {
-                self.locals.remove(&context);
+                self.progress.remove(&context);
                 self.agenda.contexts.remove(&context);
                 self.agenda.active.remove(&context);
             }
@@ -110,8 +110,10 @@ impl Supervisor {
     /// Whether a write or read in flight may still add this context to the view.
     fn may_appear(&self, context: &ContextId, now: Time) -> bool {
         let awaited = self.busy_calls.contains_key(&CallId::new(context.as_str()));
-        let local = self.locals.get(context);
-        local.is_some_and(|local| local.busy || awaited || local.is_placed_but_unread(now))
+        let progress = self.progress.get(context);
+        progress.is_some_and(|progress| {
+            progress.commit.is_in_flight() || awaited || progress.is_placed_but_unread(now)
+        })
     }
 
     #[cfg(debug_assertions)]
@@ -123,9 +125,9 @@ impl Supervisor {
         context.is_some_and(|context| context.value.state == ContextState::Running)
             && (contact.is_some_and(|contact| contact.linked) || self.agenda.active.contains(id))
             && self
-                .locals
+                .progress
                 .get(id)
-                .is_some_and(|local| !local.busy && local.over.is_none())
+                .is_some_and(super::Progress::is_undisturbed)
     }
 }
 

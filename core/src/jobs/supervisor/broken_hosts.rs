@@ -6,6 +6,7 @@
 
 use super::Supervisor;
 use super::contexts::ContextRecords;
+use super::progress::Health;
 use crate::identity::ContextId;
 use crate::jobs::purpose::NodeHandle;
 use crate::jobs::settings::ContextSettings;
@@ -200,14 +201,15 @@ impl Supervisor {
         records: &ContextRecords,
         error: JobError,
     ) {
-        let local = self.local(id);
-        let is_own = local.launched == Some(records.owner.value.intent);
+        let progress = self.progress(id);
+        let is_own = progress.launch.local == Some(records.owner.value.intent);
         // Such a driver has read nothing of a user's. But an outage of the store is not its host's.
         let had_store = node
             .store_reachable_since()
-            .is_some_and(|at| at <= local.since);
+            .is_some_and(|at| at <= progress.attempt.since);
         let is_placed = records.context.value.server().is_some();
-        let error = match is_own && is_placed && had_store && !local.is_launch_refused {
+        let is_reported = matches!(progress.attempt.health, Health::LaunchFailed(_));
+        let error = match is_own && is_placed && had_store && !is_reported {
             true => HostFault::NoDriver.mark(error),
             false => error,
         };
@@ -227,9 +229,8 @@ impl Supervisor {
         let mut records = records.clone();
         let context = &mut Arc::make_mut(&mut records.context).value;
         if context.state == ContextState::Running {
-            self.local(id)
-                .left_hosts
-                .insert(host.server.clone(), node.now());
+            let left_hosts = &mut self.progress(id).launch.left_hosts;
+            left_hosts.insert(host.server.clone(), node.now());
         }
         context.add_failed_host(host);
         let hosts = context.failed_hosts();
@@ -249,16 +250,15 @@ impl Supervisor {
         context.application_id = None;
         context.url = None;
         let text = format!("context {id} is launched again: {}", error.message);
-        self.local(id).news = Some(ClusterEvent::Warning { text });
-        self.supersede(node, id, &records);
+        self.supersede(node, id, &records, Some(ClusterEvent::Warning { text }));
     }
 
     /// Whether this context has lately been restarted because that host could not prepare its jobs.
     pub(super) fn has_left(&self, id: &ContextId, server: &str, now: Time) -> bool {
         let left = self
-            .locals
+            .progress
             .get(id)
-            .and_then(|local| local.left_hosts.get(server));
+            .and_then(|progress| progress.launch.left_hosts.get(server));
         left.is_some_and(|at| now < at.after(REMEMBERED_FOR))
     }
 
@@ -266,7 +266,7 @@ impl Supervisor {
     pub(super) fn note_job_fault(&mut self, node: &mut NodeHandle<'_>, records: &ContextRecords) {
         let context = &records.context.value;
         if let Some(found) = records.status().and_then(|status| status.job_fault())
-            && self.local(&context.id).job_fault.replace(found) != Some(found)
+            && self.progress(&context.id).launch.job_fault.replace(found) != Some(found)
             // A crowded context can use up the descriptors of its own driver.
             && found.fault != HostFault::NoDescriptors
             && node.store_time() < found.at.after(AVOID_MAX)
@@ -293,7 +293,7 @@ impl Supervisor {
 
     fn note_success(&mut self, node: &mut NodeHandle<'_>, records: &ContextRecords) {
         let context = &records.context.value;
-        let placed_at = self.local(&context.id).placed_at.take();
+        let placed_at = self.progress(&context.id).launch.placement.prove();
         let (Some(server), Some(placed_at), None) =
             (context.server(), placed_at, records.life.value.job_fault())
         else {

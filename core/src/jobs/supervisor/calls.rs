@@ -2,6 +2,7 @@
 //! with guards on every record that the refusal depends on (rules C2, C3, W3). `expiry` handles
 //! those that are past their deadline.
 
+use super::lookups::Lookup;
 use super::{Supervisor, SupervisorOp};
 use crate::identity::{CallId, ContextId};
 use crate::jobs::gateway::settle;
@@ -65,7 +66,7 @@ impl Supervisor {
             if changing.contains(name) {
                 continue;
             }
-            if !self.look_up(&layout, &call.value) {
+            if self.look_up(&layout, &call.value) == Lookup::Pending {
                 // Later calls of this name keep their order.
                 changing.insert(name.to_owned());
                 continue;
@@ -274,7 +275,11 @@ impl Supervisor {
         known: &Versioned<ContextRecord>,
     ) -> Option<Decision> {
         let context = known.value.id.clone();
-        if self.locals.get(&context).is_some_and(|local| local.busy) {
+        if self
+            .progress
+            .get(&context)
+            .is_some_and(|progress| progress.commit.is_in_flight())
+        {
             return None;
         }
         let is_stopping = known.value.state == ContextState::Stopping;

@@ -1,25 +1,35 @@
 //! Drives each context through launch, readiness and the loss of its driver (rules E, S9).
 //!
-//! | owner record | driver status | the holder |
-//! |---|---|---|
-//! | not taken | – | launches, or supersedes a launch whose server is gone; fails on timeout |
-//! | taken | starting | waits, at most `context-init-timeout` after a compilation |
-//! | taken | ready | STARTED → RUNNING, settles the creation |
-//! | taken | ready and unclaimed | does nothing: see `spares` |
-//! | taken | ended | ends the attempt |
-//! | taken | unchanged, no heartbeats | verifies; ends the attempt on proof of death or timeout |
-//! | taken | lease not renewed | ends the attempt after the lease and its margin |
-//! | ended, to restart | – | see `restart` |
-//! | ended | – | ends its jobs, then the context: see `ending` |
+//! The records alone determine a context's [`Stage`], so any holder can continue. What the holder
+//! remembers besides is in `progress`. The first row that fits applies.
+//!
+//! | stage | when | the holder | next |
+//! |---|---|---|---|
+//! | `Launching` | the launch has failed or timed out | tries another host, or ends the attempt | `Launching`, ended |
+//! | | its server is drained, gone or late | supersedes the intent: see `drains`, `placement` | `Launching` |
+//! | | otherwise | launches once, or asks the chosen server to | `Owned`, when a driver takes it |
+//! | `Owned` | the driver reports its end | ends the attempt; replaces a lost spare or a broken host | ended, `Launching` |
+//! | | the driver is ready, and no unclaimed spare | sets `RUNNING`, settles the creation | |
+//! | | its death is proven | ends the attempt; replaces a lost spare | ended, `Launching` |
+//! | | a forced stop, no heartbeats, or an expired lease | declares the driver lost | ended |
+//! | | the start has timed out | sets `STOPPING` | |
+//! | | otherwise | checks a disconnected driver, kills one that does not stop, steers a move | |
+//! | `Cancelled` | | ends the attempt | ended |
+//! | `Restarting` | the back-off is over | records a launch: see `restart` | `Launching` |
+//! | `Ending` | | ends its jobs, then moves it to the history: see `ending` | |
+//!
+//! After an attempt has *ended*, the context is `Restarting` if its policy says so, or else `Ending`.
 
-use super::calls::next_intent;
+use super::calls::{next_intent, stopping};
 use super::checks::Checks;
+use super::drains::MoveState;
+use super::progress::{Attempt, Commit, LostDriver, Subject};
 use super::restart::note_ready;
 use super::{Contacts, Progress, Supervisor, SupervisorOp, VERIFY_EVERY};
 use crate::identity::{ContextId, Identity};
 use crate::jobs::compilation::Compilation;
 use crate::jobs::purpose::{NodeHandle, Purpose};
-use crate::output::{Effect, Output};
+use crate::output::{ClusterEvent, Effect, Output};
 use crate::planted::planted;
 use crate::records::call::{CallOperation, CallOutcome, CallState};
 use crate::records::context::{
@@ -45,14 +55,44 @@ pub(super) struct ContextRecords {
     pub(super) life: Arc<Versioned<LifeRecord>>,
 }
 
+/// What a context's records say is to be done.
+enum Stage<'a> {
+    /// No driver has taken the intent that this server is to launch.
+    Launching(&'a Intent, &'a Identity),
+    Owned(&'a Owner),
+    /// A stop arrived before any driver took the context.
+    Cancelled,
+    /// An attempt has ended, and the next one is not recorded yet.
+    Restarting,
+    /// The last attempt has ended.
+    Ending,
+}
+
 impl ContextRecords {
-    fn launch(&self) -> Option<(&Intent, &Identity)> {
-        let intent = self.context.value.intent.as_ref()?;
-        match &intent.kind {
-            IntentKind::Launch { launcher } if intent.number == self.owner.value.intent => {
-                Some((intent, launcher))
-            }
-            IntentKind::Launch { .. } | IntentKind::Stop => None,
+    fn stage(&self) -> Stage<'_> {
+        let context = &self.context.value;
+        if let Some(owner) = &self.owner.value.owner {
+            Stage::Owned(owner)
+        } else if let Some(intent) = &context.intent
+            && let IntentKind::Launch { launcher } = &intent.kind
+            && intent.number == self.owner.value.intent
+        {
+            Stage::Launching(intent, launcher)
+        } else if context.ending.is_some() {
+            Stage::Ending
+        } else if context.state == ContextState::Restarting {
+            Stage::Restarting
+        } else {
+            Stage::Cancelled
+        }
+    }
+
+    fn subject(&self) -> Subject {
+        let intent = self.context.value.intent.as_ref();
+        let number = intent.map_or(self.owner.value.intent, |intent| intent.number);
+        match &self.owner.value.owner {
+            Some(owner) => Subject::Owned(number, owner.driver),
+            None => Subject::Unowned(number),
         }
     }
 
@@ -113,13 +153,13 @@ impl Supervisor {
         id: &ContextId,
         drivers: &Contacts,
     ) {
-        let local = self.local(id);
-        if local.busy {
+        let progress = self.progress(id);
+        if progress.commit.is_in_flight() {
             return;
         }
-        if let Some(at) = local.retry_at.filter(|at| node.now() < *at) {
-            self.wake(at);
-            return;
+        let retry_at = progress.retry_at;
+        if node.now() < retry_at {
+            return self.wake(retry_at);
         }
         let (Some(context), Some(owner), Some(life)) = (
             self.view.contexts.get(id).cloned(),
@@ -133,30 +173,38 @@ impl Supervisor {
             owner,
             life,
         };
+        let progress = self.progress(id);
         if records.context.value.ending.is_none() {
-            // The transaction behind the pending event was not committed.
-            self.local(id).news = None;
+            // If a transaction is in doubt, it has not begun the ending.
+            progress.commit = Commit::Idle;
         }
-        self.note_since(node.now(), id, &records);
+        let is_spare = records.context.value.is_spare();
+        progress.observe(
+            node.now(),
+            records.subject(),
+            records.life.version,
+            is_spare,
+        );
+        if let Some(status) = records.status() {
+            let compilation = &mut progress.attempt.compilation;
+            compilation.note(status.is_compiling(), node.now());
+        }
         self.note_job_fault(node, &records);
-        match (records.owner.value.owner.clone(), records.launch()) {
-            (Some(owner), _) => self.owned(node, id, &records, &owner, drivers),
-            (None, Some((intent, launcher))) => {
-                let intent = intent.clone();
-                let launcher = launcher.clone();
-                self.untaken(node, id, &records, &intent, &launcher);
+        match records.stage() {
+            Stage::Launching(intent, launcher) => {
+                self.step_launching(node, id, &records, intent, launcher);
             }
-            // The attempt is over, or a stop arrived before any driver took the context.
-            (None, None) if records.context.value.ending.is_some() => {
+            Stage::Owned(owner) => self.step_owned(node, id, &records, owner, drivers),
+            Stage::Cancelled => self.end_attempt(node, id, &records, ContextState::Finished, None),
+            Stage::Restarting => {
+                self.kill_given_up(node, id, &records);
+                self.relaunch(node, id, &records);
+            }
+            Stage::Ending => {
                 self.kill_given_up(node, id, &records);
                 self.note_spare_end(node, &records.context.value);
                 self.advance_ending(node, id, &records);
             }
-            (None, None) if records.context.value.state == ContextState::Restarting => {
-                self.kill_given_up(node, id, &records);
-                self.relaunch(node, id, &records);
-            }
-            (None, None) => self.end_attempt(node, id, &records, ContextState::Finished, None),
         }
     }
 
@@ -168,58 +216,23 @@ impl Supervisor {
         id: &ContextId,
         records: &ContextRecords,
     ) {
-        let local = self.local(id);
+        let progress = self.progress(id);
         if let Some(GivenUp { intent, owner }) = &records.owner.value.given_up
-            && local.killed.replace(owner.driver) != Some(owner.driver)
+            && progress.lost_driver.driver() != Some(owner.driver)
         {
+            progress.lost_driver = LostDriver::KillRequested(owner.driver);
             self.reach(node, id, owner, Some(*intent));
-        }
-    }
-
-    /// Notes when the intent, owner or driver status changed. Timeouts run on our own clock, from
-    /// when we first saw the change.
-    fn note_since(&mut self, now: Time, id: &ContextId, records: &ContextRecords) {
-        let driver = records.owner.value.owner.as_ref().map(|owner| owner.driver);
-        let number = records
-            .context
-            .value
-            .intent
-            .as_ref()
-            .map_or(records.owner.value.intent, |i| i.number);
-        let life = records.life.version;
-        let local = self.local(id);
-        if local.life.is_none_or(|(seen, _)| seen != life) {
-            local.life = Some((life, now));
-        }
-        // For a spare, the start timeout runs from the hand-out, when a client begins to wait.
-        let is_spare = records.context.value.is_spare();
-        if std::mem::replace(&mut local.is_spare, is_spare) && !is_spare {
-            local.since = now;
-        }
-        if local.since_of != Some((number, driver)) {
-            local.since_of = Some((number, driver));
-            local.since = now;
-            local.verify_at = None;
-            local.kill_at = None;
-            local.over = None;
-            local.is_launch_refused = false;
-            local.proven_dead = None;
-            local.waiting = None;
-            local.compilation = Compilation::NotNeeded;
-        }
-        if let Some(status) = records.status() {
-            local.compilation.note(status.is_compiling(), now);
         }
     }
 
     /// Handles the report of a launch in cluster mode, where the server compiles (E16).
     pub(super) fn note_compilation(&mut self, now: Time, id: &ContextId, is_running: bool) {
-        if self.locals.contains_key(id) {
-            self.local(id).compilation.note(is_running, now);
+        if self.progress.contains_key(id) {
+            self.progress(id).attempt.compilation.note(is_running, now);
         }
     }
 
-    fn untaken(
+    fn step_launching(
         &mut self,
         node: &mut NodeHandle<'_>,
         id: &ContextId,
@@ -227,33 +240,33 @@ impl Supervisor {
         intent: &Intent,
         launcher: &Identity,
     ) {
-        let Progress {
+        let Attempt {
             since,
-            launched,
-            over,
+            health,
+            waiting_for,
             verify_at,
             compilation,
             ..
-        } = self.local(id).clone();
+        } = self.progress(id).attempt.clone();
         let late = compilation
             .timed_from(since)
             .after(node.times().driver_take);
-        if let Some(error) = over {
+        if let Some(error) = health.into_error() {
             self.fail_launch(node, id, records, error);
         } else if node.now() >= late {
             let mut message =
                 "Context failed to connect back within initialization time".to_owned();
-            if let Some(waiting) = &self.local(id).waiting {
+            if let Some(waiting) = waiting_for {
                 message =
                     format!("{message} (forked-jvm-init-timeout): it was waiting for {waiting}");
             }
             let error = JobError::new("java.lang.RuntimeException", message);
             self.fail_launch(node, id, records, error);
-        } else if self.diverts_launch(node, records, launcher) {
+        } else if self.is_launch_drained(records, launcher) {
+            self.divert_launch(node, records);
             self.wake(late);
         } else if *launcher == *node.me() {
-            if launched != Some(intent.number) {
-                self.local(id).launched = Some(intent.number);
+            if self.progress(id).launch.local.replace(intent.number) != Some(intent.number) {
                 let context = Box::new(records.context.value.clone());
                 let intent = intent.number;
                 planted!(LaunchesOldIntent => let intent = crate::records::context::IntentNumber(1));
@@ -272,11 +285,13 @@ impl Supervisor {
         }
     }
 
+    /// Records a new launch intent. `event` is emitted once that is committed.
     pub(super) fn supersede(
         &mut self,
         node: &mut NodeHandle<'_>,
         id: &ContextId,
         records: &ContextRecords,
+        event: Option<ClusterEvent>,
     ) {
         let (Some(layout), Some(transaction)) = (node.layout(), node.fenced()) else {
             return;
@@ -298,10 +313,10 @@ impl Supervisor {
                 records.context.version,
             )
             .put(layout.owner(id), encode(&owner), records.owner.version);
-        self.commit_context(node, id, transaction);
+        self.commit_with_event(node, id, transaction, event);
     }
 
-    fn owned(
+    fn step_owned(
         &mut self,
         node: &mut NodeHandle<'_>,
         id: &ContextId,
@@ -309,8 +324,8 @@ impl Supervisor {
         owner: &Owner,
         drivers: &Contacts,
     ) {
-        let local = self.local(id).clone();
-        let stopping = records.context.value.state == ContextState::Stopping;
+        let attempt = self.progress(id).attempt.clone();
+        let is_stopping = records.context.value.state == ContextState::Stopping;
         let is_starting = matches!(
             records.context.value.state,
             ContextState::Started | ContextState::Restarting
@@ -320,12 +335,12 @@ impl Supervisor {
             .map_or(&DriverPhase::Silent, |life| &life.phase)
         {
             DriverPhase::Ended { orderly, error } => {
-                let asked = stopping || *orderly;
-                let (state, error) = ended_as(&records.context.value, asked, error.clone());
-                if !self.replace_lost_spare(node, records) {
-                    self.move_or_end(node, id, records, state, error);
+                if self.is_lost_spare(records) {
+                    return self.replace_lost_spare(node, records);
                 }
-                return;
+                let is_graceful = is_stopping || *orderly;
+                let (state, error) = ended_as(&records.context.value, is_graceful, error.clone());
+                return self.move_or_end(node, id, records, state, error);
             }
             DriverPhase::Ready {
                 application_id,
@@ -336,20 +351,20 @@ impl Supervisor {
             }
             DriverPhase::Ready { .. } | DriverPhase::Starting | DriverPhase::Silent => {}
         }
-        if let Some(error) = local.over {
-            self.died(node, records, error);
-            return;
+        if let Some(error) = attempt.health.into_error() {
+            return self.died(node, records, error);
         }
-        if stopping && self.is_forced(id) {
+        if is_stopping && self.is_forced(id) {
             // E13: fence the driver at once, and kill it when it can be reached.
             let (state, error) = ended_as(&records.context.value, true, None);
             let records = records.clone().given_up(owner.clone());
             self.end_attempt(node, id, &records, state, error);
             return;
         }
-        let heard = drivers.get(owner.driver);
-        let linked = heard.is_some_and(|contact| contact.linked);
-        let (lost, why) = loss_of(node, records, &local, heard.map(|contact| contact.heard));
+        let contact = drivers.get(owner.driver);
+        let linked = contact.is_some_and(|contact| contact.linked);
+        let heartbeat = contact.map(|contact| contact.heard);
+        let (lost, why) = loss_of(node, records, self.progress(id), heartbeat);
         if node.now() >= lost {
             let error = JobError::new("java.lang.RuntimeException", why);
             let records = records.clone().given_up(owner.clone());
@@ -359,18 +374,20 @@ impl Supervisor {
         self.wake(lost);
         // A paused process keeps its connections, so they prove it neither alive nor dead.
         if !linked {
-            self.verify(node, id, Some(owner.clone()), local.verify_at);
+            self.verify(node, id, Some(owner.clone()), attempt.verify_at);
         }
-        let waits_for_owner = records.context.value.is_ready_spare(&records.life.value);
-        if !waits_for_owner && self.time_out(node, id, records, &local) {
+        if !records.context.value.is_ready_spare(&records.life.value) {
+            self.time_out(node, id, records);
+        }
+        if self.progress(id).commit.is_in_flight() {
             return;
         }
-        if stopping {
-            self.kill_if_overdue(node, id, records, owner, &local);
+        if is_stopping {
+            self.kill_if_overdue(node, id, records, owner);
         } else if records.context.value.state == ContextState::Running
-            && !self.steer_move(node, records, owner)
+            && self.steer_move(node, records, owner) == MoveState::Staying
         {
-            match self.local(id).verify_at.filter(|_| !linked) {
+            match self.progress(id).attempt.verify_at.filter(|_| !linked) {
                 Some(check) => self.agenda.postpone(id, check.min(lost)),
                 None => self.agenda.rest(id, lost),
             }
@@ -379,14 +396,14 @@ impl Supervisor {
 
     /// Handles the proof that the owner's processes are gone (E3).
     fn died(&mut self, node: &mut NodeHandle<'_>, records: &ContextRecords, error: JobError) {
-        if self.replace_lost_spare(node, records) {
-            return;
+        if self.is_lost_spare(records) {
+            return self.replace_lost_spare(node, records);
         }
         let context = &records.context.value;
         let error = self.explain_death(node, records, error);
-        let stopping = context.state == ContextState::Stopping;
-        planted!(DeletedEndsKilled => let stopping = false);
-        let (state, error) = ended_as(context, stopping, Some(error));
+        let is_stopping = context.state == ContextState::Stopping;
+        planted!(DeletedEndsKilled => let is_stopping = false);
+        let (state, error) = ended_as(context, is_stopping, Some(error));
         self.end_attempt(node, &context.id, records, state, error);
     }
 
@@ -405,13 +422,14 @@ impl Supervisor {
             node.now().after(VERIFY_EVERY)
         };
         let mut due = verify_at.unwrap_or(first);
-        let has_turn = self.local(id).check_turn == Some(due) && Checks::is_open(due, node.now());
+        let has_turn =
+            self.progress(id).check_turn == Some(due) && Checks::is_open(due, node.now());
         if node.now() >= due && !has_turn {
             due = self.checks.turn(node.now());
-            self.local(id).check_turn = Some(due);
+            self.progress(id).check_turn = Some(due);
         }
         if node.now() >= due {
-            self.local(id).verify_at = Some(node.now().after(self.verify_interval(id)));
+            self.progress(id).attempt.verify_at = Some(node.now().after(self.verify_interval(id)));
             if let Some(owner) = &owner {
                 self.reach(node, id, owner, None);
             } else {
@@ -419,9 +437,9 @@ impl Supervisor {
                 node.emit(Output::Effect(Effect::Verify { context, owner }));
             }
         } else {
-            self.local(id).verify_at = Some(due);
+            self.progress(id).attempt.verify_at = Some(due);
         }
-        let next = self.local(id).verify_at;
+        let next = self.progress(id).attempt.verify_at;
         if let Some(next) = next {
             self.wake(next);
         }
@@ -469,48 +487,60 @@ impl Supervisor {
         self.commit_context(node, id, transaction);
     }
 
-    /// Handles the timeout of a start or a stop. Returns whether it began a commit.
-    fn time_out(
-        &mut self,
-        node: &mut NodeHandle<'_>,
-        id: &ContextId,
-        records: &ContextRecords,
-        local: &Progress,
-    ) -> bool {
-        let (Some(layout), now) = (node.layout(), node.now()) else {
-            return false;
+    /// Handles the timeout of a start or a stop.
+    fn time_out(&mut self, node: &mut NodeHandle<'_>, id: &ContextId, records: &ContextRecords) {
+        let Some(layout) = node.layout() else {
+            return;
         };
         if records.context.value.state == ContextState::Started {
-            let back = node.store_reachable_since();
-            let since = local.compilation.timed_from(local.since);
-            let timeout = since.after(records.start_timeout(node));
-            let late = self.local(id).start_grace.next_check(now, timeout, back);
-            planted!(StartCountsOutage => let late = timeout);
-            if now < late {
-                self.wake(late);
-                return false;
-            }
-            let Some(transaction) = node.fenced() else {
-                return false;
-            };
-            let mut context = records.context.value.clone();
-            context.state = ContextState::Stopping;
-            context.error = Some(records.late_start(local.compilation));
-            context.intent = Some(Intent {
-                number: next_intent(&records.context.value, &records.owner.value),
-                since: node.store_time(),
-                kind: IntentKind::Stop,
-            });
-            let transaction = transaction
-                .check(layout.life(id), records.life.version)
-                .put(
-                    layout.context(id),
-                    encode(&context),
-                    records.context.version,
-                );
-            self.commit_context(node, id, transaction);
-            return true;
+            self.time_out_start(node, &layout, id, records);
+        } else {
+            self.time_out_calls(node, &layout, id, records);
         }
+    }
+
+    fn time_out_start(
+        &mut self,
+        node: &mut NodeHandle<'_>,
+        layout: &Layout,
+        id: &ContextId,
+        records: &ContextRecords,
+    ) {
+        let now = node.now();
+        let progress = self.progress(id);
+        let compilation = progress.attempt.compilation;
+        let since = compilation.timed_from(progress.attempt.since);
+        let timeout = since.after(records.start_timeout(node));
+        let back = node.store_reachable_since();
+        let late = progress.start_grace.next_check(now, timeout, back);
+        planted!(StartCountsOutage => let late = timeout);
+        if now < late {
+            return self.wake(late);
+        }
+        let Some(transaction) = node.fenced() else {
+            return;
+        };
+        let mut context = stopping(node, &records.context.value, &records.owner.value);
+        context.error = Some(records.late_start(compilation));
+        let transaction = transaction
+            .check(layout.life(id), records.life.version)
+            .put(
+                layout.context(id),
+                encode(&context),
+                records.context.version,
+            );
+        self.commit_context(node, id, transaction);
+    }
+
+    /// Settles the first accepted call whose time is up.
+    fn time_out_calls(
+        &mut self,
+        node: &mut NodeHandle<'_>,
+        layout: &Layout,
+        id: &ContextId,
+        records: &ContextRecords,
+    ) {
+        let now = node.now();
         let stamp = node.store_time();
         for call in self.accepted_calls(id) {
             let CallState::Accepted { until, .. } = &call.value.progress else {
@@ -524,26 +554,24 @@ impl Supervisor {
             let until = settle_at(node, &records.context.value, &call.value.operation, *until);
             if stamp >= until {
                 let Some(transaction) = node.fenced() else {
-                    return false;
+                    return;
                 };
                 let transaction = match &call.value.operation {
                     CallOperation::DeleteContext { .. } => {
                         let context = id.clone();
                         let outcome = CallOutcome::StopInProgress { context };
-                        self.settle_call(transaction, &layout, &call, outcome)
+                        self.settle_call(transaction, layout, &call, outcome)
                     }
                     // The start has failed, and the driver neither stops nor can be killed.
                     CallOperation::CreateContext { .. } => {
-                        let transaction = forget_key(transaction, &layout, &records.context);
-                        self.settle_ended(transaction, &layout, &call, &records.context.value)
+                        let transaction = forget_key(transaction, layout, &records.context);
+                        self.settle_ended(transaction, layout, &call, &records.context.value)
                     }
                 };
-                self.commit_context(node, id, transaction);
-                return true;
+                return self.commit_context(node, id, transaction);
             }
             self.wake(now.after(Duration::from_millis(until.0.saturating_sub(stamp.0))));
         }
-        false
     }
 
     /// Kills a driver that has not stopped within the stop timeout (E5).
@@ -553,7 +581,6 @@ impl Supervisor {
         id: &ContextId,
         records: &ContextRecords,
         owner: &Owner,
-        local: &Progress,
     ) {
         let Some(intent) = records
             .context
@@ -564,14 +591,15 @@ impl Supervisor {
         else {
             return;
         };
-        let first = local.since.after(node.times().context_stop);
-        let due = local.kill_at.unwrap_or(first);
+        let attempt = &self.progress(id).attempt;
+        let first = attempt.since.after(node.times().context_stop);
+        let due = attempt.kill_at.unwrap_or(first);
         planted!(KillsForEver => let due = first);
         if node.now() >= due {
-            self.local(id).kill_at = Some(node.now().after(VERIFY_EVERY));
+            self.progress(id).attempt.kill_at = Some(node.now().after(VERIFY_EVERY));
             self.reach(node, id, owner, Some(intent));
         }
-        let next = self.local(id).kill_at.unwrap_or(due);
+        let next = self.progress(id).attempt.kill_at.unwrap_or(due);
         self.wake(next);
     }
 
@@ -581,8 +609,17 @@ impl Supervisor {
         id: &ContextId,
         transaction: Transaction,
     ) {
-        let was_busy = std::mem::replace(&mut self.local(id).busy, true);
-        assert!(!was_busy, "a context has one transaction at a time");
+        self.commit_with_event(node, id, transaction, None);
+    }
+
+    pub(super) fn commit_with_event(
+        &mut self,
+        node: &mut NodeHandle<'_>,
+        id: &ContextId,
+        transaction: Transaction,
+        event: Option<ClusterEvent>,
+    ) {
+        self.progress(id).commit.begin(event);
         let op = SupervisorOp::Context(self.epoch, id.clone());
         node.commit(transaction, Purpose::Supervisor(op));
     }
@@ -621,14 +658,13 @@ fn forget_key(
 fn loss_of(
     node: &NodeHandle<'_>,
     records: &ContextRecords,
-    local: &Progress,
-    heard: Option<Time>,
+    progress: &Progress,
+    heartbeat: Option<Time>,
 ) -> (Time, &'static str) {
     // Count from the last observed change of the driver status, or from the take-over.
-    let known = local
-        .life
-        .map_or(local.since, |(_, at)| at.max(local.since));
-    planted!(LifeNotCounted => let known = local.since);
+    let since = progress.attempt.since;
+    let known = progress.status_seen.map_or(since, |(_, at)| at.max(since));
+    planted!(LifeNotCounted => let known = since);
     if let Some(lease) = records.lease() {
         // E7: heartbeats do not renew a lease.
         let wait = lease.duration().saturating_add(Lease::MARGIN);
@@ -639,7 +675,7 @@ fn loss_of(
         );
     }
     // E8: count from the last heartbeat, if that is later.
-    let last = heard.map_or(known, |heard| heard.max(known));
+    let last = heartbeat.map_or(known, |at| at.max(known));
     (
         last.after(node.times().driver_lost_after),
         "Context's driver sent no heartbeat for driver-lost-after",
@@ -649,12 +685,12 @@ fn loss_of(
 /// The terminal state and error of a context whose attempt is over.
 fn ended_as(
     context: &ContextRecord,
-    asked: bool,
+    is_graceful: bool,
     error: Option<JobError>,
 ) -> (ContextState, Option<JobError>) {
     match (&context.error, context.state) {
         (Some(known), _) => (ContextState::Error, Some(known.clone())),
-        (None, _) if asked => (ContextState::Finished, None),
+        (None, _) if is_graceful => (ContextState::Finished, None),
         (None, ContextState::Started) => (ContextState::Error, error),
         (None, _) => (ContextState::Killed, error),
     }

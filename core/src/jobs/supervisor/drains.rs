@@ -27,6 +27,14 @@ use std::time::Duration;
 /// With the default back-off, an operator has about an hour to undo the drain or to fix a host.
 const MOVE_RETRIES_MAX: u32 = 60;
 
+/// Whether a running context is to leave its server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MoveState {
+    Staying,
+    /// A move is requested, blocked or being changed, so the context stays on the agenda.
+    Pending,
+}
+
 /// What the holder knows of the record `drains`. It is read with every store heartbeat.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Drains {
@@ -114,33 +122,28 @@ impl Supervisor {
         }
     }
 
-    /// Keeps a recorded launch from being carried out on a drained server. Returns whether it did.
-    pub(super) fn diverts_launch(
-        &mut self,
-        node: &mut NodeHandle<'_>,
-        records: &ContextRecords,
-        launcher: &Identity,
-    ) -> bool {
-        let context = &records.context.value;
-        if !self.is_drained(launcher) || is_cluster_mode(&context.settings) {
-            return false;
-        }
-        if self.drains.covers_all {
-            self.local(&context.id).waiting = Some("a server that is not drained".to_owned());
-        } else {
-            self.supersede(node, &context.id, records);
-        }
-        true
+    /// Whether this launch would put a driver on a drained server.
+    pub(super) fn is_launch_drained(&self, records: &ContextRecords, launcher: &Identity) -> bool {
+        self.is_drained(launcher) && !is_cluster_mode(&records.context.value.settings)
     }
 
-    /// Requests, changes or withdraws the move of a running context. Returns whether the context
-    /// must stay on the agenda.
+    /// Supersedes such a launch, or lets it wait if no other server is available.
+    pub(super) fn divert_launch(&mut self, node: &mut NodeHandle<'_>, records: &ContextRecords) {
+        let id = &records.context.value.id;
+        if self.drains.covers_all {
+            self.progress(id).attempt.waiting_for = Some("a server that is not drained".to_owned());
+        } else {
+            self.supersede(node, id, records, None);
+        }
+    }
+
+    /// Requests, changes or withdraws the move of a running context.
     pub(super) fn steer_move(
         &mut self,
         node: &mut NodeHandle<'_>,
         records: &ContextRecords,
         owner: &Owner,
-    ) -> bool {
+    ) -> MoveState {
         let context = &records.context.value;
         let requested = context.current_move().and_then(|request| request.deadline);
         // Past its deadline a request is final, since a kill may be on its way.
@@ -152,7 +155,7 @@ impl Supervisor {
             if has_store && !records.life.value.is_moving(context.attempt()) {
                 self.kill_unmoved(node, &context.id, records, owner);
             }
-            return true;
+            return MoveState::Pending;
         }
         let drain = self.drains.of(context);
         let timeout = Duration::from_millis(drain.and_then(|it| it.timeout_ms).unwrap_or(0));
@@ -169,7 +172,10 @@ impl Supervisor {
             .current_move()
             .map(|it| (it.drain_deadline, it.is_blocked));
         if (wanted, is_blocked) == stored.unwrap_or_default() {
-            return requested.is_some() || is_blocked;
+            return match requested.is_some() || is_blocked {
+                true => MoveState::Pending,
+                false => MoveState::Staying,
+            };
         }
         if let (Some(layout), Some(transaction)) = (node.layout(), node.fenced()) {
             let now = node.store_time();
@@ -187,7 +193,7 @@ impl Supervisor {
             let transaction = transaction.put(key, encode(&record), records.context.version);
             self.commit_context(node, &context.id, transaction);
         }
-        true
+        MoveState::Pending
     }
 
     /// E5 for a move: the driver is of a release that ignores the request.
@@ -199,12 +205,12 @@ impl Supervisor {
         owner: &Owner,
     ) {
         let first = node.now().after(node.times().context_stop);
-        let mut due = self.local(id).kill_at.unwrap_or(first);
+        let mut due = self.progress(id).attempt.kill_at.unwrap_or(first);
         if node.now() >= due {
             due = node.now().after(VERIFY_EVERY);
             self.reach(node, id, owner, Some(records.owner.value.intent));
         }
-        self.local(id).kill_at = Some(due);
+        self.progress(id).attempt.kill_at = Some(due);
         self.wake(due);
     }
 }

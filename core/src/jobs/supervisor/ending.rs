@@ -2,6 +2,7 @@
 //! the owner, end the jobs, move the context to the history.
 
 use super::contexts::ContextRecords;
+use super::progress::Leftovers;
 use super::restart::conclude_attempt;
 use super::{Supervisor, SupervisorOp};
 use crate::identity::ContextId;
@@ -25,15 +26,6 @@ use std::sync::Arc;
 const JOBS_AT_ONCE: usize = 16;
 /// The number of jobs that one read requests.
 const JOBS_PER_READ: usize = 32;
-
-/// The state of the read of an ending context's remaining records.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Ending {
-    /// The last query.
-    asked: Query,
-    read: Option<Snapshot>,
-    reading: bool,
-}
 
 impl Supervisor {
     /// J5: clears the owner and raises its intent number, guarded by the driver status that was
@@ -67,13 +59,13 @@ impl Supervisor {
                 encode(&context),
                 records.context.version,
             );
-        self.local(id).news = Some(ClusterEvent::AttemptEnded {
+        let event = ClusterEvent::AttemptEnded {
             context: id.clone(),
             driver,
             orderly,
             why,
-        });
-        self.commit_context(node, id, transaction);
+        };
+        self.commit_with_event(node, id, transaction, Some(event));
     }
 
     pub(super) fn advance_ending(
@@ -85,23 +77,24 @@ impl Supervisor {
         let Some(layout) = node.layout() else {
             return;
         };
-        let ending = self.local(id).ending.get_or_insert_default().clone();
-        let Some(found) = ending.read else {
-            if !ending.reading {
+        let found = match &self.progress(id).ending.leftovers {
+            Leftovers::Unread => {
                 let jobs = self.first_jobs(&layout, id);
-                self.read_leftovers(node, &layout, records, jobs);
+                return self.read_leftovers(node, &layout, records, jobs);
             }
-            return;
+            Leftovers::Reading => return,
+            Leftovers::Read(found) => found.clone(),
         };
+        let ending = &mut self.progress(id).ending;
         let jobs = unended(node, &layout, id, &found);
         // Refused jobs stay in the folder for their gateways, so a page may hold only those.
         if jobs.is_empty()
-            && let Some(more) = ending.asked.next_pages(&found)
+            && let Some(more) = ending.query.next_pages(&found)
         {
-            self.local(id).ended_to = more.pages.get(&layout.jobs(id)).cloned();
+            ending.resume_at = more.pages.get(&layout.jobs(id)).cloned();
             return self.read_leftovers(node, &layout, records, more);
         }
-        self.local(id).ending = Some(Ending::default());
+        ending.forget_read();
         let Some(transaction) = node.fenced() else {
             return;
         };
@@ -112,10 +105,8 @@ impl Supervisor {
         } else {
             end_jobs(node, transaction, &layout, records, jobs)
         };
-        let gone = &self.local(id).gone;
-        let is_gone =
-            |one: &Operation| matches!(one, Operation::Delete { key, .. } if gone.contains(key));
-        transaction.operations.retain(|one| !is_gone(one));
+        let deleted = &self.progress(id).ending.deleted;
+        transaction.operations.retain(|operation| !matches!(operation, Operation::Delete { key, .. } if deleted.contains(key)));
         self.commit_context(node, id, transaction);
     }
 
@@ -124,7 +115,7 @@ impl Supervisor {
     fn first_jobs(&mut self, layout: &Layout, id: &ContextId) -> Query {
         let jobs = layout.jobs(id);
         let mut query = Query::default().with_page(jobs.clone(), JOBS_PER_READ);
-        if let Some(page) = self.local(id).ended_to.clone() {
+        if let Some(page) = self.progress(id).ending.resume_at.clone() {
             query.pages.insert(jobs, page);
         }
         query
@@ -142,11 +133,9 @@ impl Supervisor {
         let mut query = jobs;
         query.add_keys([layout.last_context(&context.name)]);
         query.add_keys(key_of(layout, records));
-        self.local(&context.id).ending = Some(Ending {
-            asked: query.clone(),
-            read: None,
-            reading: true,
-        });
+        let ending = &mut self.progress(&context.id).ending;
+        ending.query = query.clone();
+        ending.leftovers = Leftovers::Reading;
         let op = SupervisorOp::EndingRead(self.epoch, context.id.clone());
         node.read(query, Purpose::Supervisor(op));
     }
@@ -157,18 +146,17 @@ impl Supervisor {
         id: &ContextId,
         outcome: &ReadOutcome,
     ) {
-        let local = self.local(id);
-        let read = match outcome {
-            ReadOutcome::Snapshot(found) => Some(found.clone()),
-            ReadOutcome::Failed { .. } => {
-                local.retry_at = Some(node.now().after(super::RETRY));
-                None
+        let progress = self.progress(id);
+        match outcome {
+            ReadOutcome::Snapshot(found) => {
+                progress.ending.leftovers = Leftovers::Read(found.clone());
             }
-        };
-        let ending = local.ending.get_or_insert_default();
-        ending.reading = false;
-        planted!(FailedReadIsUnderWay => ending.reading = read.is_none());
-        ending.read = read;
+            ReadOutcome::Failed { .. } => {
+                progress.retry_at = node.now().after(super::RETRY);
+                progress.ending.leftovers = Leftovers::Unread;
+                planted!(FailedReadIsUnderWay => progress.ending.leftovers = Leftovers::Reading);
+            }
+        }
         self.has_changes = true;
     }
 

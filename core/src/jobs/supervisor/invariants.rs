@@ -9,12 +9,12 @@ impl Supervisor {
         assert!(!self.has_changes, "a step evaluates every change");
         assert!(self.relist_at > node.now());
         self.view.calls.check_invariants();
-        if self.locals.len() + self.view.contexts.len() + self.busy_calls.len() > SCANNED_MAX {
+        if self.progress.len() + self.view.contexts.len() + self.busy_calls.len() > SCANNED_MAX {
             return;
         }
         self.view.check_invariants();
         self.agenda.check_invariants();
-        for context in self.view.contexts.keys().chain(self.locals.keys()) {
+        for context in self.view.contexts.keys().chain(self.progress.keys()) {
             assert!(self.agenda.knows(context), "no context is forgotten");
         }
         for retry in self.call_retries.values() {
@@ -50,7 +50,7 @@ impl Supervisor {
                     calls += 1;
                 }
                 SupervisorOp::Context(_, context) => {
-                    assert!(self.locals[context].busy);
+                    assert!(self.progress[context].commit.is_in_flight());
                     contexts += 1;
                 }
                 SupervisorOp::EndingRead(..)
@@ -63,7 +63,10 @@ impl Supervisor {
         self.expiry.check_invariants(expiries);
         self.refusals.check_invariants(deletions);
         assert_eq!(calls, self.busy_calls.len());
-        let busy = self.locals.values().filter(|local| local.busy);
+        let busy = self
+            .progress
+            .values()
+            .filter(|progress| progress.commit.is_in_flight());
         assert_eq!(contexts, busy.count());
     }
 }

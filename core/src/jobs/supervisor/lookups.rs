@@ -20,11 +20,19 @@ pub(super) struct Lookups {
     free_names: BTreeSet<Key>,
 }
 
+/// Whether the view has what the decision about a call needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lookup {
+    Complete,
+    /// The decision waits for a read.
+    Pending,
+}
+
 impl Supervisor {
-    /// Whether the view has what the decision about this call needs. If not, requests it.
-    pub(super) fn look_up(&mut self, layout: &Layout, call: &CallRecord) -> bool {
+    /// Requests the records that the decision about this call still needs.
+    pub(super) fn look_up(&mut self, layout: &Layout, call: &CallRecord) -> Lookup {
         if self.scan.is_complete() {
-            return true;
+            return Lookup::Complete;
         }
         if let CallState::Accepted { context, .. } = &call.progress {
             return self.look_up_context(layout, context);
@@ -33,22 +41,27 @@ impl Supervisor {
         if let Some(id) = self.view.named(name).map(|known| known.value.id.clone()) {
             return self.look_up_context(layout, &id);
         }
-        planted!(CountsContextsReadSoFar => return true);
+        planted!(CountsContextsReadSoFar => return Lookup::Complete);
         let key = layout.context_name(name);
         if self.lookups.names.insert(key.clone()) {
             self.mark_changed(layout, key.clone());
         }
         // The limits, the choice of a spare and the placement depend on all contexts.
-        matches!(call.operation, CallOperation::DeleteContext { .. })
-            && self.lookups.free_names.contains(&key)
+        let is_deletion = matches!(call.operation, CallOperation::DeleteContext { .. });
+        match is_deletion && self.lookups.free_names.contains(&key) {
+            true => Lookup::Complete,
+            false => Lookup::Pending,
+        }
     }
 
-    fn look_up_context(&mut self, layout: &Layout, id: &ContextId) -> bool {
-        let is_known = self.view.has_all_records(id);
-        if !is_known && self.lookups.contexts.insert(id.clone()) {
+    fn look_up_context(&mut self, layout: &Layout, id: &ContextId) -> Lookup {
+        if self.view.has_all_records(id) {
+            return Lookup::Complete;
+        }
+        if self.lookups.contexts.insert(id.clone()) {
             self.mark_context(layout, id);
         }
-        is_known
+        Lookup::Pending
     }
 
     /// Follows the record of a name to its context.

@@ -47,7 +47,7 @@ use crate::records::singleton::Epoch;
 use crate::records::spare::Pool;
 use crate::store::transaction::{Change, CommitOutcome, Operation, ReadOutcome, Transaction};
 use crate::time::Time;
-use progress::Progress;
+use progress::{Health, LostDriver, Progress};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,7 +72,7 @@ pub(crate) struct Supervisor {
     phase: Phase,
     epoch: Epoch,
     view: View,
-    locals: BTreeMap<ContextId, Progress>,
+    progress: BTreeMap<ContextId, Progress>,
     agenda: agenda::Agenda,
     checks: checks::Checks,
     /// Calls whose decision is being committed, with the context's name if the decision changes it.
@@ -124,7 +124,9 @@ impl Supervisor {
     /// Restarts the driver timeouts after this server was paused: the drivers may have been paused
     /// too.
     pub(crate) fn restart_timers(&mut self, now: Time) {
-        self.locals.values_mut().for_each(|local| local.since = now);
+        self.progress
+            .values_mut()
+            .for_each(|progress| progress.attempt.since = now);
     }
 
     pub(crate) fn changed(&mut self, node: &mut NodeHandle<'_>, change: &Change) {
@@ -172,7 +174,7 @@ impl Supervisor {
 
     pub(crate) fn reported(&mut self, node: &NodeHandle<'_>, report: &EffectReport) {
         if let EffectReport::LaunchWaiting { context, cause } = report {
-            self.local(context).waiting = Some(cause.clone());
+            self.progress(context).attempt.waiting_for = Some(cause.clone());
         }
         match report {
             EffectReport::Launched {
@@ -184,8 +186,7 @@ impl Supervisor {
                 let owner = self.view.owners.get(context);
                 let taken = owner.is_some_and(|owner| owner.value.owner.is_some());
                 if self.is_current(context, *intent) && !taken {
-                    self.local(context).over = Some(error.clone());
-                    self.local(context).is_launch_refused = true;
+                    self.progress(context).attempt.health = Health::LaunchFailed(error.clone());
                 }
             }
             EffectReport::Verified {
@@ -205,13 +206,11 @@ impl Supervisor {
                     );
                     error.stack.clone_from(last_output);
                     HostFault::unmark(&mut error);
-                    self.local(context).over = Some(error);
-                } else if self
-                    .locals
-                    .get(context)
-                    .is_some_and(|local| driver.is_some() && local.killed == *driver)
+                    self.progress(context).attempt.health.on_death(error);
+                } else if let (Some(driver), Some(progress)) = (*driver, self.progress.get(context))
+                    && progress.lost_driver.driver() == Some(driver)
                 {
-                    self.local(context).confirmed_dead = *driver;
+                    self.progress(context).lost_driver = LostDriver::Dead(driver);
                 }
             }
             EffectReport::Launched {
@@ -222,7 +221,7 @@ impl Supervisor {
             | EffectReport::LaunchWaiting { context, .. }
             | EffectReport::Verified { context, .. } => {
                 let next = node.now().after(self.verify_interval(context));
-                self.local(context).verify_at = Some(next);
+                self.progress(context).attempt.verify_at = Some(next);
             }
             EffectReport::Compiling {
                 context,
@@ -363,10 +362,10 @@ impl Supervisor {
                 self.keyless.extend(gone_in("/key/").and(cause));
             }
             SupervisorOp::Context(_, id) => {
-                let local = self.local(id);
+                let progress = self.progress(id);
                 let gone = gone_in("/key/").or_else(|| gone_in("/job-context/"));
-                local.gone.extend(gone.cloned());
-                let news = local.answered(outcome, retry);
+                progress.ending.deleted.extend(gone.cloned());
+                let news = progress.on_commit_outcome(outcome, retry);
                 news.into_iter().for_each(|event| node.event(event));
             }
             SupervisorOp::ConfirmDrains(_) => self.drains.is_confirming = false,
@@ -409,9 +408,9 @@ impl Supervisor {
         }
     }
 
-    fn local(&mut self, context: &ContextId) -> &mut Progress {
+    fn progress(&mut self, context: &ContextId) -> &mut Progress {
         self.agenda.add(context);
-        self.locals.entry(context.clone()).or_default()
+        self.progress.entry(context.clone()).or_default()
     }
 
     fn is_current(&self, context: &ContextId, intent: IntentNumber) -> bool {

@@ -3,6 +3,7 @@
 use super::Supervisor;
 use super::broken_hosts::BrokenHosts;
 use super::contexts::ContextRecords;
+use super::progress::{Delegation, DelegationState};
 use crate::identity::{CallId, ContextId, Identity};
 use crate::input::{EffectReport, Verdict};
 use crate::jobs::agent::verify_here;
@@ -37,16 +38,6 @@ pub(super) struct Placer {
     pub(super) broken: BrokenHosts,
 }
 
-/// A launch that this holder requested from another server.
-#[derive(Clone, Debug)]
-pub(super) struct Delegation {
-    intent: IntentNumber,
-    /// When it counts as failed, unless a driver has taken the context.
-    until: Time,
-    /// The server's response: why it has started no driver, if it has not.
-    response: Option<Result<(), String>>,
-}
-
 impl Supervisor {
     /// Gives a context the intent to launch a driver, on the server that its settings select.
     pub(super) fn place(
@@ -68,12 +59,7 @@ impl Supervisor {
             self.placer
                 .pending
                 .insert(context.id.clone(), server.clone());
-            let local = self.local(&context.id);
-            local.placed = Some(number);
-            local.placed_at = Some(node.now());
-            if local.since_of.is_none() {
-                local.since = node.now();
-            }
+            self.progress(&context.id).place(node.now(), number);
             context.set_server(&server);
         } else if context.server().is_some() {
             // An earlier launch has avoided a drained holder.
@@ -217,22 +203,19 @@ impl Supervisor {
         let now = node.now();
         // If all hosts are slow and the holder cannot launch, some launch needs the whole timeout.
         let is_patient = first_late(node, &context.failed_hosts()).is_some();
-        let local = self.local(&context.id);
-        let limit = local.since.after(super::VERIFY_EVERY);
-        planted!(InheritedLaunchAwaited if local.placed != Some(intent) =>
-            let limit = local.since.after(node.times().driver_take));
-        let until = match local
-            .delegation
-            .as_ref()
-            .filter(|known| known.intent == intent)
-        {
+        let progress = self.progress(&context.id);
+        let since = progress.attempt.since;
+        let launch = &mut progress.launch;
+        let limit = since.after(super::VERIFY_EVERY);
+        planted!(InheritedLaunchAwaited if !launch.placement.is_of(intent) => let limit = since.after(node.times().driver_take));
+        let until = match launch.delegation_of(intent) {
             Some(known) => known.until,
-            None if local.placed == Some(intent) => {
+            None if launch.placement.is_of(intent) => {
                 let until = now.after(CONFIRM_TIMEOUT);
-                local.delegation = Some(Delegation {
+                launch.delegation = Some(Delegation {
                     intent,
                     until,
-                    response: None,
+                    state: DelegationState::Requested,
                 });
                 let request = Placement::Launch(Box::new(context.clone()));
                 node.send(launcher, Message::Placement(Box::new(request)));
@@ -241,10 +224,9 @@ impl Supervisor {
             // An earlier holder recorded it, and may have launched it.
             None => limit,
         };
-        let is_open =
-            |known: &Delegation| known.intent == intent && !matches!(known.response, Some(Err(_)));
-        let until = match is_patient && local.delegation.as_ref().is_some_and(is_open) {
-            true => local.since.after(node.times().driver_take / 10 * 9),
+        let is_open = |known: &Delegation| !matches!(known.state, DelegationState::Refused(_));
+        let until = match is_patient && launch.delegation_of(intent).is_some_and(is_open) {
+            true => since.after(node.times().driver_take / 10 * 9),
             false => until.min(limit),
         };
         (node.is_alive(launcher) && now < until).then_some(until)
@@ -259,16 +241,20 @@ impl Supervisor {
     ) {
         let context = &records.context.value;
         let now = node.now();
-        let local = self.local(&context.id);
+        let progress = self.progress(&context.id);
         let had_store = node
             .store_reachable_since()
-            .is_some_and(|at| at <= local.since);
-        let delegation = local.delegation.as_ref();
-        let delegation = delegation.filter(|known| known.intent == records.owner.value.intent);
-        let response = delegation.and_then(|known| known.response.clone());
-        let refusal = response
-            .as_ref()
-            .and_then(|response| response.as_ref().err());
+            .is_some_and(|at| at <= progress.attempt.since);
+        let intent = records.owner.value.intent;
+        let is_own_placement = progress.launch.placement.is_of(intent);
+        let state = progress
+            .launch
+            .delegation_of(intent)
+            .map(|known| known.state.clone());
+        let refusal = match &state {
+            Some(DelegationState::Refused(reason)) => Some(reason),
+            Some(DelegationState::Requested | DelegationState::Confirmed) | None => None,
+        };
         if let Some((fault, message)) = refusal.and_then(|text| HostFault::untag(text)) {
             let error = Some(fault.mark(JobError::new(LAUNCH_FAILED, message)));
             return self.move_or_end(node, &context.id, records, ContextState::Error, error);
@@ -278,14 +264,17 @@ impl Supervisor {
             .placer
             .avoided
             .insert(launcher.clone(), now.after(AVOID_FOR));
-        let is_news = avoided.is_none_or(|until| now >= until);
-        if is_news && had_store && response == Some(Ok(())) && node.is_alive(launcher) {
+        let is_first_failure = avoided.is_none_or(|until| now >= until);
+        if is_first_failure
+            && had_store
+            && state == Some(DelegationState::Confirmed)
+            && node.is_alive(launcher)
+        {
             self.placer.broken.note_stall(node, server.clone());
         }
         // Without the holder as a last resort, only the budget ends a series of such launches.
-        let has_own_delegation = self.local(&context.id).placed == Some(records.owner.value.intent);
-        if self.is_last_resort(node, context) || !has_own_delegation || !had_store {
-            return self.supersede(node, &context.id, records);
+        if self.is_last_resort(node, context) || !is_own_placement || !had_store {
+            return self.supersede(node, &context.id, records, None);
         }
         let fault = HostFault::NoDriver;
         let error = fault.mark(match refusal {
@@ -317,12 +306,14 @@ impl Supervisor {
                 intent,
                 error,
             } => {
-                let local = self.locals.get_mut(context);
-                let delegation = local.and_then(|local| local.delegation.as_mut());
+                let progress = self.progress.get_mut(context);
+                let delegation = progress.and_then(|progress| progress.launch.delegation.as_mut());
                 let Some(delegation) = delegation.filter(|known| known.intent == *intent) else {
                     return;
                 };
-                delegation.response = Some(error.clone().map_or(Ok(()), Err));
+                delegation.state = error
+                    .clone()
+                    .map_or(DelegationState::Confirmed, DelegationState::Refused);
                 delegation.until = match error {
                     None => node.now().after(super::VERIFY_EVERY),
                     Some(error) if HostFault::untag(error).is_some() => node.now(),

@@ -397,8 +397,8 @@ impl Supervisor {
             }
             // Events and reads may have overtaken this response, so the record may already be
             // deleted.
-            let was_there =
-                key.is_in(&layout.calls()) || self.locals.contains_key(&ContextId::new(key.name()));
+            let was_there = key.is_in(&layout.calls())
+                || self.progress.contains_key(&ContextId::new(key.name()));
             if self.view.is_past(layout, &key, stored.as_ref(), was_there) {
                 self.reads.dirty.insert(key);
                 continue;

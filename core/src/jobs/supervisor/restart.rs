@@ -9,6 +9,7 @@
 use super::Supervisor;
 use super::contexts::ContextRecords;
 use super::drains::conclude_move;
+use super::progress::LostDriver;
 use crate::identity::ContextId;
 use crate::jobs::purpose::NodeHandle;
 use crate::planted::planted;
@@ -169,8 +170,11 @@ impl Supervisor {
         records: &ContextRecords,
         mut error: JobError,
     ) -> JobError {
-        let local = self.local(&records.context.value.id);
-        let proven = *local.proven_dead.get_or_insert_with(|| node.store_time());
+        let progress = self.progress(&records.context.value.id);
+        let proven = *progress
+            .attempt
+            .dead_since
+            .get_or_insert_with(|| node.store_time());
         let Some(lease) = records.lease().map(|lease| lease.duration()) else {
             return error;
         };
@@ -206,13 +210,13 @@ impl Supervisor {
         if let Some(lease) = inherited.filter(|_| is_first_launch) {
             delay = delay.max(lease.duration().saturating_add(Lease::MARGIN));
         }
-        let due = self.local(id).since.after(delay);
+        let due = self.progress(id).attempt.since.after(delay);
         if node.now() < due {
             self.wake(due);
         } else if self.awaits_disk(node, context) {
             self.wake(node.now().after(super::VERIFY_EVERY));
         } else if !self.drains.forbids_launch(&context.settings) {
-            self.supersede(node, id, records);
+            self.supersede(node, id, records, None);
         }
     }
 
@@ -229,7 +233,9 @@ impl Supervisor {
             .members()
             .iter()
             .any(|member| node.is_alive(member) && member.address.to_string() == server);
-        is_last && is_reachable && self.local(&context.id).confirmed_dead != Some(lost.owner.driver)
+        is_last
+            && is_reachable
+            && self.progress(&context.id).lost_driver != LostDriver::Dead(lost.owner.driver)
     }
 }
 

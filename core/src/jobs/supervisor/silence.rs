@@ -93,10 +93,12 @@ impl Supervisor {
             // It reaches no server, so only its store heartbeats can be missed (E8).
             timeout = timeout.saturating_add(node.times().driver_store_heartbeat_interval());
         }
-        let local = self.locals.get(id)?;
-        let (_, status_seen) = local.life.filter(|(seen, _)| *seen == life.version)?;
+        let progress = self.progress.get(id)?;
+        let (_, status_seen) = progress
+            .status_seen
+            .filter(|(seen, _)| *seen == life.version)?;
         let watched_since = status_seen
-            .max(local.since)
+            .max(progress.attempt.since)
             .max(node.store_reachable_since()?);
         let was_stalled = now.since(self.relist_at) > LATENESS_MAX;
         (now.since(watched_since) >= timeout && !was_stalled).then(|| Finding {

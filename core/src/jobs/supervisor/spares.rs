@@ -133,16 +133,15 @@ impl Supervisor {
             let status = &self.view.lives.get(id)?.value;
             let driver = self.view.owners.get(id)?.value.owner.as_ref()?.driver;
             let contact = drivers.get(driver)?;
-            let local = self.locals.get(id)?;
+            let progress = self.progress.get(id)?;
             let is_alive = contact.linked && node.now() < contact.heard.after(silence);
             let is_avoided = |server| self.placer.broken.avoids(server, &context.value, node.now());
             if context.value.server().is_some_and(is_avoided) {
                 return None;
             }
-            let is_ending = local.busy || local.over.is_some();
             let is_ready = context.value.is_ready_spare(status);
             planted!(SpareGivenTwice if !context.value.is_spare() => let is_ready = status.is_unclaimed());
-            (is_ready && is_alive && !is_ending).then(|| (spare, Arc::clone(context)))
+            (is_ready && is_alive && progress.is_undisturbed()).then(|| (spare, Arc::clone(context)))
         });
         self.spares.ready = ready.collect();
     }
@@ -216,28 +215,26 @@ impl Supervisor {
         Some(accept_creation(node, transaction, layout, call, id.clone()))
     }
 
-    /// P6: replaces the driver of a spare, which has ended or is proved dead, before its owner's
-    /// context has run. No job was written for it (J1). Returns whether the rule applies.
+    /// P6: whether a driver that has ended or died was a spare during its first hand-out.
+    pub(super) fn is_lost_spare(&self, records: &ContextRecords) -> bool {
+        let context = &records.context.value;
+        context.state == ContextState::Started
+            && context.hand_out().is_some()
+            && !context.has_lost_spare()
+            && !self.drains.forbids_launch(&context.settings)
+    }
+
+    /// Launches the context of a lost spare once more. No job was written for it yet (J1).
     pub(super) fn replace_lost_spare(
         &mut self,
         node: &mut NodeHandle<'_>,
         records: &ContextRecords,
-    ) -> bool {
-        let context = &records.context.value;
-        if context.state != ContextState::Started
-            || context.hand_out().is_none()
-            || context.has_lost_spare()
-            || self.drains.forbids_launch(&context.settings)
-        {
-            return false;
-        }
-        let id = &context.id;
+    ) {
+        let id = &records.context.value.id;
         let mut records = records.clone();
         Arc::make_mut(&mut records.context).value.set_lost_spare();
         let text = format!("context {id} is launched again: its spare ended during the hand-out");
-        self.local(id).news = Some(ClusterEvent::Warning { text });
-        self.supersede(node, id, &records);
-        true
+        self.supersede(node, id, &records, Some(ClusterEvent::Warning { text }));
     }
 
     /// Counts the refusals of a name's spares (P7). It may be told of one end several times.
@@ -377,11 +374,11 @@ impl Supervisor {
         let now = node.now();
         let is_ending = spare.value.state == ContextState::Stopping || spare.value.ending.is_some();
         let is_promised = self.spares.is_promised(id);
-        let local = self.local(id);
-        if is_ending || is_promised || local.busy {
+        let progress = self.progress(id);
+        if is_ending || is_promised || progress.commit.is_in_flight() {
             return;
         }
-        let retry_at = local.retry_at.unwrap_or_default();
+        let retry_at = progress.retry_at;
         let due = self.spares.since.after(GRACE).max(retry_at);
         if now < due {
             return self.wake(due);
