@@ -9,12 +9,11 @@
 
 use super::{Application, ManagerRequest, ManagerResponse, Standing, SubmitError, Tag};
 use crate::identity::{ClusterId, ContextId, Incarnation};
-use crate::jobs::task::{Reply, Step, Task, found};
+use crate::jobs::sequence::{Host, Sequence};
 use crate::planted::planted;
 use crate::records::context::IntentNumber;
 use crate::records::layout::Layout;
-use crate::store::transaction::{Query, ReadOutcome};
-use crate::time::Time;
+use crate::store::transaction::Query;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,17 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const SUBMIT_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// The task that submits a driver and follows it until it takes its context.
-#[derive(Clone, Debug)]
-pub struct Launch {
-    cluster: ClusterId,
-    context: ContextId,
-    /// The tag of the last submission. Before the first one, only its intent matters.
-    tag: Tag,
-    /// When that submission was made or last listed.
-    known_at: Option<Time>,
-    /// The list of this round, if the manager answered.
-    listed: Option<Vec<Application>>,
-}
+pub type Launch = Sequence<ManagerRequest, ManagerResponse, Result<(), LaunchError>>;
 
 /// Why no driver will take the context.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,78 +33,80 @@ pub enum LaunchError {
     Ended(Application),
 }
 
-type Next = Step<ManagerRequest, Result<(), LaunchError>>;
-
 impl Launch {
     /// The launch of this intent.
     #[must_use]
     pub fn new(cluster: ClusterId, context: ContextId, intent: IntentNumber) -> Self {
-        Self {
-            tag: Tag::new(&cluster, &context, intent, Incarnation(0)),
-            cluster,
-            context,
-            known_at: None,
-            listed: None,
-        }
-    }
-
-    fn read_owner(&self) -> Next {
-        Step::Read(Query::keys([
-            Layout::new(&self.cluster).owner(&self.context)
-        ]))
-    }
-
-    /// The record is read after the list, so a driver that took the context and then exited is not
-    /// mistaken for a failed launch.
-    fn decide(&mut self, now: Time, owner: ReadOutcome) -> Next {
-        let standing = found(owner).map(|found| self.tag.standing(&self.cluster, &found));
-        if standing.is_some_and(|standing| standing != Standing::Awaited) {
-            return Step::Done(Ok(()));
-        }
-        let Some(known_at) = self.known_at else {
-            return Step::Request(ManagerRequest::Submit);
-        };
-        let Some(listed) = self.listed.take() else {
-            return Step::Wait(POLL_INTERVAL);
-        };
-        match Application::deciding(&listed, self.tag.driver()) {
-            Some(application) if application.state.has_ended() => {
-                return Step::Done(Err(LaunchError::Ended(application.clone())));
-            }
-            Some(_) => self.known_at = Some(now),
-            None if now.since(known_at) >= SUBMIT_AGAIN_AFTER => {
-                planted!(NeverResubmits => return Step::Wait(POLL_INTERVAL));
-                return Step::Request(ManagerRequest::Submit);
-            }
-            None => {}
-        }
-        Step::Wait(POLL_INTERVAL)
+        Self::of(|host| launch(host, cluster, context, intent))
     }
 }
 
-impl Task for Launch {
-    type Request = ManagerRequest;
-    type Response = ManagerResponse;
-    type Outcome = Result<(), LaunchError>;
-
-    fn next(&mut self, now: Time, reply: Reply<ManagerResponse>) -> Next {
-        match reply {
-            Reply::Resumed if self.known_at.is_none() => self.read_owner(),
-            Reply::Resumed => Step::Request(ManagerRequest::ListApplications),
-            Reply::Response(
-                ManagerResponse::Submitted(_, Err(SubmitError::Refused(why)))
-                | ManagerResponse::CannotStart(why),
-            ) => Step::Done(Err(LaunchError::Refused(why))),
-            Reply::Response(ManagerResponse::Submitted(tag, _)) => {
-                (self.tag, self.known_at) = (tag, Some(now));
-                Step::Wait(POLL_INTERVAL)
+async fn launch(
+    host: Host<Launch>,
+    cluster: ClusterId,
+    context: ContextId,
+    intent: IntentNumber,
+) -> Result<(), LaunchError> {
+    // Before the first submission, only the intent of the tag matters.
+    let unsubmitted = Tag::new(&cluster, &context, intent, Incarnation(0));
+    if !is_awaited(&host, &cluster, &context, unsubmitted).await {
+        return Ok(());
+    }
+    loop {
+        let tag = submit(&host).await?;
+        let mut known_at = host.now();
+        loop {
+            host.wait(POLL_INTERVAL).await;
+            let applications = list(&host).await?;
+            // The record is read after the list, so a driver that took the context and then exited
+            // is not mistaken for a failed launch.
+            if !is_awaited(&host, &cluster, &context, tag).await {
+                return Ok(());
             }
-            Reply::Response(ManagerResponse::Applications(listed)) => {
-                self.listed = listed;
-                self.read_owner()
+            let Some(applications) = applications else {
+                continue;
+            };
+            match Application::deciding(&applications, tag.driver()) {
+                Some(application) if application.state.has_ended() => {
+                    return Err(LaunchError::Ended(application.clone()));
+                }
+                Some(_) => known_at = host.now(),
+                None if host.now().since(known_at) >= SUBMIT_AGAIN_AFTER => {
+                    planted!(NeverResubmits => continue);
+                    break;
+                }
+                None => {}
             }
-            Reply::Read(owner) => self.decide(now, owner),
-            other => unreachable!("a launch did not ask for {other:?}"),
         }
+    }
+}
+
+/// Whether this submission's driver may still take the context, or the record cannot be read.
+async fn is_awaited(
+    host: &Host<Launch>,
+    cluster: &ClusterId,
+    context: &ContextId,
+    tag: Tag,
+) -> bool {
+    let query = Query::keys([Layout::new(cluster).owner(context)]);
+    let found = host.read(query).await.ok();
+    found.is_none_or(|found| tag.standing(cluster, &found) == Standing::Awaited)
+}
+
+async fn submit(host: &Host<Launch>) -> Result<Tag, LaunchError> {
+    match host.request(ManagerRequest::Submit).await {
+        ManagerResponse::Submitted(_, Err(SubmitError::Refused(why)))
+        | ManagerResponse::CannotStart(why) => Err(LaunchError::Refused(why)),
+        ManagerResponse::Submitted(tag, _) => Ok(tag),
+        other => unreachable!("a launch did not ask for {other:?}"),
+    }
+}
+
+/// The manager's applications, if it responds.
+async fn list(host: &Host<Launch>) -> Result<Option<Vec<Application>>, LaunchError> {
+    match host.request(ManagerRequest::ListApplications).await {
+        ManagerResponse::Applications(applications) => Ok(applications),
+        ManagerResponse::CannotStart(why) => Err(LaunchError::Refused(why)),
+        other => unreachable!("a launch did not ask for {other:?}"),
     }
 }

@@ -111,7 +111,9 @@ fn only_the_exit_of_every_application_with_the_tag_proves_a_death() {
             .iter()
             .map(|state| application(tag(1, 7), *state))
             .collect();
-        DeathCheck::new(Incarnation(7), false).next(Time::ZERO, listed(&all))
+        let mut check = DeathCheck::new(Incarnation(7), false);
+        check.next(Time::ZERO, Reply::Resumed);
+        check.next(Time::ZERO, listed(&all))
     };
     assert_eq!(check(&[State::Exited]), Step::Wait(Duration::from_secs(8)));
     for states in [

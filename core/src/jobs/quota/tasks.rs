@@ -4,7 +4,8 @@
 use super::admission::{Admission, Verdict};
 use super::census::Census;
 use super::demand::Demand;
-use crate::jobs::task::{Reply, Step, Task, found};
+use crate::jobs::sequence::{Host, Sequence};
+use crate::jobs::task::{Reply, Step, Task};
 use crate::records::cluster::Generation;
 use crate::records::data::DATA_OBJECT;
 use crate::records::layout::Layout;
@@ -121,16 +122,17 @@ impl<T: Task> Task for Charged<T> {
 
 /// Finds a quota that an upload is certain to exceed, before it is stored. It writes nothing, and
 /// finds none if it is unsure: the upload's commit decides.
-#[derive(Debug)]
-pub struct RoomCheck(Option<Admission>);
+pub type RoomCheck = Sequence<Infallible, Infallible, Option<Exceeded>>;
 
 impl RoomCheck {
-    /// `object` is the upload's name in the binary store, once its content has arrived.
+    /// `object` is the upload's name in the binary store, once its content has arrived. With the
+    /// key of a `binary`, the upload is a version of it, and may replace the oldest one.
     #[must_use]
     pub fn new(
         layout: &Layout,
         account: &Account,
         generation: Generation,
+        binary: Option<&Key>,
         object: Option<String>,
         bytes: u64,
     ) -> Self {
@@ -143,47 +145,29 @@ impl RoomCheck {
             amount: bytes,
             binary: None,
         };
-        Self(Admission::new(layout, account, generation, &[demand]))
-    }
-
-    /// Makes the upload a version of the binary with this key, so that it may replace the oldest
-    /// one.
-    pub fn set_binary(&mut self, binary: &Key) {
-        if let Some(admission) = &mut self.0 {
+        let mut admission = Admission::new(layout, account, generation, &[demand]);
+        if let (Some(admission), Some(binary)) = (&mut admission, binary) {
             admission.set_binary(binary);
         }
+        Self::of(|host| check_room(host, admission))
     }
 }
 
-impl Task for RoomCheck {
-    type Request = Infallible;
-    type Response = Infallible;
-    type Outcome = Option<Exceeded>;
-
-    fn next(&mut self, _: Time, reply: Reply<Infallible>) -> Step<Infallible, Option<Exceeded>> {
-        let Some(admission) = &mut self.0 else {
-            return Step::Done(None);
-        };
-        let Reply::Read(outcome) = reply else {
-            return Step::Read(admission.query());
-        };
-        let Some(found) = found(outcome) else {
-            return Step::Done(None);
-        };
+async fn check_room(host: Host<RoomCheck>, admission: Option<Admission>) -> Option<Exceeded> {
+    let mut admission = admission?;
+    loop {
+        let found = host.read(admission.query()).await.ok()?;
         match admission.see(&found) {
-            None => Step::Read(admission.query()),
-            Some(Verdict::Exceeded(exceeded)) => Step::Done(Some(exceeded)),
-            Some(Verdict::Admitted | Verdict::Conflict(_)) => Step::Done(None),
+            None => {}
+            Some(Verdict::Exceeded(exceeded)) => return Some(exceeded),
+            Some(Verdict::Admitted | Verdict::Conflict(_)) => return None,
         }
     }
 }
 
-/// Counts the usage of all users, and finds the members of the given roles.
-#[derive(Debug)]
-pub struct UsageSurvey {
-    roles: Query,
-    usage: Usage,
-}
+/// Counts the usage of all users, and finds the members of the given roles. It ends with the
+/// usage, or with the store's error.
+pub type UsageSurvey = Sequence<Infallible, Infallible, Result<Usage, String>>;
 
 /// The result of a [`UsageSurvey`].
 #[derive(Clone, Debug)]
@@ -194,51 +178,36 @@ pub struct Usage {
 }
 
 impl UsageSurvey {
-    /// A survey for these quotas.
+    /// A survey for these quotas. With `job_folders`, which the store has just listed, it reads no
+    /// others: a job that reaches another folder meanwhile may be missed.
     #[must_use]
-    pub fn new(layout: &Layout, roles: &[Quota]) -> Self {
+    pub fn new(layout: &Layout, roles: &[Quota], job_folders: Option<&[Key]>) -> Self {
         let keys = |quota| Resource::ALL.map(|resource| layout.quota(quota, resource));
-        Self {
-            roles: Query::keys(roles.iter().flat_map(keys)),
-            usage: Usage {
-                layout: layout.clone(),
-                census: Census::new(layout, Resource::ALL.into(), None),
-                roles: Snapshot::default(),
-            },
-        }
-    }
-
-    /// Reads only these job folders, which the store has just listed. A job that reaches another
-    /// folder meanwhile may be missed.
-    pub fn restrict_jobs_to(&mut self, folders: &[Key]) {
-        self.usage.census.job_folders = Some(folders.iter().cloned().collect());
+        let roles = Query::keys(roles.iter().flat_map(keys));
+        let mut census = Census::new(layout, Resource::ALL.into(), None);
+        census.job_folders = job_folders.map(|folders| folders.iter().cloned().collect());
+        Self::of(|host| survey(host, layout.clone(), census, roles))
     }
 }
 
-impl Task for UsageSurvey {
-    type Request = Infallible;
-    type Response = Infallible;
-    /// The usage, or the store's error.
-    type Outcome = Result<Usage, String>;
-
-    fn next(&mut self, _: Time, reply: Reply<Infallible>) -> Step<Infallible, Self::Outcome> {
-        let usage = &mut self.usage;
-        if let Reply::Read(outcome) = reply {
-            match (outcome, usage.census.query()) {
-                (ReadOutcome::Snapshot(found), Some(_)) => usage.census.see(&found),
-                (ReadOutcome::Snapshot(found), None) => {
-                    usage.roles = found;
-                    return Step::Done(Ok(usage.clone()));
-                }
-                (ReadOutcome::Failed { reason }, _) => return Step::Done(Err(reason)),
-            }
-        }
-        match usage.census.query() {
-            Some(query) => Step::Read(query),
-            None if self.roles.keys.is_empty() => Step::Done(Ok(usage.clone())),
-            None => Step::Read(self.roles.clone()),
-        }
+async fn survey(
+    host: Host<UsageSurvey>,
+    layout: Layout,
+    mut census: Census,
+    roles: Query,
+) -> Result<Usage, String> {
+    while let Some(query) = census.query() {
+        census.see(&host.read(query).await?);
     }
+    let roles = match roles.keys.is_empty() {
+        true => Snapshot::default(),
+        false => host.read(roles).await?,
+    };
+    Ok(Usage {
+        layout,
+        census,
+        roles,
+    })
 }
 
 impl Usage {

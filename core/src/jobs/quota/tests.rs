@@ -367,7 +367,7 @@ fn q4_the_usage_of_a_role_includes_a_caller_who_is_not_recorded_yet() {
     site.upload("ann", None, 5).unwrap();
     site.upload("bob", None, 2).unwrap();
     let role = role(&["bob"], None).unwrap();
-    let mut survey = UsageSurvey::new(&layout(), std::slice::from_ref(&role));
+    let mut survey = UsageSurvey::new(&layout(), std::slice::from_ref(&role), None);
     let mut step = survey.next(Time::ZERO, Reply::Resumed);
     while let Step::Read(query) = &step {
         let found = ReadOutcome::Snapshot(site.store.read(query, site.now));

@@ -40,7 +40,7 @@ fn policy() -> SweepPolicy {
 
 #[derive(Debug)]
 pub(super) enum StorageTask {
-    Sweep(Sweep),
+    Sweep(Box<Sweep>),
     /// Between two folders of reports, with the last one.
     NextShard(Layout, u8),
     Reports(ReportCleanup, Layout, u8),
@@ -52,7 +52,7 @@ pub(super) enum StorageTask {
 
 impl<X: Executor, S: Sink> Env<X, S> {
     pub(super) fn start_retention(&mut self, pid: Pid, layout: Layout) {
-        let sweep = StorageTask::Sweep(Sweep::new(layout.clone(), policy()));
+        let sweep = StorageTask::Sweep(Box::new(Sweep::new(layout.clone(), policy())));
         self.start_task(pid, Duration::ZERO, Running::Storage(sweep));
         let reports = StorageTask::NextShard(layout, 0);
         self.start_task(pid, SHARD_INTERVAL, Running::Storage(reports));
@@ -98,7 +98,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(super) fn resume_storage_task(&mut self, pid: Pid, task: StorageTask, result: StepResult) {
         let task = match task {
             StorageTask::Sweep(mut sweep) => {
-                match self.advance_task(pid, &mut sweep, result) {
+                match self.advance_task(pid, &mut *sweep, result) {
                     Progress::Waits => {}
                     Progress::Requests(request) => self.request_of_storage(pid, request),
                     Progress::Done(_) => {

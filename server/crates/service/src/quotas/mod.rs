@@ -159,10 +159,8 @@ pub(super) async fn check_room(
     let layout = service.layout()?;
     let generation = service.gateway.view().generation;
     let object = object.map(str::to_owned);
-    let mut check = RoomCheck::new(&layout, account, generation, object, bytes);
-    if let Some(name) = binary {
-        check.set_binary(&layout.binary(name));
-    }
+    let binary = binary.map(|name| layout.binary(name));
+    let mut check = RoomCheck::new(&layout, account, generation, binary.as_ref(), object, bytes);
     let exceeded = run_task(&mut check, service, ready).await;
     exceeded.map_or(Ok(()), |exceeded| Err(refuse(service, &exceeded)))
 }

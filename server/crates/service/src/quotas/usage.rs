@@ -30,11 +30,9 @@ pub async fn list(service: &Service, caller: &Caller) -> Result<Vec<Entry>, Erro
     let sees_all = caller.has(Permission::AllUsers);
     let roles = super::of_roles(service, Some(caller)).await?;
     let layout = service.layout()?;
-    let mut survey = UsageSurvey::new(&layout, &roles);
     let mut used = Listing::beside(service, &layout.jobs(&ContextId::new("any")));
-    if let Some(folders) = used.folders().await {
-        survey.restrict_jobs_to(&folders);
-    }
+    let folders = used.folders().await;
+    let mut survey = UsageSurvey::new(&layout, &roles, folders.as_deref());
     let usage = run_task(&mut survey, service, ready).await;
     let usage = usage.map_err(Error::StoreUnavailable)?;
     let settings = quotas.settings.get();
