@@ -79,7 +79,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn the_cause_follows_from_the_state_the_stop_and_the_limits() {
+    fn cause_follows_from_record() {
         let idle = Duration::from_secs(1);
         let age = Duration::from_secs(5);
         let both = r#"{"doyen":{"idle-timeout":"1s","max-age":"5s"}}"#;

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn death_needs_the_drivers_own_lock_and_a_place_that_hides_no_process() {
+    fn death_needs_lock_and_place() {
         let near = [Place::Here, Place::EndedContainer, Place::EarlierBoot];
         let mut proofs = Vec::new();
         for place in near.into_iter().chain([Place::Elsewhere]) {

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_setting_is_found_in_every_spelling() {
+    fn setting_in_every_spelling() {
         for text in [
             r#"{"a":{"b":{"c":"2 s"}}}"#,
             r#"{"a.b":{"c":2000}}"#,

@@ -84,7 +84,7 @@ fn acknowledged(world: &World, request: u64) -> Option<u64> {
 }
 
 #[test]
-fn a_job_without_a_key_gets_a_context_of_its_own() {
+fn keyless_job_gets_own_context() {
     let mut world = World::holder();
     for n in 1..=2 {
         let mut job = asked(n);
@@ -100,7 +100,7 @@ fn a_job_without_a_key_gets_a_context_of_its_own() {
 }
 
 #[test]
-fn c5_the_same_key_at_the_same_time_makes_one_context_and_one_job() {
+fn c5_concurrent_repeats_share_one_job() {
     let mut world = World::holder();
     for n in 1..=3 {
         world.repeats(n);
@@ -118,7 +118,7 @@ fn c5_the_same_key_at_the_same_time_makes_one_context_and_one_job() {
 
 /// The other order: the later request writes the job before the first one does.
 #[test]
-fn c5_the_job_of_a_later_request_in_the_context_of_the_first_is_the_job_of_both() {
+fn c5_later_request_writes_job_first() {
     let mut world = World::about_to_write();
     assert_eq!(world.held().len(), 1, "the first one is about to write");
     world.repeats(2);
@@ -131,7 +131,7 @@ fn c5_the_job_of_a_later_request_in_the_context_of_the_first_is_the_job_of_both(
 }
 
 #[test]
-fn c5_a_repetition_at_any_later_time_gets_the_same_job_and_no_context() {
+fn c5_late_repeat_gets_same_job() {
     let mut world = World::holder();
     world.repeats(1);
     world.serves(1);
@@ -152,7 +152,7 @@ fn c5_a_repetition_at_any_later_time_gets_the_same_job_and_no_context() {
 /// The request read before there was a job, and writes its creation after everything has ended and
 /// the creation's key is free again. The job's key prevents that write.
 #[test]
-fn c5_a_creation_that_comes_after_the_job_is_not_written() {
+fn c5_late_creation_is_not_written() {
     for say in [Say::Commit, Say::Lost, Say::Unknown, Say::NotSent] {
         let mut world = World::holder();
         world.hold(layout().call(&call_id(2)));
@@ -172,7 +172,7 @@ fn c5_a_creation_that_comes_after_the_job_is_not_written() {
 
 /// The first request found its context, and another request's job ended before its next read.
 #[test]
-fn c5_who_made_the_context_follows_a_job_that_is_over_already() {
+fn c5_creator_follows_ended_job() {
     let mut world = World::about_to_write();
     world.repeats(2);
     world.job_becomes(2, JobState::Running);
@@ -186,7 +186,7 @@ fn c5_who_made_the_context_follows_a_job_that_is_over_already() {
 
 /// The server of the first request died between the two steps.
 #[test]
-fn c5_a_repetition_gives_the_job_to_the_context_that_was_made_for_it() {
+fn c5_repeat_uses_existing_context() {
     for ready in [false, true] {
         let mut world = World::holder();
         world.repeats(1);
@@ -209,7 +209,7 @@ fn c5_a_repetition_gives_the_job_to_the_context_that_was_made_for_it() {
 
 /// No job came in time: the key is free, and a repeated request starts afresh.
 #[test]
-fn c5_a_context_that_got_no_job_frees_its_key_with_its_end() {
+fn c5_jobless_context_frees_key() {
     let mut world = World::about_to_write();
     world.answer_held(Say::NotSent);
     let request = RequestId(1);
@@ -224,7 +224,7 @@ fn c5_a_context_that_got_no_job_frees_its_key_with_its_end() {
 
 /// The key is still held by a context that ends without a job.
 #[test]
-fn c5_a_repetition_waits_for_the_end_of_a_context_that_stops() {
+fn c5_repeat_awaits_stopping_context() {
     let mut world = World::about_to_write();
     world.answer_held(Say::NotSent);
     let request = RequestId(1);
@@ -243,7 +243,7 @@ fn c5_a_repetition_waits_for_the_end_of_a_context_that_stops() {
 
 /// C5: a refusal frees the key of the job, and the end of the context that of its creation.
 #[test]
-fn c5_a_refused_job_frees_both_keys() {
+fn c5_refused_job_frees_both_keys() {
     let mut world = World::holder();
     world.repeats(1);
     world.serves(1);
@@ -261,7 +261,7 @@ fn c5_a_refused_job_frees_both_keys() {
 /// Another server saw the refusal first and removed the job. Its key is free, so the request that
 /// followed it becomes the first. The request that wrote it cannot know why it was refused.
 #[test]
-fn c5_who_follows_a_job_that_was_refused_and_is_gone_begins_anew() {
+fn c5_follower_of_removed_job_resubmits() {
     let mut world = World::holder();
     world.repeats(1);
     world.serves(1);
@@ -277,7 +277,7 @@ fn c5_who_follows_a_job_that_was_refused_and_is_gone_begins_anew() {
 
 /// Its own call is used up: its client repeats the request, as it does after a 503.
 #[test]
-fn c5_who_made_the_context_of_anothers_job_that_was_refused_is_not_told_that_there_is_none() {
+fn c5_creator_gets_job_not_found() {
     let mut world = World::about_to_write();
     world.repeats(2);
     world.let_go(Say::Commit);
@@ -291,7 +291,7 @@ fn c5_who_made_the_context_of_anothers_job_that_was_refused_is_not_told_that_the
 
 /// W4: the same, but its own write is in doubt, and can arrive now that the key is free.
 #[test]
-fn w4_a_job_in_doubt_is_not_refused_when_the_other_job_of_its_key_is_gone() {
+fn w4_job_in_doubt_stays_unknown() {
     let mut world = World::about_to_write();
     let (_, late) = world.held.front().unwrap().clone();
     world.repeats(2);
@@ -309,7 +309,7 @@ fn w4_a_job_in_doubt_is_not_refused_when_the_other_job_of_its_key_is_gone() {
 
 /// The driver does not take a second job: it stops after the refused one.
 #[test]
-fn c5_a_job_that_came_too_late_for_anothers_context_gets_one_of_its_own() {
+fn c5_late_job_gets_own_context() {
     let mut world = World::holder();
     world.repeats(1);
     world.serves(1);
@@ -330,7 +330,7 @@ fn c5_a_job_that_came_too_late_for_anothers_context_gets_one_of_its_own() {
 }
 
 #[test]
-fn c5_a_job_that_another_request_withdrew_is_written_again_in_a_context_of_its_own() {
+fn c5_withdrawn_job_is_written_again() {
     let mut world = World::about_to_write();
     world.repeats(2);
     // Request 1 follows job 2 from now on.
@@ -345,7 +345,7 @@ fn c5_a_job_that_another_request_withdrew_is_written_again_in_a_context_of_its_o
 
 /// W4: it is unknown whether the refused record is gone, so no new job is started beside it.
 #[test]
-fn c5_a_refused_job_whose_removal_failed_is_told_as_refused() {
+fn c5_failed_removal_reports_refusal() {
     let mut world = World::holder();
     world.repeats(1);
     world.serves(1);
@@ -362,7 +362,7 @@ fn c5_a_refused_job_whose_removal_failed_is_told_as_refused() {
 }
 
 #[test]
-fn c5_a_context_that_fails_is_told_to_all_and_frees_the_key() {
+fn c5_failed_context_answers_all_requests() {
     let mut world = World::holder();
     world.repeats(1);
     world.repeats(2);
@@ -384,7 +384,7 @@ fn c5_a_context_that_fails_is_told_to_all_and_frees_the_key() {
 }
 
 #[test]
-fn c5_a_creation_that_nobody_decides_expires_and_frees_the_key() {
+fn c5_undecided_creation_expires() {
     let mut world = gateway();
     world.repeats(1);
     assert_eq!(world.keys(), (true, false));
@@ -395,7 +395,7 @@ fn c5_a_creation_that_nobody_decides_expires_and_frees_the_key() {
 }
 
 #[test]
-fn c5_another_body_is_refused_at_either_step() {
+fn c5_other_body_is_refused() {
     let mut world = World::holder();
     world.repeats(1);
     let other = |world: &mut World, n: u64| {
@@ -416,7 +416,7 @@ fn c5_another_body_is_refused_at_either_step() {
 
 /// C5: a refusal frees the key, also for another body. The context of the refused job has it until it ends.
 #[test]
-fn c5_a_corrected_request_waits_for_the_end_of_the_context_of_the_refused_one() {
+fn c5_corrected_request_awaits_context_end() {
     let mut world = World::holder();
     world.repeats(1);
     world.serves(1);
@@ -436,7 +436,7 @@ fn c5_a_corrected_request_waits_for_the_end_of_the_context_of_the_refused_one() 
 
 /// C5: the first request's server died before it wrote the job, so its context idles on.
 #[test]
-fn c5_another_body_is_refused_in_time_if_the_first_context_does_not_end() {
+fn c5_idle_context_refuses_other_body() {
     let mut world = World::holder();
     world.repeats(1);
     world.tell(Input::Command(Command::Forget {
@@ -455,7 +455,7 @@ fn c5_another_body_is_refused_in_time_if_the_first_context_does_not_end() {
 
 /// The context and the job have separate timeouts.
 #[test]
-fn the_client_waits_for_the_context_and_then_for_the_job() {
+fn context_and_job_timeouts_add_up() {
     // The context's client waits 25 s, the job's 20 s.
     for ready in [1, 20] {
         let mut world = World::holder();
@@ -472,7 +472,7 @@ fn the_client_waits_for_the_context_and_then_for_the_job() {
 
 /// W1: its driver was lost before the job was written; no other context is looked for.
 #[test]
-fn a_context_of_its_own_that_ended_before_the_job_is_told() {
+fn context_ends_before_job_write() {
     let mut world = World::about_to_write();
     let at = layout().owner(&context_id(1));
     let record: OwnerRecord = world.get(&at).unwrap().value;

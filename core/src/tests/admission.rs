@@ -7,7 +7,7 @@ use super::world::{World, config, ms, reborn, s};
 use crate::records::layout::cluster_key;
 
 #[test]
-fn f2_a_join_from_a_member_or_to_a_non_member_is_ignored() {
+fn f2_misdirected_join_is_ignored() {
     for mut world in [
         World::member(1, &[1, 2], 1),
         World::newcomer(&s(1), &[3], 3),
@@ -18,7 +18,7 @@ fn f2_a_join_from_a_member_or_to_a_non_member_is_ignored() {
 }
 
 #[test]
-fn f2_a_join_is_not_valid_before_its_generation_nor_for_a_member() {
+fn f2_early_or_redundant_join_ignored() {
     let mut world = World::member(1, &[1], 1);
     world.meets(&s(2));
     asks_to_join(&mut world, &s(2), 4);
@@ -27,7 +27,7 @@ fn f2_a_join_is_not_valid_before_its_generation_nor_for_a_member() {
 }
 
 #[test]
-fn f2_waiting_joiners_are_admitted_together_as_far_as_there_is_room() {
+fn f2_joiners_admitted_together_within_limit() {
     let mut config = config();
     config.limits.members_max = 4;
     let mut world = World::member_with(1, &[1, 2], 1, config);
@@ -43,7 +43,7 @@ fn f2_waiting_joiners_are_admitted_together_as_far_as_there_is_room() {
 }
 
 #[test]
-fn f2_a_repeated_join_does_not_restart_the_wait_for_the_leader() {
+fn f2_repeated_join_keeps_its_turn() {
     let mut world = World::member(2, &[1, 2], 1);
     world.meets(&s(3));
     for _ in 0..2 {
@@ -54,7 +54,7 @@ fn f2_a_repeated_join_does_not_restart_the_wait_for_the_leader() {
 }
 
 #[test]
-fn f2_a_joiner_need_not_reach_the_incarnation_that_it_replaces() {
+fn f2_replaced_incarnation_may_be_unreachable() {
     let mut world = World::member(1, &[1, 2], 1);
     world.hears(&reborn(2));
     asks_to_join(&mut world, &reborn(2), 3);
@@ -63,7 +63,7 @@ fn f2_a_joiner_need_not_reach_the_incarnation_that_it_replaces() {
 
 /// Server 2 gets heartbeats from all, but only the joiner gets those of server 2.
 #[test]
-fn f2_a_non_leader_requires_the_leader_and_the_members_that_it_reaches() {
+fn f2_non_leader_requires_connected_joiner() {
     for (leader_hears, joiner_hears, is_admitted) in [
         (&[4][..], &[1, 2][..], true),
         (&[4], &[2], false),
@@ -86,7 +86,7 @@ fn f2_a_non_leader_requires_the_leader_and_the_members_that_it_reaches() {
 }
 
 #[test]
-fn f2_a_joiner_known_from_gossip_is_forgotten_with_its_generation() {
+fn f2_gossiped_joiner_expires_with_generation() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     gossips(&mut world, 1, |theirs| theirs.add_joining(&s(4), "1"));
     assert!(world.dials.contains(&s(4).address));

@@ -45,7 +45,7 @@ fn launched_by(server: &Identity) -> World {
 }
 
 #[test]
-fn m1_a_driver_in_cluster_mode_is_placed_on_no_server() {
+fn m1_cluster_mode_is_not_placed() {
     for (mode, is_placed) in [("client", true), ("cluster", false)] {
         let mut world = World::holder();
         let settings = json!({"doyen.placement": "spread", "spark.submit.deployMode": mode});
@@ -55,7 +55,7 @@ fn m1_a_driver_in_cluster_mode_is_placed_on_no_server() {
 }
 
 #[test]
-fn e3_a_new_owner_without_a_connection_is_checked_at_once() {
+fn e3_disconnected_owner_is_checked_immediately() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     world.forget();
@@ -67,7 +67,7 @@ fn e3_a_new_owner_without_a_connection_is_checked_at_once() {
 }
 
 #[test]
-fn e10_a_driver_is_checked_through_its_server_or_through_all_if_that_is_gone() {
+fn e10_check_goes_through_launching_server() {
     for (server, expected) in [(s(2), vec![s(2)]), (s(9), vec![s(2), s(3)])] {
         let mut world = launched_by(&server);
         world.driver_is_gone();
@@ -82,7 +82,7 @@ fn e10_a_driver_is_checked_through_its_server_or_through_all_if_that_is_gone() {
 }
 
 #[test]
-fn e8_a_restart_waits_for_the_kill_of_a_lost_driver_only_if_its_server_is_reachable() {
+fn e8_restart_awaits_reachable_servers_kill() {
     for (server, waits) in [(s(2), true), (s(9), false)] {
         let mut world = launched_by(&server);
         world.pass(secs(20) + Lease::MARGIN + secs(2));
@@ -100,7 +100,7 @@ fn e8_a_restart_waits_for_the_kill_of_a_lost_driver_only_if_its_server_is_reacha
 }
 
 #[test]
-fn e7_a_death_in_a_store_outage_is_put_down_to_the_lease_only_at_its_expiry() {
+fn e7_death_blames_only_expired_lease() {
     for (dies_after, cause) in [
         (10, "ended unexpectedly"),
         (15, "did not renew its lease of 20 s"),
@@ -119,7 +119,7 @@ fn e7_a_death_in_a_store_outage_is_put_down_to_the_lease_only_at_its_expiry() {
 }
 
 #[test]
-fn e13_only_a_forced_deletion_ends_a_context_without_its_driver() {
+fn e13_only_forced_deletion_skips_driver() {
     for (origin, ends) in [(Origin::Deletion, false), (Origin::ForcedDeletion, true)] {
         let mut world = World::with_context();
         let call = NewCall {
@@ -139,7 +139,7 @@ fn e13_only_a_forced_deletion_ends_a_context_without_its_driver() {
 }
 
 #[test]
-fn w6_the_jobs_of_a_dead_driver_end_sixteen_at_a_time() {
+fn w6_jobs_end_in_batches() {
     let mut world = World::with_context();
     (0..20).for_each(|n| world.puts_job(n, JobState::Running));
     world.hold(job_key(19));
@@ -164,7 +164,7 @@ fn with_starting_spare() -> World {
 }
 
 #[test]
-fn p1_a_spare_has_ten_minutes_to_start() {
+fn p1_spare_start_timeout() {
     let mut world = with_starting_spare();
     let pools = vec![Pool {
         name: "p".into(),
@@ -185,7 +185,7 @@ fn p1_a_spare_has_ten_minutes_to_start() {
 }
 
 #[test]
-fn p6_a_spare_that_ends_in_its_hand_out_is_replaced_once() {
+fn p6_lost_spare_is_replaced_once() {
     let dies: fn(&mut World) = |world| world.verified(1, Verdict::Dead);
     let reports_end: fn(&mut World) = |world| {
         let ended = DriverPhase::Ended {
@@ -213,7 +213,7 @@ fn p6_a_spare_that_ends_in_its_hand_out_is_replaced_once() {
 }
 
 #[test]
-fn p2_a_ready_spare_is_handed_out_unless_its_end_is_being_written() {
+fn p2_ending_spare_is_withheld() {
     for is_dead in [false, true] {
         let mut world = with_starting_spare();
         world.driver_is_ready(1);

@@ -35,7 +35,7 @@ fn left(world: &World) -> usize {
 }
 
 #[test]
-fn c8_a_backlog_drains_in_batches_and_new_operations_succeed_meanwhile() {
+fn c8_batches_drain_beside_new_operations() {
     let mut world = World::member(2, &[1, 2], 1);
     leave(&mut world, 100..20_101, |_| ());
     world.hold(layout().settled(&call_id(19_000)));
@@ -56,7 +56,7 @@ fn c8_a_backlog_drains_in_batches_and_new_operations_succeed_meanwhile() {
 }
 
 #[test]
-fn c8_pages_shrink_until_the_store_answers() {
+fn c8_pages_shrink_until_store_responds() {
     let mut world = World::member(2, &[1, 2], 1);
     leave(&mut world, 0..300, |_| ());
     world.page_max = 40;
@@ -66,7 +66,7 @@ fn c8_pages_shrink_until_the_store_answers() {
 }
 
 #[test]
-fn c8_an_operation_that_cannot_be_expired_holds_up_no_other() {
+fn c8_unexpirable_operation_blocks_no_other() {
     let mut world = World::holder();
     leave(&mut world, 0..100, |_| ());
     leave(&mut world, 100..110, |call| call.key = Some("gone".into()));
@@ -77,7 +77,7 @@ fn c8_an_operation_that_cannot_be_expired_holds_up_no_other() {
 }
 
 #[test]
-fn c8_a_new_holder_settles_an_accepted_creation_that_lies_behind_a_backlog() {
+fn c8_accepted_creation_behind_backlog_settles() {
     let mut world = World::member(1, &[1, 2], 1);
     world.asks(1, creation("etl"));
     world.driver_takes(1);
@@ -95,7 +95,7 @@ fn c8_a_new_holder_settles_an_accepted_creation_that_lies_behind_a_backlog() {
 }
 
 #[test]
-fn c8_decisions_in_flight_are_bounded_and_a_failed_one_reads_only_its_records() {
+fn c8_decisions_in_flight_are_limited() {
     let mut world = World::member(2, &[1, 2], 1);
     leave(&mut world, 0..200, |call| call.deadline_ms = 30_000);
     (0..200).for_each(|n| world.hold(layout().settled(&call_id(n))));
@@ -120,7 +120,7 @@ fn c8_decisions_in_flight_are_bounded_and_a_failed_one_reads_only_its_records() 
 }
 
 #[test]
-fn c9_a_refusal_keeps_out_a_late_write_for_15_minutes_and_then_goes_in_a_batch() {
+fn c9_refusal_kept_fifteen_minutes() {
     let mut world = World::with_context();
     world.asks(2, deletion("none"));
     let refusal = Answer::Call(CallOutcome::ContextNotFound);
@@ -146,7 +146,7 @@ fn c9_a_refusal_keeps_out_a_late_write_for_15_minutes_and_then_goes_in_a_batch()
 }
 
 #[test]
-fn c8_pages_grow_back_to_their_full_size() {
+fn c8_pages_grow_back() {
     let mut world = World::holder();
     for (page_max, expected) in [(40, 31), (usize::MAX, 250)] {
         world.page_max = page_max;
@@ -175,7 +175,7 @@ fn leave_stuck_backlog(world: &mut World) {
 }
 
 #[test]
-fn c8_the_unknown_creation_of_a_starting_context_is_read_by_name_only_behind_a_backlog() {
+fn c8_backlog_makes_creation_read_directly() {
     let mut world = World::holder();
     world.others_call(1, creation("etl"));
     let call = layout().call(&call_id(1));
@@ -189,7 +189,7 @@ fn c8_the_unknown_creation_of_a_starting_context_is_read_by_name_only_behind_a_b
 }
 
 #[test]
-fn c8_a_new_holder_does_not_look_for_the_creation_of_a_running_context() {
+fn c8_running_contexts_creation_is_unread() {
     let mut world = World::member(1, &[1, 2], 1).runs_context();
     world.takes_office(&s(2));
     leave_stuck_backlog(&mut world);
@@ -199,7 +199,7 @@ fn c8_a_new_holder_does_not_look_for_the_creation_of_a_running_context() {
 }
 
 #[test]
-fn s10_a_starting_context_is_not_read_by_name_if_one_page_has_all_contexts() {
+fn s10_single_page_needs_no_lookup() {
     let mut world = World::holder();
     world.others_call(1, creation("etl"));
     world.forget();

@@ -78,7 +78,7 @@ fn host_events(world: &World) -> Vec<&'static str> {
 }
 
 #[test]
-fn e10_a_broken_host_is_avoided_ever_longer_until_it_is_well() {
+fn e10_avoidance_doubles_until_recovery() {
     let mut world = World::member(1, &[1, 2], 1);
     for (n, avoided_for) in [(1, 10), (3, 20), (5, 40), (7, 60)] {
         create(&mut world, n, "process");
@@ -98,7 +98,7 @@ fn e10_a_broken_host_is_avoided_ever_longer_until_it_is_well() {
 }
 
 #[test]
-fn e10_a_start_fails_with_every_cause_once_all_hosts_have_failed() {
+fn e10_error_names_every_failed_host() {
     let mut world = World::member(1, &[1, 2], 1);
     for n in [1, 2] {
         create(&mut world, n, "process");
@@ -115,7 +115,7 @@ fn e10_a_start_fails_with_every_cause_once_all_hosts_have_failed() {
 }
 
 #[test]
-fn e10_a_late_server_gets_more_time_if_the_holder_cannot_launch() {
+fn e10_late_server_gets_more_time() {
     let mut world = World::member(1, &[1, 2], 1);
     create(&mut world, 1, "process");
     // The second report is a late one about the same launch.
@@ -135,7 +135,7 @@ fn e10_a_late_server_gets_more_time_if_the_holder_cannot_launch() {
 }
 
 #[test]
-fn e10_a_start_has_a_budget() {
+fn e10_tries_are_limited() {
     let mut world = World::member(1, &[1, 2, 3, 4, 5, 6], 1);
     create(&mut world, 1, "process");
     for _ in 0..TRIES_MAX {
@@ -145,7 +145,7 @@ fn e10_a_start_has_a_budget() {
 }
 
 #[test]
-fn e10_a_users_error_marks_no_host() {
+fn e10_user_error_marks_no_host() {
     let mut world = World::member(1, &[1, 2], 1);
     create(&mut world, 1, "spark");
     engine_fails(
@@ -158,7 +158,7 @@ fn e10_a_users_error_marks_no_host() {
 }
 
 #[test]
-fn e10_a_host_without_spark_is_avoided_for_spark_once_another_has_it() {
+fn e10_missing_spark_affects_only_spark() {
     let mut world = World::member(1, &[1, 2], 1);
     create(&mut world, 1, "spark");
     engine_fails(
@@ -178,7 +178,7 @@ fn e10_a_host_without_spark_is_avoided_for_spark_once_another_has_it() {
 }
 
 #[test]
-fn e10_files_that_do_not_fit_move_but_mark_no_host() {
+fn e10_oversized_files_move_without_mark() {
     let mut world = World::member(1, &[1, 2], 1);
     create(&mut world, 1, "spark");
     engine_fails(&mut world, 1, HostFault::NoRoom.mark(JobError::default()));
@@ -189,7 +189,7 @@ fn e10_files_that_do_not_fit_move_but_mark_no_host() {
 }
 
 #[test]
-fn e10_the_output_of_a_dead_driver_marks_no_host() {
+fn e10_driver_output_marks_no_host() {
     let mut world = World::member(1, &[1, 2], 1);
     create(&mut world, 1, "process");
     starts(&mut world, 1);

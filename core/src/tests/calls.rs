@@ -27,7 +27,7 @@ fn settles(list: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn c1_a_call_is_a_record_of_the_gateway_and_is_hinted_to_the_holder() {
+fn c1_gateway_writes_and_hints() {
     let mut world = gateway();
     world.asks(1, creation("etl"));
     let write = settles(&["absent settled/HOUR/#", "create call/#"]);
@@ -39,7 +39,7 @@ fn c1_a_call_is_a_record_of_the_gateway_and_is_hinted_to_the_holder() {
 }
 
 #[test]
-fn c1_the_holder_reads_the_call_at_the_hint_though_the_watch_is_silent() {
+fn c1_hint_replaces_lost_event() {
     let mut world = World::member(1, &[1, 2], 1);
     world.watched = false;
     world.others_call(1, creation("etl"));
@@ -48,7 +48,7 @@ fn c1_the_holder_reads_the_call_at_the_hint_though_the_watch_is_silent() {
 }
 
 #[test]
-fn c1_the_holder_lists_the_calls_with_every_pulse() {
+fn c1_holder_rereads_with_store_heartbeat() {
     let mut world = World::member(1, &[1, 2], 1);
     world.watched = false;
     world.others_call(1, creation("etl"));
@@ -58,7 +58,7 @@ fn c1_the_holder_lists_the_calls_with_every_pulse() {
 
 /// C2: accepted in the transaction that writes its intents and names its object, under the fence.
 #[test]
-fn c2_a_creation_is_accepted_in_the_transaction_that_writes_its_intent() {
+fn c2_acceptance_writes_intent_atomically() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     let accept = ops(&[
@@ -77,7 +77,7 @@ fn c2_a_creation_is_accepted_in_the_transaction_that_writes_its_intent() {
 }
 
 #[test]
-fn c2_a_creation_is_settled_when_its_context_runs() {
+fn c2_creation_settles_when_context_runs() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     world.driver_takes(1);
@@ -100,7 +100,7 @@ fn c2_a_creation_is_settled_when_its_context_runs() {
 
 /// C2, W3: a refusal is settled at once, and guarded by everything that it rests on.
 #[test]
-fn c2_a_refused_creation_is_guarded_by_the_name_and_the_context_that_refuse_it() {
+fn c2_refused_creation_guards_its_causes() {
     let mut world = World::with_context();
     world.others_call(2, creation("etl"));
     let refusal = &world.written(&layout().call(&call_id(2)))[0];
@@ -114,7 +114,7 @@ fn c2_a_refused_creation_is_guarded_by_the_name_and_the_context_that_refuse_it()
 }
 
 #[test]
-fn c2_a_refused_deletion_is_guarded_by_the_absence_of_the_name() {
+fn c2_refused_deletion_guards_absent_name() {
     let mut world = World::holder();
     world.others_call(1, deletion("etl"));
     let refusal = settles(&[
@@ -129,7 +129,7 @@ fn c2_a_refused_deletion_is_guarded_by_the_absence_of_the_name() {
 
 /// W3: the context that the refusal rests on ended meanwhile.
 #[test]
-fn w3_a_refusal_is_void_when_what_it_was_decided_from_changed() {
+fn w3_outdated_refusal_is_void() {
     let mut world = World::with_context();
     world.hold(layout().call(&call_id(2)));
     world.others_call(2, creation("etl"));
@@ -156,7 +156,7 @@ fn w3_a_refusal_is_void_when_what_it_was_decided_from_changed() {
 
 /// W3, the other way round: a name that was absent has been created meanwhile.
 #[test]
-fn w3_a_refused_deletion_is_void_when_the_name_appeared() {
+fn w3_new_name_voids_refused_deletion() {
     let mut world = World::holder();
     world.hold(layout().call(&call_id(1)));
     world.others_call(1, deletion("etl"));
@@ -176,7 +176,7 @@ fn w3_a_refused_deletion_is_void_when_the_name_appeared() {
 
 /// Each refusal carries its own guards, so calls for one name do not queue behind a slow store.
 #[test]
-fn c2_refusals_of_one_name_do_not_wait_for_each_other() {
+fn c2_refusals_run_concurrently() {
     let mut world = World::holder();
     for number in 1..=3 {
         world.hold(layout().call(&call_id(number)));
@@ -186,7 +186,7 @@ fn c2_refusals_of_one_name_do_not_wait_for_each_other() {
 }
 
 #[test]
-fn c2_what_follows_a_change_of_the_name_waits_for_its_outcome() {
+fn c2_name_change_delays_later_calls() {
     let mut world = World::holder();
     world.hold(layout().call(&call_id(1)));
     world.others_call(1, creation("etl"));
@@ -201,7 +201,7 @@ fn c2_what_follows_a_change_of_the_name_waits_for_its_outcome() {
 }
 
 #[test]
-fn c2_a_new_holder_resumes_accepted_calls() {
+fn c2_new_holder_resumes_accepted() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.asks(1, creation("etl"));
     // The old holder accepted it, and its driver is ready; then the singleton moves here.
@@ -236,7 +236,7 @@ fn c2_a_new_holder_resumes_accepted_calls() {
 
 /// C3: the name goes with the context's own transactions.
 #[test]
-fn c3_a_name_is_held_while_its_context_is_not_final() {
+fn c3_live_context_holds_its_name() {
     let mut world = World::with_context();
     assert_eq!(world.keys_with("context-name/"), ["c/one/context-name/etl"]);
     world.asks(2, deletion("etl"));
@@ -264,7 +264,7 @@ fn c3_a_name_is_held_while_its_context_is_not_final() {
 /// C2, W3: the stop is guarded by the owner record of its driver, the answer by the stopping
 /// context.
 #[test]
-fn c2_a_second_deletion_answers_that_the_stop_is_under_way() {
+fn c2_second_deletion_reports_progress() {
     let mut world = World::with_context();
     world.others_call(2, deletion("etl"));
     let stop = [
@@ -294,7 +294,7 @@ fn key_of(world: &World) -> Option<KeyRecord> {
 }
 
 #[test]
-fn c5_a_key_is_created_with_its_call_and_kept_by_success() {
+fn c5_success_keeps_key() {
     let mut world = World::holder();
     world.asks_with(1, creation("etl"), key("ab1", "body"), secs(30));
     assert_eq!(key_of(&world).unwrap().request, "body");
@@ -311,7 +311,7 @@ fn c5_a_key_is_created_with_its_call_and_kept_by_success() {
 }
 
 #[test]
-fn c5_another_body_under_the_same_key_is_refused() {
+fn c5_other_body_is_refused() {
     let mut world = World::holder();
     world.asks_with(1, creation("etl"), key("ab1", "body"), secs(30));
     world.asks_with(2, creation("etl"), key("ab1", "other"), secs(30));
@@ -320,7 +320,7 @@ fn c5_another_body_under_the_same_key_is_refused() {
 }
 
 #[test]
-fn c5_a_refusal_and_an_expiry_delete_the_key_in_the_settling_transaction() {
+fn c5_refusal_and_expiry_delete_key() {
     let mut world = World::holder();
     world.asks_with(1, deletion("etl"), key("ab1", "body"), secs(30));
     assert_eq!(
@@ -337,7 +337,7 @@ fn c5_a_refusal_and_an_expiry_delete_the_key_in_the_settling_transaction() {
 
 /// C5: a key that was cleaned up does not keep its call from being settled.
 #[test]
-fn c5_a_call_whose_key_is_gone_is_settled_all_the_same() {
+fn c5_settles_despite_missing_key() {
     let mut world = World::holder();
     world.hold(layout().context_name("etl"));
     world.hold(layout().settled(&call_id(1)));
@@ -350,7 +350,7 @@ fn c5_a_call_whose_key_is_gone_is_settled_all_the_same() {
 
 /// When its context ended, the call was still known as open, so nothing else would ever settle it.
 #[test]
-fn c2_an_accepted_call_is_settled_though_its_context_is_gone() {
+fn c2_settles_despite_missing_context() {
     let mut world = World::holder();
     let context = context_id(7);
     let until = world.stamp();
@@ -367,7 +367,7 @@ fn c2_an_accepted_call_is_settled_though_its_context_is_gone() {
 }
 
 #[test]
-fn c6_a_gateway_that_is_full_refuses_at_once_and_writes_nothing() {
+fn c6_full_gateway_refuses_without_writing() {
     let mut config = config();
     config.limits.held_max = 2;
     let mut world = World::member_with(2, &[1, 2], 1, config);
@@ -392,7 +392,7 @@ fn c6_a_gateway_that_is_full_refuses_at_once_and_writes_nothing() {
 
 /// C1: `call/` is limited; calls beyond the limit are settled at once.
 #[test]
-fn c1_calls_beyond_the_bound_of_the_cluster_are_refused() {
+fn c1_cluster_limit_refuses_calls() {
     let mut config = config();
     config.limits.calls_max = 2;
     let mut world = World::member_with(1, &[1], 1, config);
@@ -409,7 +409,7 @@ fn c1_calls_beyond_the_bound_of_the_cluster_are_refused() {
 
 /// Another release had a higher limit.
 #[test]
-fn c1_a_new_holder_refuses_only_the_calls_beyond_the_bound() {
+fn c1_new_holder_refuses_only_excess() {
     let mut config = config();
     config.limits.calls_max = 2;
     let mut world = World::member_with(2, &[1, 2], 1, config);
@@ -424,7 +424,7 @@ fn c1_a_new_holder_refuses_only_the_calls_beyond_the_bound() {
 }
 
 #[test]
-fn c2_a_limit_of_the_cluster_refuses_a_creation() {
+fn c2_context_limit_refuses_creation() {
     let mut config = config();
     config.limits.contexts_max = 1;
     let mut world = World::member_with(1, &[1], 1, config).runs_context();
@@ -438,7 +438,7 @@ fn c2_a_limit_of_the_cluster_refuses_a_creation() {
 
 /// Two concurrent creations do not exceed the limit either.
 #[test]
-fn c2_a_creation_under_way_counts() {
+fn c2_creation_in_flight_counts() {
     let mut config = config();
     config.limits.contexts_max = 1;
     let mut world = World::member_with(1, &[1], 1, config);

@@ -164,7 +164,7 @@ fn refused() -> JobState {
 }
 
 #[test]
-fn final_records_go_after_dao_cleanup_after_with_what_they_own() {
+fn expired_records_lose_their_objects() {
     let mut world = holder();
     let done = final_job(&mut world, 1, |job| {
         job.config = Payload::Object("config-1".into());
@@ -183,7 +183,7 @@ fn final_records_go_after_dao_cleanup_after_with_what_they_own() {
 }
 
 #[test]
-fn a_query_takes_its_rows_along() {
+fn query_rows_are_deleted_too() {
     let mut world = holder();
     let done = final_job(&mut world, 1, |job| {
         let result = r#"{"rowCount":9,"storage":{"objects":{"run":7,"pieces":2}}}"#;
@@ -198,7 +198,7 @@ fn a_query_takes_its_rows_along() {
 }
 
 #[test]
-fn an_imported_job_goes_by_its_end_and_takes_its_pointer_along() {
+fn imported_job_expires_by_end() {
     let mut world = holder();
     let name = JobId::new(id(&world, 1));
     let ended = world.stamp();
@@ -223,7 +223,7 @@ fn an_imported_job_goes_by_its_end_and_takes_its_pointer_along() {
 /// They are stored by the hours of their ids, which no pass reads, and are found by the hour of
 /// their end.
 #[test]
-fn what_lived_for_months_goes_as_soon_after_its_end_as_anything_else() {
+fn long_lived_records_expire_by_end() {
     let mut world = holder().runs_context();
     world.puts_job(1, JobState::Running);
     world.sleep(HOUR * 24 * 300);
@@ -241,7 +241,7 @@ fn what_lived_for_months_goes_as_soon_after_its_end_as_anything_else() {
 
 /// A later context has become the last one of that name.
 #[test]
-fn a_last_name_goes_only_while_it_names_that_context() {
+fn last_name_of_successor_stays() {
     let mut world = holder();
     let (first, _) = final_context(&mut world, 1);
     world.sleep(HOUR * 10);
@@ -254,7 +254,7 @@ fn a_last_name_goes_only_while_it_names_that_context() {
 
 /// C5: keys are deleted 24 h after their object's end, their records later.
 #[test]
-fn c5_a_key_goes_a_day_after_its_object_and_before_its_record() {
+fn c5_key_expires_before_record() {
     let mut world = holder();
     let done = final_job(&mut world, 1, |job| job.key = Some("k1".into()));
     let key = layout().idempotency("k1");
@@ -268,7 +268,7 @@ fn c5_a_key_goes_a_day_after_its_object_and_before_its_record() {
 
 /// C5: only its record points to a key, so a record that has one is kept as long as the key.
 #[test]
-fn c5_a_key_is_kept_for_a_day_though_records_are_kept_for_an_hour() {
+fn c5_key_outlasts_short_retention() {
     let mut config = calm();
     config.times.cleanup_after = HOUR;
     let mut world = World::member_with(1, &[1], 1, config);
@@ -284,7 +284,7 @@ fn c5_a_key_is_kept_for_a_day_though_records_are_kept_for_an_hour() {
 
 /// C5: only the key outlasts the retention, unless a callback still needs the result.
 #[test]
-fn c5_a_job_with_a_key_loses_its_content_on_time() {
+fn c5_keyed_job_loses_content_promptly() {
     let mut config = calm();
     config.times.cleanup_after = HOUR;
     let mut world = World::member_with(1, &[1], 1, config);
@@ -320,7 +320,7 @@ fn c5_a_job_with_a_key_loses_its_content_on_time() {
 }
 
 #[test]
-fn c9_refusals_that_an_earlier_holder_left_go_after_a_day() {
+fn c9_inherited_refusals_last_a_day() {
     let mut world = holder();
     for n in 0..100 {
         settled_call(&mut world, n, "k", CallOutcome::ContextNotFound);
@@ -338,7 +338,7 @@ fn c9_refusals_that_an_earlier_holder_left_go_after_a_day() {
 
 /// C5: a refusal frees the key, and the next request of that key has it.
 #[test]
-fn c5_a_key_that_belongs_to_a_later_call_by_now_stays() {
+fn c5_reused_key_stays() {
     let mut world = holder();
     settled_call(&mut world, 1, "k", CallOutcome::ContextNotFound);
     world.sleep(HOUR * 20);
@@ -355,7 +355,7 @@ fn c5_a_key_that_belongs_to_a_later_call_by_now_stays() {
 
 /// J3: nothing of a refused job stays, though its gateway died before it could remove it.
 #[test]
-fn j3_a_job_refused_in_place_goes_after_an_hour_with_its_key_and_its_configuration() {
+fn j3_refused_job_lasts_an_hour() {
     let mut world = holder();
     let left = live_job(&mut world, 1, refused(), Some("k1"));
     let name = format!("config-{}", left[0].name());
@@ -369,7 +369,7 @@ fn j3_a_job_refused_in_place_goes_after_an_hour_with_its_key_and_its_configurati
 }
 
 #[test]
-fn a_job_that_runs_or_waits_is_never_touched_and_what_points_to_none_goes() {
+fn live_jobs_stay_dangling_pointers_go() {
     let mut world = holder();
     let running = live_job(&mut world, 1, JobState::Running, Some("k1"));
     let waiting = live_job(&mut world, 2, JobState::Submitted, None);
@@ -389,7 +389,7 @@ fn a_job_that_runs_or_waits_is_never_touched_and_what_points_to_none_goes() {
 
 /// W2, W6: every transaction begins with the fence, and is bounded.
 #[test]
-fn w2_deletions_are_fenced_and_bounded_and_one_look_serves_all_of_an_hour() {
+fn w2_deletions_are_fenced_and_batched() {
     let mut world = holder();
     for n in 0..150 {
         final_job(&mut world, n, |job| job.key = Some(format!("k{n}")));
@@ -422,7 +422,7 @@ fn w2_deletions_are_fenced_and_bounded_and_one_look_serves_all_of_an_hour() {
 
 /// C1: an hour with more records than one answer holds is read and emptied page by page.
 #[test]
-fn an_hour_that_is_over_full_is_worked_through_in_pages() {
+fn large_hour_is_paged() {
     let mut world = holder();
     let folder = layout().hour("done", world.stamp().0 / 3_600_000);
     for n in 0..2_500 {
@@ -442,7 +442,7 @@ fn an_hour_that_is_over_full_is_worked_through_in_pages() {
 
 /// Every read has the store timeout, so a slow store is asked for smaller pages.
 #[test]
-fn an_hour_that_is_too_much_to_read_in_time_is_read_in_smaller_pages() {
+fn slow_store_gets_smaller_pages() {
     let mut world = holder();
     for n in 0..300 {
         final_job(&mut world, n, |_| {});
@@ -456,7 +456,7 @@ fn an_hour_that_is_too_much_to_read_in_time_is_read_in_smaller_pages() {
 /// Cleanup is not urgent: it has one store operation at a time, and reads at most one hour's folder
 /// per second.
 #[test]
-fn a_pass_begins_two_minutes_after_the_take_over_and_looks_at_one_hour_a_second() {
+fn first_pass_is_delayed_and_paced() {
     let mut world = holder();
     let looks = |world: &World| {
         let all = world.queries.iter().flat_map(|query| query.pages.keys());
@@ -473,7 +473,7 @@ fn a_pass_begins_two_minutes_after_the_take_over_and_looks_at_one_hour_a_second(
 
 /// W1: one record that was changed meanwhile does not prevent the deletion of the others.
 #[test]
-fn a_refused_deletion_is_tried_again_one_by_one() {
+fn refused_batch_is_retried_singly() {
     let mut world = holder();
     let keys = [1, 2, 3].map(|n| final_job(&mut world, n, |_| {}));
     world.sleep(HOUR * 73);
@@ -489,7 +489,7 @@ fn a_refused_deletion_is_tried_again_one_by_one() {
 
 /// W4: objects are deleted only when their records are known to be gone.
 #[test]
-fn w4_a_lost_answer_is_settled_by_a_read_before_objects_go() {
+fn w4_objects_await_confirmed_deletion() {
     for (say, left) in [(Say::Lost, false), (Say::Unknown, true)] {
         let mut world = holder();
         let done = final_job(&mut world, 1, |job| {
@@ -509,7 +509,7 @@ fn w4_a_lost_answer_is_settled_by_a_read_before_objects_go() {
 
 /// S, W1: a server that has lost the singleton deletes nothing more.
 #[test]
-fn a_tenure_that_ended_deletes_nothing() {
+fn ended_tenure_deletes_nothing() {
     let mut world = World::member(1, &[1, 2], 1);
     let done = final_job(&mut world, 1, |job| {
         job.result = Some(Payload::Object("result-1".into()));
@@ -526,7 +526,7 @@ fn a_tenure_that_ended_deletes_nothing() {
 }
 
 #[test]
-fn a_store_that_was_away_delays_and_a_damaged_record_is_named_and_stays() {
+fn survives_outage_and_damaged_record() {
     let mut world = holder();
     let done = final_job(&mut world, 1, |_| {});
     let damaged = final_job(&mut world, 2, |_| {});
@@ -544,7 +544,7 @@ fn a_store_that_was_away_delays_and_a_damaged_record_is_named_and_stays() {
 }
 
 #[test]
-fn a_pass_comes_once_an_hour_and_only_the_first_of_a_day_looks_far_back() {
+fn passes_hourly_far_pass_daily() {
     let mut world = holder();
     let [first, between, second] = [40, 20, 40].map(|minutes| {
         world.pages = 0;
@@ -556,7 +556,7 @@ fn a_pass_comes_once_an_hour_and_only_the_first_of_a_day_looks_far_back() {
 }
 
 #[test]
-fn a_pass_that_is_far_back_lets_a_due_one_go_first_and_then_goes_on() {
+fn far_pass_yields_to_due_pass() {
     let mut world = holder();
     let old = final_job(&mut world, 1, |_| {});
     world.now = world.now.after(HOUR * 1_000);

@@ -11,7 +11,7 @@ use crate::store::transaction::Change;
 use serde_json::json;
 
 #[test]
-fn f9_a_read_that_our_commit_overtook_is_repeated_and_shows_no_damage() {
+fn f9_overtaken_read_is_no_damage() {
     let mut world = World::member(1, &[1], 1);
     world.meets(&s(2));
     world.watched = false;
@@ -26,7 +26,7 @@ fn f9_a_read_that_our_commit_overtook_is_repeated_and_shows_no_damage() {
 }
 
 #[test]
-fn f9_the_late_outcome_of_a_commit_does_not_lower_the_watermark() {
+fn f9_late_outcome_keeps_watermark() {
     let mut world = World::member(2, &[1, 2], 1);
     world.hold(layout().challenge());
     world.silence(&s(1));
@@ -40,7 +40,7 @@ fn f9_the_late_outcome_of_a_commit_does_not_lower_the_watermark() {
 }
 
 #[test]
-fn f9_the_watermark_keeps_the_latest_eight_clusters() {
+fn f9_watermark_keeps_eight_clusters() {
     let former = ["a", "b", "c", "d", "e", "f", "g", "h"].map(|id| json!({"id": id, "writes": {}}));
     let mut world = starting_member();
     world
@@ -61,7 +61,7 @@ fn f9_damage_is_reported_once() {
 }
 
 #[test]
-fn a_member_outlives_an_unreadable_cluster_record() {
+fn member_survives_unreadable_cluster() {
     let mut world = World::member(1, &[1], 1);
     world.other(|write| write.put_any(cluster_key(), "{".into()));
     assert_eq!(world.stops, []);
@@ -70,7 +70,7 @@ fn a_member_outlives_an_unreadable_cluster_record() {
 
 /// `pass` fails if a timer spins.
 #[test]
-fn without_a_readable_singleton_a_member_neither_claims_nor_downs_nor_spins() {
+fn unreadable_singleton_causes_no_writes() {
     let mut world = starting_member();
     world.holder_pulses = false;
     world.other(|write| write.put_any(layout().singleton(), "{".into()));

@@ -9,7 +9,7 @@ use crate::store::model::StoreModel;
 use crate::wire::{Message, NackReason};
 
 #[test]
-fn f1_only_a_starting_server_makes_contact_and_only_with_seeds_and_members() {
+fn f1_starter_contacts_seeds_and_members() {
     for (mut world, expected) in [
         (World::newcomer(&s(1), &[4], 4), &[2, 4][..]),
         (World::member(1, &[1, 4], 4), &[]),
@@ -22,7 +22,7 @@ fn f1_only_a_starting_server_makes_contact_and_only_with_seeds_and_members() {
 }
 
 #[test]
-fn f1_an_answer_is_forgotten_with_its_connection() {
+fn f1_disconnect_forgets_answer() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     nack(&mut world, 2, NackReason::Storeless);
     world.tell(Input::Link(LinkEvent::Down { peer: s(2) }));
@@ -31,7 +31,7 @@ fn f1_an_answer_is_forgotten_with_its_connection() {
 }
 
 #[test]
-fn f1_a_member_that_cannot_write_declines_only_if_the_holder_is_unreachable() {
+fn f1_read_only_member_needs_holder() {
     for (holder, peer_is_alive, accepts) in [(1, true, true), (2, true, true), (2, false, false)] {
         let mut world = World::member(1, &[1, 2], holder);
         world.read_only = true;
@@ -49,7 +49,7 @@ fn f1_a_member_that_cannot_write_declines_only_if_the_holder_is_unreachable() {
 }
 
 #[test]
-fn f2_a_refusal_that_arrives_after_the_admission_is_ignored() {
+fn f2_refusal_after_admission_is_ignored() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     ack(&mut world, 1);
     world.lists(&[1, 2, 3].map(s));
@@ -59,7 +59,7 @@ fn f2_a_refusal_that_arrives_after_the_admission_is_ignored() {
 }
 
 #[test]
-fn f3_a_server_that_is_stopped_at_its_turn_does_not_bootstrap() {
+fn f3_stopped_server_does_not_bootstrap() {
     let mut world = World::without_cluster(&s(1));
     world.pass(ms(4_999));
     world.now = world.now.after(ms(1));
@@ -68,7 +68,7 @@ fn f3_a_server_that_is_stopped_at_its_turn_does_not_bootstrap() {
 }
 
 #[test]
-fn f4_a_turn_has_its_own_timer() {
+fn f4_turn_has_own_timer() {
     let mut config = config();
     config.times.refound_after = ms(10_030);
     let mut store = StoreModel::new();
@@ -82,7 +82,7 @@ fn f4_a_turn_has_its_own_timer() {
 }
 
 #[test]
-fn f7_a_rejection_is_forgotten_once_its_address_is_not_dialled() {
+fn f7_undialled_rejection_is_forgotten() {
     let mut world = World::member(1, &[1, 2], 1);
     let rejected = Input::Link(LinkEvent::Rejected {
         address: s(2).address,

@@ -27,7 +27,7 @@ fn disconnect(world: &mut World, peer: u16) {
 }
 
 #[test]
-fn r4_a_roster_change_with_an_unknown_outcome_is_announced_again() {
+fn r4_unknown_roster_outcome_announces_again() {
     let mut world = announced_without(&[1, 2, 3, 4]);
     world.hold(cluster_key());
     world.pass(secs(2));
@@ -37,7 +37,7 @@ fn r4_a_roster_change_with_an_unknown_outcome_is_announced_again() {
 }
 
 #[test]
-fn r9_answers_are_half_a_second_apart() {
+fn r9_answers_are_spaced() {
     let mut world = announced_without(&[1, 2, 3]);
     side_announces(&mut world, &[2], 3);
     assert_eq!(announcements(&world), 1);
@@ -46,7 +46,7 @@ fn r9_answers_are_half_a_second_apart() {
 }
 
 #[test]
-fn r9_an_answer_is_not_repeated_if_a_read_shows_it() {
+fn r9_visible_answer_is_not_repeated() {
     let mut world = announced_without(&[1, 2, 3]);
     world.hold(layout().split());
     side_announces(&mut world, &[2], 3);
@@ -57,7 +57,7 @@ fn r9_an_answer_is_not_repeated_if_a_read_shows_it() {
 }
 
 #[test]
-fn r9_a_side_that_shrinks_while_it_announces_does_not_wait_for_stable_after() {
+fn r9_shrinking_side_skips_stable_after() {
     let mut world = announcing();
     disconnect(&mut world, 4);
     world.let_go(Say::Commit);
@@ -65,7 +65,7 @@ fn r9_a_side_that_shrinks_while_it_announces_does_not_wait_for_stable_after() {
 }
 
 #[test]
-fn r9_an_answer_counts_if_it_is_read_before_our_own_outcome_arrives() {
+fn r9_answer_before_own_outcome_counts() {
     let mut world = announcing();
     world.carry_out_held();
     side_announces(&mut world, &[1, 2, 3], 3);
@@ -74,7 +74,7 @@ fn r9_an_answer_counts_if_it_is_read_before_our_own_outcome_arrives() {
 }
 
 #[test]
-fn r9_after_a_change_of_sides_a_higher_one_is_possible_again() {
+fn r9_side_change_allows_higher_rival() {
     let mut world = announced_without(&[1, 2]);
     side_announces(&mut world, &[2], 3);
     disconnect(&mut world, 3);
@@ -83,7 +83,7 @@ fn r9_after_a_change_of_sides_a_higher_one_is_possible_again() {
 }
 
 #[test]
-fn r9_a_side_that_has_become_preferred_does_not_wait_after_an_outage() {
+fn r9_newly_preferred_side_skips_wait() {
     let mut world = announced_without(&[1, 2, 3, 4]);
     world.tell(Input::StoreChanged(Change::Everything));
     world.hears(&s(1));
@@ -91,7 +91,7 @@ fn r9_a_side_that_has_become_preferred_does_not_wait_after_an_outage() {
 }
 
 #[test]
-fn r4_an_announcement_counts_if_it_is_read_together_with_its_generation() {
+fn r4_announcement_with_new_generation_counts() {
     let mut world = announced_without(&[1, 2, 3]);
     world.watched = false;
     world.lists(&[2, 4, 5].map(s));
@@ -101,7 +101,7 @@ fn r4_an_announcement_counts_if_it_is_read_together_with_its_generation() {
 }
 
 #[test]
-fn s5_a_pause_does_not_count_for_stable_after() {
+fn s5_pause_restarts_stable_after() {
     let mut world = World::member(1, &ALL, 1);
     disconnect(&mut world, 5);
     world.sleep(secs(10));
@@ -109,7 +109,7 @@ fn s5_a_pause_does_not_count_for_stable_after() {
 }
 
 #[test]
-fn r5_the_writer_takes_the_singleton_although_an_older_member_stays() {
+fn r5_roster_writer_takes_singleton() {
     let mut world = World::member(3, &[1, 2, 3], 2);
     disconnect(&mut world, 2);
     world.pass(secs(20));

@@ -79,7 +79,7 @@ fn ahead_of_copy(key: &Key) -> (World, StoreModel) {
 }
 
 #[test]
-fn f10_a_member_that_misses_a_write_of_any_record_ends_all_fences_and_exits() {
+fn f10_lost_write_seals_and_exits() {
     for key in five_records() {
         let (mut world, copy) = ahead_of_copy(&key);
         world.goes_back_to(copy);
@@ -89,7 +89,7 @@ fn f10_a_member_that_misses_a_write_of_any_record_ends_all_fences_and_exits() {
 }
 
 #[test]
-fn f9_another_write_of_the_same_version_does_not_hide_the_loss() {
+fn f9_same_version_hides_no_loss() {
     let (mut world, copy) = ahead_of_copy(&layout().singleton());
     world.store = copy;
     world.rewrites(&layout().singleton());
@@ -97,7 +97,7 @@ fn f9_another_write_of_the_same_version_does_not_hide_the_loss() {
 }
 
 #[test]
-fn f10_a_stale_read_seals_nothing() {
+fn f10_stale_read_seals_nothing() {
     let (mut world, copy) = ahead_of_copy(&layout().pulse());
     let current = world.store.clone();
     world.holding.insert(layout().singleton());
@@ -115,7 +115,7 @@ fn f10_a_stale_read_seals_nothing() {
 }
 
 #[test]
-fn f10_a_member_that_cannot_seal_exits_and_its_successor_seals() {
+fn f10_next_incarnation_completes_failed_seal() {
     let (mut world, copy) = ahead_of_copy(&layout().pulse());
     world.read_only = true;
     world.goes_back_to(copy);
@@ -130,7 +130,7 @@ fn f10_a_member_that_cannot_seal_exits_and_its_successor_seals() {
 }
 
 #[test]
-fn f10_an_interrupted_seal_is_completed() {
+fn f10_interrupted_seal_is_completed() {
     let (world, copy) = ahead_of_copy(&layout().pulse());
     let mut half_sealed = World::start(&s(3), copy, config());
     half_sealed.other(|one| one.delete_any(layout().singleton()));
@@ -139,7 +139,7 @@ fn f10_an_interrupted_seal_is_completed() {
 }
 
 #[test]
-fn f9_each_missing_record_is_named_also_after_a_restart() {
+fn f9_missing_record_is_named() {
     for key in five_records() {
         let mut world = World::member(1, &[1], 1);
         world.holder_pulses = false;
@@ -154,7 +154,7 @@ fn f9_each_missing_record_is_named_also_after_a_restart() {
 }
 
 #[test]
-fn f9_an_outdated_watermark_finds_a_lost_cluster_record_at_every_start() {
+fn f9_outdated_watermark_detects_missing_cluster() {
     let world = World::member(1, &[1, 2], 2);
     let mut others = World::start(&s(3), world.store.clone(), config());
     others.pulses();
@@ -166,7 +166,7 @@ fn f9_an_outdated_watermark_finds_a_lost_cluster_record_at_every_start() {
 }
 
 #[test]
-fn f9_a_whole_store_and_an_empty_one_are_no_damage() {
+fn f9_intact_or_empty_store_passes() {
     let world = World::member(1, &[1], 1);
     let mut empty = World::start(&reborn(1), StoreModel::new(), config());
     // Every cluster of these tests has one id, which a real bootstrap never repeats.
@@ -185,7 +185,7 @@ fn f9_a_whole_store_and_an_empty_one_are_no_damage() {
 }
 
 #[test]
-fn f11_a_late_admission_does_not_overwrite_the_new_cluster() {
+fn f11_late_admission_is_refused() {
     let mut world = World::member(1, &[1], 1);
     let old = world.get::<ClusterRecord>(&cluster_key()).unwrap();
     world.hold(cluster_key());
@@ -208,7 +208,7 @@ fn f11_a_late_admission_does_not_overwrite_the_new_cluster() {
 }
 
 #[test]
-fn f11_a_waiting_server_starts_again_after_the_repair_and_remembers_the_old_cluster() {
+fn f11_repair_restarts_waiting_server() {
     let (world, copy) = ahead_of_copy(&layout().pulse());
     let mut waiting = world.restarted_on(copy.clone());
     let mut repaired: ClusterRecord = waiting.get(&cluster_key()).unwrap().value;
@@ -220,7 +220,7 @@ fn f11_a_waiting_server_starts_again_after_the_repair_and_remembers_the_old_clus
 }
 
 #[test]
-fn f11_a_server_that_starts_during_a_repair_waits_for_its_end() {
+fn f11_starting_server_awaits_repair() {
     let mut world = World::member(1, &[1], 1);
     let whole: ClusterRecord = world.get(&cluster_key()).unwrap().value;
     world.other(|one| one.put_any(cluster_key(), r#"{"restoring":"two"}"#.into()));
@@ -232,7 +232,7 @@ fn f11_a_server_that_starts_during_a_repair_waits_for_its_end() {
 }
 
 #[test]
-fn w7_a_damaged_list_of_former_clusters_is_reported() {
+fn w7_damaged_former_list_is_reported() {
     let mut world = World::member(1, &[1], 1);
     let whole: ClusterRecord = world.get(&cluster_key()).unwrap().value;
     let mut damaged = serde_json::json!(whole);
@@ -245,7 +245,7 @@ fn w7_a_damaged_list_of_former_clusters_is_reported() {
 }
 
 #[test]
-fn f9_a_server_that_returns_late_does_not_seal_a_cluster_that_has_moved_on() {
+fn f9_late_server_spares_advanced_cluster() {
     let (world, copy) = ahead_of_copy(&layout().split());
     world
         .restarted_on(copy.clone())
@@ -257,7 +257,7 @@ fn f9_a_server_that_returns_late_does_not_seal_a_cluster_that_has_moved_on() {
 }
 
 #[test]
-fn f9_a_cluster_that_was_replaced_does_not_come_back_even_with_all_its_writes() {
+fn f9_replaced_cluster_never_returns() {
     let original = World::member(1, &[1], 1);
     let copy_as = |id: &str, former: &[&str]| {
         let mut copy = World::start(&s(3), original.store.clone(), config());

@@ -19,7 +19,7 @@ fn settles(list: &[&str]) -> Vec<String> {
 
 /// C4: an open call past its deadline is expired, guarded by its version.
 #[test]
-fn c4_an_open_call_past_its_deadline_is_expired_under_its_version() {
+fn c4_expiry_is_guarded_by_version() {
     let mut world = gateway();
     world.asks(1, creation("etl"));
     world.pass(ms(29_990));
@@ -36,7 +36,7 @@ fn c4_an_open_call_past_its_deadline_is_expired_under_its_version() {
 
 /// C4: the holder accepted it in the last moment.
 #[test]
-fn c4_a_call_that_is_accepted_in_the_last_moment_does_not_expire() {
+fn c4_last_moment_acceptance_wins() {
     let mut world = gateway();
     world.hold(layout().settled(&call_id(1)));
     world.asks(1, creation("etl"));
@@ -66,7 +66,7 @@ fn accepts(world: &mut World) {
 
 /// C4: an accepted call does not expire; the gateway reports it as in progress, with its context.
 #[test]
-fn c4_an_accepted_call_past_its_deadline_is_in_progress_and_stays() {
+fn c4_accepted_call_stays_in_progress() {
     let mut world = gateway();
     world.asks(1, creation("etl"));
     accepts(&mut world);
@@ -82,7 +82,7 @@ fn c4_an_accepted_call_past_its_deadline_is_in_progress_and_stays() {
 }
 
 #[test]
-fn c4_without_the_store_the_outcome_is_unknown() {
+fn c4_store_outage_answers_unknown() {
     let mut world = gateway();
     world.asks(1, creation("etl"));
     world.store_away = true;
@@ -101,7 +101,7 @@ fn c4_without_the_store_the_outcome_is_unknown() {
 
 /// W4: an expiry whose answer was lost is not claimed to have happened.
 #[test]
-fn c4_an_expiry_of_unknown_outcome_is_answered_as_unknown() {
+fn c4_unknown_expiry_answers_unknown() {
     let mut world = gateway();
     world.hold(layout().settled(&call_id(1)));
     world.asks(1, creation("etl"));
@@ -112,7 +112,7 @@ fn c4_an_expiry_of_unknown_outcome_is_answered_as_unknown() {
 
 /// The record gets the time that is left when it is written, so a late one ends with its request.
 #[test]
-fn c4_a_call_that_is_written_late_has_the_rest_of_its_time() {
+fn c4_late_write_gets_remaining_time() {
     let mut world = gateway();
     world.store_away = true;
     world.asks(1, creation("etl"));
@@ -131,7 +131,7 @@ fn c4_a_call_that_is_written_late_has_the_rest_of_its_time() {
 }
 
 #[test]
-fn c4_a_call_is_decided_within_the_time_that_its_client_waits() {
+fn c4_deadline_follows_client_wait() {
     for (wait, deadline) in [(secs(5), 5_000), (secs(60), 30_000), (secs(0), 30_000)] {
         let mut world = gateway();
         world.asks_with(1, creation("etl"), None, wait);
@@ -149,7 +149,7 @@ fn c4_a_call_is_decided_within_the_time_that_its_client_waits() {
 /// C4: the gateway's own clock does not expire a call. By the store's clock it has time left, so it
 /// stays open.
 #[test]
-fn c4_a_gateway_expires_nothing_before_the_stores_clock_is_past_the_deadline() {
+fn c4_only_store_clock_expires() {
     for (late, expires) in [(ms(500), true), (secs(10), false)] {
         let mut world = gateway();
         world.asks(1, creation("etl"));
@@ -169,7 +169,7 @@ fn c4_a_gateway_expires_nothing_before_the_stores_clock_is_past_the_deadline() {
 
 /// C5: a key that was cleaned up does not keep its call from expiring.
 #[test]
-fn c4_a_call_whose_key_is_gone_expires_all_the_same() {
+fn c4_expires_despite_missing_key() {
     let mut world = gateway();
     world.asks_with(1, creation("etl"), key("ab1", "body"), secs(30));
     world.other(|one| one.delete_any(layout().idempotency("ab1")));
@@ -204,7 +204,7 @@ fn undecided(n: u64) -> World {
 
 /// C4, C5: its gateway is dead, and nobody decided it: the holder expires it, and frees its key.
 #[test]
-fn c4_the_holder_expires_the_open_calls_of_dead_gateways_and_decides_them_no_more() {
+fn c4_holder_expires_orphaned_calls() {
     let mut world = undecided(1);
     world.pass(secs(31));
     assert_eq!(world.call(1), Some(CallState::Open));
@@ -222,7 +222,7 @@ fn c4_the_holder_expires_the_open_calls_of_dead_gateways_and_decides_them_no_mor
 }
 
 #[test]
-fn c4_the_holder_accepts_an_open_call_that_has_time_left() {
+fn c4_holder_accepts_call_in_time() {
     let mut world = undecided(1);
     world.pass(secs(29));
     world.takes_office(&s(2));
@@ -231,7 +231,7 @@ fn c4_the_holder_accepts_an_open_call_that_has_time_left() {
 
 /// C4: a call that the holder cannot decide in time, since its context is busy.
 #[test]
-fn c4_the_holder_expires_a_call_that_it_could_not_decide_in_time() {
+fn c4_holder_expires_undecided_call() {
     let mut world = World::with_context();
     world.hold(layout().context(&context_id(1)));
     world.others_call(2, deletion("etl"));
@@ -253,7 +253,7 @@ fn c4_the_holder_expires_a_call_that_it_could_not_decide_in_time() {
 
 /// C4: the expiry is guarded by the call's version, and another server changed the call first.
 #[test]
-fn c4_an_expiry_of_the_holder_is_void_when_the_call_was_changed() {
+fn c4_changed_call_voids_expiry() {
     let mut world = undecided(1);
     world.pass(secs(31));
     world.hold(layout().settled(&call_id(1)));
@@ -269,7 +269,7 @@ fn c4_an_expiry_of_the_holder_is_void_when_the_call_was_changed() {
 /// Terms: a step back of the store's clock delays deadlines, also of earlier records, but expires
 /// nothing.
 #[test]
-fn c4_a_store_whose_clock_steps_back_goes_on_having_its_calls_decided() {
+fn c4_store_clock_steps_back() {
     let mut world = World::member(1, &[1, 2], 1);
     world.pass(secs(5));
     world.store_clock -= 3_600_000;
@@ -285,7 +285,7 @@ fn c4_a_store_whose_clock_steps_back_goes_on_having_its_calls_decided() {
 
 /// Terms: a leap of the store's clock is accepted only after a second response confirms it.
 #[test]
-fn c4_one_stamp_that_leaps_expires_nothing() {
+fn c4_single_clock_leap_expires_nothing() {
     let mut world = undecided(1);
     world.slow_reads = true;
     world.takes_office(&s(2));
@@ -313,7 +313,7 @@ fn starts() -> World {
 
 /// E1: its driver could not report that it was ready.
 #[test]
-fn e1_an_engine_that_got_ready_while_the_store_was_away_is_not_stopped() {
+fn e1_start_survives_store_outage() {
     let mut world = starts();
     world.pass(secs(10));
     world.store_away = true;
@@ -325,7 +325,7 @@ fn e1_an_engine_that_got_ready_while_the_store_was_away_is_not_stopped() {
 }
 
 #[test]
-fn e1_a_store_that_hiccups_does_not_put_off_the_end_of_a_start_for_ever() {
+fn e1_brief_outages_cannot_prevent_timeout() {
     let mut world = starts();
     for _ in 0..4 {
         world.pass(secs(30));

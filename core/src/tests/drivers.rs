@@ -32,7 +32,7 @@ fn says_seen(world: &mut World, from: &Identity) {
 }
 
 #[test]
-fn e8_a_server_reports_a_driver_to_the_holder_every_ten_seconds() {
+fn e8_reported_every_ten_seconds() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     beats(&mut world, 40);
     assert_eq!(reports(&world), vec![s(1); 4]);
@@ -40,7 +40,7 @@ fn e8_a_server_reports_a_driver_to_the_holder_every_ten_seconds() {
 
 /// The new holder counts from its take-over, but depends on our reports.
 #[test]
-fn e8_a_new_holder_is_told_at_once() {
+fn e8_new_holder_gets_immediate_report() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     beats(&mut world, 3);
     world.takes_office(&s(3));
@@ -49,7 +49,7 @@ fn e8_a_new_holder_is_told_at_once() {
 }
 
 #[test]
-fn e8_a_holder_reports_to_nobody_and_nobody_is_told_without_a_link() {
+fn e8_report_needs_connected_remote_holder() {
     let mut holder = World::member(1, &[1, 2], 1);
     beats(&mut holder, 30);
     assert_eq!(reports(&holder), []);
@@ -60,7 +60,7 @@ fn e8_a_holder_reports_to_nobody_and_nobody_is_told_without_a_link() {
 }
 
 #[test]
-fn e8_a_driver_that_others_report_is_verified_but_not_lost() {
+fn e8_reported_driver_is_not_lost() {
     let mut world = World::member(1, &[1, 2], 1).runs_context();
     world.driver_is_gone();
     for _ in 0..100 {
@@ -77,7 +77,7 @@ fn e8_a_driver_that_others_report_is_verified_but_not_lost() {
 }
 
 #[test]
-fn e8_a_report_of_a_server_that_is_not_listed_counts_for_nothing() {
+fn e8_non_member_report_is_ignored() {
     let mut world = World::member(1, &[1, 2], 1).runs_context();
     world.driver_is_gone();
     for _ in 0..31 {
@@ -90,7 +90,7 @@ fn e8_a_report_of_a_server_that_is_not_listed_counts_for_nothing() {
 /// Many drivers come and go. They do not displace one whose recent heartbeats reach only another
 /// server.
 #[test]
-fn e8_a_driver_that_another_server_hears_outlives_thousands_of_others() {
+fn e8_reported_driver_survives_eviction() {
     let mut world = World::member(1, &[1, 2], 1).runs_context();
     world.driver_is_gone();
     let others = |world: &mut World, numbers: std::ops::Range<u64>| {
@@ -118,7 +118,7 @@ fn confirmed(world: &World) -> Vec<u64> {
 }
 
 #[test]
-fn e8_a_server_with_the_store_confirms_that_it_hears_a_driver_and_names_the_roster() {
+fn e8_confirmation_names_members() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.driver_beats(1, 7);
     let servers = vec![s(1), s(2), s(3)];
@@ -131,7 +131,7 @@ fn e8_a_server_with_the_store_confirms_that_it_hears_a_driver_and_names_the_rost
 
 /// E8.
 #[test]
-fn e8_a_server_without_store_confirms_only_while_it_is_connected_with_the_holder() {
+fn e8_storeless_confirmation_needs_holder() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.store_away = true;
     world.pass(secs(2));
@@ -150,7 +150,7 @@ fn e8_a_server_without_store_confirms_only_while_it_is_connected_with_the_holder
 
 /// E8: a holder that has no store either may be a former one, on our side of a partition.
 #[test]
-fn e8_a_server_without_store_trusts_a_holder_that_has_it_or_is_with_most() {
+fn e8_holder_needs_store_or_majority() {
     const AWAY: u64 = 60_000;
     for (what, me, holders_age, missing, confirms) in [
         ("the holder has the store", 2, 0, &[3, 4][..], true),
@@ -187,14 +187,14 @@ fn e8_a_server_without_store_trusts_a_holder_that_has_it_or_is_with_most() {
 }
 
 #[test]
-fn e8_a_server_that_is_not_listed_confirms_nothing() {
+fn e8_non_member_confirms_nothing() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     world.driver_beats(1, 1);
     assert_eq!(confirmed(&world), [0; 0]);
 }
 
 #[test]
-fn the_drivers_that_a_server_remembers_are_bounded_and_linked_ones_stay() {
+fn eviction_keeps_connected_drivers() {
     let mut world = World::member(2, &[1, 2], 1);
     world.driver_is_linked(1);
     for number in 0..2 * DRIVERS_MAX as u64 {

@@ -28,7 +28,7 @@ fn writing() -> World {
 }
 
 #[test]
-fn a_job_is_read_once_for_each_write_of_its_driver() {
+fn one_read_per_driver_write() {
     let mut world = World::with_context();
     world.submits(2, true);
     world.job_becomes(2, JobState::Running);
@@ -38,7 +38,7 @@ fn a_job_is_read_once_for_each_write_of_its_driver() {
 }
 
 #[test]
-fn an_echo_may_precede_the_response() {
+fn echo_precedes_response() {
     let mut world = writing();
     world.carry_out_held();
     world.let_go(Say::Commit);
@@ -48,7 +48,7 @@ fn an_echo_may_precede_the_response() {
 }
 
 #[test]
-fn a_change_may_precede_the_response() {
+fn change_precedes_response() {
     let mut world = writing();
     world.carry_out_held();
     world.job_becomes(2, JobState::Running);
@@ -57,7 +57,7 @@ fn a_change_may_precede_the_response() {
 }
 
 #[test]
-fn a_change_that_passes_for_the_echo_is_read_soon() {
+fn mistaken_echo_is_read_soon() {
     let mut world = writing();
     world.watched = false;
     world.let_go(Say::Commit);
@@ -68,7 +68,7 @@ fn a_change_that_passes_for_the_echo_is_read_soon() {
 }
 
 #[test]
-fn no_echo_is_expected_after_a_lost_watch() {
+fn lost_watch_expects_no_echo() {
     let mut world = writing();
     world.watched = false;
     world.let_go(Say::Commit);
@@ -79,7 +79,7 @@ fn no_echo_is_expected_after_a_lost_watch() {
 }
 
 #[test]
-fn no_read_is_postponed_past_the_deadline() {
+fn no_read_postponed_past_deadline() {
     let mut world = World::with_context();
     let job = NewJob {
         wait: ms(300),
@@ -93,7 +93,7 @@ fn no_read_is_postponed_past_the_deadline() {
 }
 
 #[test]
-fn the_holder_reads_a_refused_call_once() {
+fn refused_call_is_read_once() {
     let mut world = World::holder();
     world.slow_reads = true;
     world.others_call(2, deletion("absent"));
@@ -104,7 +104,7 @@ fn the_holder_reads_a_refused_call_once() {
 }
 
 #[test]
-fn a_call_that_goes_during_its_settling_is_forgotten() {
+fn call_removed_during_settling() {
     let mut world = World::holder();
     let settled = layout().settled(&call_id(2));
     world.hold(settled.clone());

@@ -55,7 +55,7 @@ fn holder_dies(world: &mut World) {
 }
 
 #[test]
-fn e1_an_intent_is_launched_once_by_the_server_that_it_names() {
+fn e1_intent_is_launched_once() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     world.pass(secs(20));
@@ -76,7 +76,7 @@ fn launch_fails(world: &mut World) {
 /// Its call's key is missing, as after a restore from a copy: deleting it would make every step
 /// fail.
 #[test]
-fn e1_a_context_ends_whose_call_has_lost_its_key() {
+fn e1_context_ends_despite_missing_key() {
     let mut world = World::holder();
     world.asks_with(1, creation("etl"), key("ab1", "body"), secs(30));
     world.other(|one| one.delete_any(layout().idempotency("ab1")));
@@ -87,7 +87,7 @@ fn e1_a_context_ends_whose_call_has_lost_its_key() {
 
 /// The launch failed and the context ended before the outcome of its creation arrived.
 #[test]
-fn e1_an_answer_that_later_reads_overtook_launches_nothing_again() {
+fn e1_overtaken_response_launches_nothing() {
     let mut world = World::holder();
     world.hold(layout().context(&context_id(1)));
     world.asks(1, creation("etl"));
@@ -104,7 +104,7 @@ fn e1_an_answer_that_later_reads_overtook_launches_nothing_again() {
 
 /// E2: an intent that no driver took may be superseded; the launch carries the new number.
 #[test]
-fn e2_an_intent_that_no_driver_took_is_superseded_when_its_server_is_gone() {
+fn e2_dead_servers_intent_is_superseded() {
     let mut world = launched_by_another();
     holder_dies(&mut world);
     let supersede = ops(&["check singleton@1", "put context/CTX@0", "put owner/CTX@0"]);
@@ -114,7 +114,7 @@ fn e2_an_intent_that_no_driver_took_is_superseded_when_its_server_is_gone() {
 
 /// E2: the driver of the old intent took the owner record first.
 #[test]
-fn e2_a_superseding_is_void_when_a_driver_took_the_context_first() {
+fn e2_early_driver_voids_superseding() {
     let mut world = launched_by_another();
     world.hold(layout().owner(&context_id(1)));
     holder_dies(&mut world);
@@ -129,7 +129,7 @@ fn e2_a_superseding_is_void_when_a_driver_took_the_context_first() {
 
 /// The old holder lost the singleton between its commit and its launch, so the new one must launch.
 #[test]
-fn e2_an_intent_of_a_holder_that_lives_on_is_superseded_after_a_while() {
+fn e2_former_holders_intent_times_out() {
     let mut world = launched_by_another();
     world.takes_office(&s(2));
     world.pass(secs(4));
@@ -143,7 +143,7 @@ fn error(text: &str) -> JobError {
 }
 
 #[test]
-fn e2_a_launch_that_nobody_took_in_time_ends_its_context() {
+fn e2_untaken_launch_ends_context() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     world.pass(ms(29_900));
@@ -160,7 +160,7 @@ fn e2_a_launch_that_nobody_took_in_time_ends_its_context() {
 }
 
 #[test]
-fn e2_the_error_of_a_launch_that_timed_out_says_what_it_waited_for() {
+fn e2_launch_timeout_names_its_cause() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     world.tell(Input::EffectReport(EffectReport::LaunchWaiting {
@@ -174,7 +174,7 @@ fn e2_the_error_of_a_launch_that_timed_out_says_what_it_waited_for() {
 }
 
 #[test]
-fn e1_a_launch_that_failed_ends_its_context_at_once() {
+fn e1_failed_launch_ends_context_immediately() {
     for (number, ended) in [(2, false), (1, true)] {
         let mut world = World::holder();
         world.asks(1, creation("etl"));
@@ -189,7 +189,7 @@ fn e1_a_launch_that_failed_ends_its_context_at_once() {
 
 /// E3, E6: proof ends the attempt, with the last output in the error.
 #[test]
-fn e6_an_attempt_is_ended_by_proof() {
+fn e6_proof_ends_attempt() {
     let mut world = World::with_context();
     world.pass(secs(5));
     world.driver_is_gone();
@@ -202,7 +202,7 @@ fn e6_an_attempt_is_ended_by_proof() {
 
 /// E3: only proof ends an attempt; E6: closed ports are not proof.
 #[test]
-fn e6_a_driver_that_is_gone_from_sight_is_not_ended_without_proof() {
+fn e6_disconnect_is_no_proof() {
     for verdict in [None, Some(Verdict::Alive), Some(Verdict::Unknown)] {
         let mut world = World::with_context();
         world.driver_is_gone();
@@ -219,7 +219,7 @@ fn e6_a_driver_that_is_gone_from_sight_is_not_ended_without_proof() {
 
 /// E3: a proof applies to one driver; that of an older one says nothing about its successor.
 #[test]
-fn e3_the_proof_of_another_drivers_death_ends_nothing() {
+fn e3_other_drivers_death_is_ignored() {
     let mut world = World::with_context();
     for other in [None, Some(crate::identity::Incarnation(76))] {
         world.tell(Input::EffectReport(EffectReport::Verified {
@@ -235,7 +235,7 @@ fn e3_the_proof_of_another_drivers_death_ends_nothing() {
 
 /// E5: a kill names the intent and exactly this process.
 #[test]
-fn e5_a_driver_that_does_not_stop_is_killed_by_intent_and_process() {
+fn e5_overdue_stop_kills_driver() {
     let mut world = World::with_context();
     world.asks(2, deletion("etl"));
     world.pass(ms(14_900));
@@ -259,7 +259,7 @@ fn e5_a_driver_that_does_not_stop_is_killed_by_intent_and_process() {
 }
 
 #[test]
-fn e5_a_stop_that_takes_long_is_answered_and_goes_on() {
+fn e5_slow_stop_answers_in_progress() {
     let mut world = World::with_context();
     world.asks(2, deletion("etl"));
     world.pass(ms(13_100));
@@ -278,7 +278,7 @@ fn e5_a_stop_that_takes_long_is_answered_and_goes_on() {
 }
 
 #[test]
-fn e1_an_engine_that_is_not_ready_in_time_is_told_to_stop() {
+fn e1_start_timeout_stops_engine() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     world.driver_takes(1);
@@ -301,7 +301,7 @@ fn e1_an_engine_that_is_not_ready_in_time_is_told_to_stop() {
 
 /// E8: counted on the holder's own clock, from the last heartbeat; guarded by that version of `life`.
 #[test]
-fn e8_a_driver_that_nobody_hears_for_driver_lost_after_is_ended_under_its_life() {
+fn e8_silent_driver_is_declared_lost() {
     let mut world = World::with_context();
     world.pass(secs(100));
     world.driver_beats(1, 2);
@@ -321,7 +321,7 @@ fn e8_a_driver_that_nobody_hears_for_driver_lost_after_is_ended_under_its_life()
 }
 
 #[test]
-fn an_attempt_is_said_to_be_over_once_and_only_when_it_is() {
+fn attempt_end_is_logged_once() {
     let mut world = World::with_context();
     let said = |world: &World| {
         let is_end = |one: &&ClusterEvent| matches!(one, ClusterEvent::AttemptEnded { .. });
@@ -339,7 +339,7 @@ fn an_attempt_is_said_to_be_over_once_and_only_when_it_is() {
 
 /// The whole host was suspended, including the driver.
 #[test]
-fn e8_a_driver_gets_its_time_anew_when_the_holder_has_slept() {
+fn e8_holder_pause_restarts_driver_timeout() {
     let mut world = World::with_context();
     world.driver_is_gone();
     world.now = world.now.after(secs(8 * 3600));
@@ -352,7 +352,7 @@ fn e8_a_driver_gets_its_time_anew_when_the_holder_has_slept() {
 
 /// E8: the driver has just written a store heartbeat.
 #[test]
-fn e8_an_end_by_time_is_void_when_the_driver_gave_a_sign_of_life() {
+fn e8_store_heartbeat_voids_loss() {
     let mut world = World::with_context();
     world.driver_is_gone();
     world.hold(layout().owner(&context_id(1)));
@@ -368,7 +368,7 @@ fn e8_an_end_by_time_is_void_when_the_driver_gave_a_sign_of_life() {
 
 /// E8: the holder counts from when it saw `life` change, too.
 #[test]
-fn e8_a_driver_that_stamps_its_life_is_not_lost() {
+fn e8_store_heartbeats_keep_driver_alive() {
     let mut world = World::with_context();
     world.driver_is_gone();
     for _ in 0..20 {
@@ -384,7 +384,7 @@ fn e8_a_driver_that_stamps_its_life_is_not_lost() {
 
 /// E8: the holder also counts from its own take-over.
 #[test]
-fn e8_a_new_holder_counts_from_its_take_over() {
+fn e8_timeout_counts_from_take_over() {
     let mut world = launched_by_another();
     world.driver_takes(1);
     world.driver_is_ready(1);
@@ -398,7 +398,7 @@ fn e8_a_new_holder_counts_from_its_take_over() {
 
 /// E8: its heartbeats keep it alive indefinitely; the open connections of a stopped process do not.
 #[test]
-fn e8_a_driver_is_kept_by_its_beats_and_not_by_its_link() {
+fn e8_connection_alone_keeps_no_driver() {
     let mut world = World::with_context();
     for sequence in 2..50 {
         world.pass(secs(60));
@@ -428,7 +428,7 @@ fn e8_a_driver_is_kept_by_its_beats_and_not_by_its_link() {
 
 /// W5: the old holder had declared the driver lost, and died before it requested the kill.
 #[test]
-fn e8_a_later_holder_kills_the_driver_that_was_given_up() {
+fn e8_new_holder_kills_lost_driver() {
     let mut world = launched_by_another();
     world.driver_takes(1);
     let mut record = world.owner(1);
@@ -455,7 +455,7 @@ fn e8_a_later_holder_kills_the_driver_that_was_given_up() {
 
 /// E6: the same intent was launched twice, and the first driver has taken the context.
 #[test]
-fn e6_a_launch_that_fails_ends_no_attempt_of_another_driver() {
+fn e6_failed_launch_spares_other_driver() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     world.driver_takes(1);
@@ -474,7 +474,7 @@ fn e6_a_launch_that_fails_ends_no_attempt_of_another_driver() {
 
 /// E9: drivers are shown with their status, without an age, and are not on the ring.
 #[test]
-fn e9_drivers_are_shown_as_members_without_a_vote() {
+fn e9_drivers_are_non_voting_members() {
     let mut world = World::with_context();
     let view = world.server.view(world.now);
     let shown: Vec<_> = view
@@ -495,7 +495,7 @@ fn e9_drivers_are_shown_as_members_without_a_vote() {
 /// A listing that is older than our own commit does not make us forget the context, nor its
 /// launch.
 #[test]
-fn e4_a_listing_that_was_overtaken_by_a_creation_launches_no_second_driver() {
+fn e4_stale_listing_launches_nothing() {
     let mut world = World::holder();
     world.hold(layout().context(&context_id(1)));
     world.asks(1, creation("etl"));
@@ -509,7 +509,7 @@ fn e4_a_listing_that_was_overtaken_by_a_creation_launches_no_second_driver() {
 
 /// C2: the driver neither gets ready nor stops, and no kill reaches it.
 #[test]
-fn c2_a_creation_fails_in_time_although_its_driver_hangs() {
+fn c2_creation_fails_despite_hung_driver() {
     let mut world = World::holder();
     world.others_call(1, creation("etl"));
     world.driver_takes(1);

@@ -8,7 +8,7 @@ use crate::store::transaction::{Change, ReadOutcome};
 
 /// Only the holder decides anything about drivers.
 #[test]
-fn a_server_without_the_office_has_nothing_to_decide_when_a_driver_beats() {
+fn non_holder_skips_driver_heartbeat() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.driver_beats(1, 0);
     assert!(!world.server.node.service().needs_step());
@@ -16,7 +16,7 @@ fn a_server_without_the_office_has_nothing_to_decide_when_a_driver_beats() {
 
 /// B1: the event came after the read was sent, so its change is still unknown.
 #[test]
-fn b1_what_changed_during_a_read_that_failed_is_read_at_once() {
+fn b1_change_during_failed_read_rereads() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.slow_reads = true;
     let changed = || Input::StoreChanged(Change::Record(cluster_key()));

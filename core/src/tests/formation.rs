@@ -54,7 +54,7 @@ const FOUNDING: [&str; 5] = [
 ];
 
 #[test]
-fn f1_a_starting_server_reads_the_record_and_dials_seeds_and_roster() {
+fn f1_dials_seeds_and_members() {
     let world = World::newcomer(&s(7), &[4, 5], 4);
     let ports: Vec<_> = world.dials.iter().map(|one| one.port()).collect();
     assert_eq!(ports, [1, 2, 3, 4, 5]);
@@ -62,7 +62,7 @@ fn f1_a_starting_server_reads_the_record_and_dials_seeds_and_roster() {
 }
 
 #[test]
-fn f1_everybody_who_is_linked_is_contacted_and_again_each_second() {
+fn f1_contacts_repeat_each_second() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     link(&mut world, 1);
     link(&mut world, 2);
@@ -74,7 +74,7 @@ fn f1_everybody_who_is_linked_is_contacted_and_again_each_second() {
 
 /// Any member will do, whether it is a seed node or not.
 #[test]
-fn f1_a_member_that_answers_is_joined_through() {
+fn f1_joins_through_answering_member() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     link(&mut world, 1);
     ack(&mut world, 1);
@@ -83,7 +83,7 @@ fn f1_a_member_that_answers_is_joined_through() {
 
 /// A Nack never counts as a member's answer.
 #[test]
-fn f1_a_nack_is_no_answer_of_a_member() {
+fn f1_nack_is_no_answer() {
     for reason in [
         NackReason::Joining,
         NackReason::Leaving,
@@ -105,7 +105,7 @@ fn f1_a_nack_is_no_answer_of_a_member() {
 
 /// A Join that gets no answer is repeated as it is.
 #[test]
-fn f1_a_join_is_repeated_each_second_and_names_the_same_generation() {
+fn f1_join_repeats_with_same_generation() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     link(&mut world, 1);
     ack(&mut world, 1);
@@ -116,7 +116,7 @@ fn f1_a_join_is_repeated_each_second_and_names_the_same_generation() {
 
 /// A Join that was sent may still take effect, so a retry needs a new incarnation (F2).
 #[test]
-fn f1_who_is_not_listed_within_ten_seconds_begins_anew_as_a_fresh_incarnation() {
+fn f1_join_timeout_reincarnates() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     link(&mut world, 1);
     ack(&mut world, 1);
@@ -127,7 +127,7 @@ fn f1_who_is_not_listed_within_ten_seconds_begins_anew_as_a_fresh_incarnation() 
 }
 
 #[test]
-fn f1_who_answered_and_went_away_is_not_joined_through() {
+fn f1_disconnected_member_gets_no_join() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     link(&mut world, 1);
     ack(&mut world, 1);
@@ -138,7 +138,7 @@ fn f1_who_answered_and_went_away_is_not_joined_through() {
 }
 
 #[test]
-fn f2_a_joiner_whose_generation_moved_on_comes_again_as_a_fresh_incarnation() {
+fn f2_changed_generation_reincarnates() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     link(&mut world, 1);
     ack(&mut world, 1);
@@ -148,7 +148,7 @@ fn f2_a_joiner_whose_generation_moved_on_comes_again_as_a_fresh_incarnation() {
 
 /// Every member that answered gets a Join, for the same generation.
 #[test]
-fn f1_two_members_that_answer_are_both_asked_for_the_same_place() {
+fn f1_every_answering_member_gets_join() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     for n in [1, 2] {
         link(&mut world, n);
@@ -159,7 +159,7 @@ fn f1_two_members_that_answer_are_both_asked_for_the_same_place() {
 
 /// It is admitted only once all members send it heartbeats, even those that cannot admit it.
 #[test]
-fn f2_members_that_list_nobody_are_told_of_the_joiner_too() {
+fn f2_declining_members_get_join_too() {
     for reason in [NackReason::Storeless, NackReason::Leaving] {
         let mut world = World::newcomer(&s(3), &[1, 2], 1);
         link(&mut world, 1);
@@ -172,7 +172,7 @@ fn f2_members_that_list_nobody_are_told_of_the_joiner_too() {
 }
 
 #[test]
-fn f2_a_refusal_that_names_a_later_generation_makes_a_fresh_incarnation() {
+fn f2_later_generation_refusal_reincarnates() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     link(&mut world, 1);
     ack(&mut world, 1);
@@ -185,7 +185,7 @@ fn f2_a_refusal_that_names_a_later_generation_makes_a_fresh_incarnation() {
 }
 
 #[test]
-fn f2_a_joiner_that_the_next_generation_lists_is_listed() {
+fn f2_next_roster_admits_joiner() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     link(&mut world, 1);
     ack(&mut world, 1);
@@ -197,7 +197,7 @@ fn f2_a_joiner_that_the_next_generation_lists_is_listed() {
 
 /// All say that they are in no cluster.
 #[test]
-fn f3_the_first_seed_founds_at_once_when_all_others_are_uninitialised() {
+fn f3_first_seed_bootstraps_immediately() {
     let mut world = World::without_cluster(&s(1));
     nack(&mut world, 2, NackReason::Uninitialised);
     assert_eq!(world.commits, []);
@@ -212,7 +212,7 @@ fn f3_the_first_seed_founds_at_once_when_all_others_are_uninitialised() {
 
 /// Dead seeds cost the timeout once.
 #[test]
-fn f3_the_first_seed_founds_after_its_timeout_when_others_are_silent() {
+fn f3_silent_seeds_delay_bootstrap() {
     let mut world = World::without_cluster(&s(1));
     nack(&mut world, 2, NackReason::Uninitialised);
     world.pass(ms(4_990));
@@ -223,7 +223,7 @@ fn f3_the_first_seed_founds_after_its_timeout_when_others_are_silent() {
 
 /// A joining server cannot know that there is no cluster.
 #[test]
-fn f3_only_uninitialised_counts_towards_nobody_being_in_a_cluster() {
+fn f3_only_uninitialised_allows_early_bootstrap() {
     for reason in [NackReason::Joining, NackReason::Leaving] {
         let mut world = World::without_cluster(&s(1));
         nack(&mut world, 2, NackReason::Uninitialised);
@@ -237,7 +237,7 @@ fn f3_only_uninitialised_counts_towards_nobody_being_in_a_cluster() {
 }
 
 #[test]
-fn f3_what_a_seed_said_is_forgotten_with_its_link() {
+fn f3_disconnect_forgets_seeds_answer() {
     let mut world = World::without_cluster(&s(1));
     nack(&mut world, 2, NackReason::Uninitialised);
     world.tell(Input::Link(LinkEvent::Down { peer: s(2) }));
@@ -247,7 +247,7 @@ fn f3_what_a_seed_said_is_forgotten_with_its_link() {
 
 /// Later seeds take over in turn, where Akka waits forever.
 #[test]
-fn f3_the_ith_seed_waits_its_turn() {
+fn f3_later_seeds_wait_their_turn() {
     for (me, turn) in [(2, 25_000), (3, 45_000)] {
         let mut world = World::without_cluster(&s(me));
         world.pass(ms(turn - 10));
@@ -265,7 +265,7 @@ fn f3_the_ith_seed_waits_its_turn() {
 }
 
 #[test]
-fn f3_who_is_no_seed_never_founds() {
+fn f3_non_seed_never_bootstraps() {
     let mut world = World::without_cluster(&s(9));
     world.pass(secs(300));
     assert_eq!(world.commits, []);
@@ -273,7 +273,7 @@ fn f3_who_is_no_seed_never_founds() {
 
 /// Two servers bootstrap at the same time; the store decides.
 #[test]
-fn f3_a_founder_that_comes_second_joins_the_first() {
+fn f3_second_bootstrapper_joins_first() {
     let mut world = World::without_cluster(&s(1));
     world.hold(cluster_key());
     world.pass(secs(6));
@@ -292,7 +292,7 @@ fn f3_a_founder_that_comes_second_joins_the_first() {
 }
 
 #[test]
-fn f3_a_founding_whose_answer_was_lost_is_found_by_reading() {
+fn f3_read_confirms_lost_bootstrap_response() {
     let mut world = World::without_cluster(&s(1));
     world.hold(cluster_key());
     world.pass(secs(6));
@@ -302,7 +302,7 @@ fn f3_a_founding_whose_answer_was_lost_is_found_by_reading() {
 }
 
 #[test]
-fn f6_without_store_nothing_is_founded_and_it_is_said_so() {
+fn f6_no_bootstrap_without_store() {
     let mut world = World::start(&s(1), Default::default(), config());
     world.store_away = true;
     world.run();
@@ -319,7 +319,7 @@ fn f6_without_store_nothing_is_founded_and_it_is_said_so() {
 
 /// A member without the store could not admit a joiner.
 #[test]
-fn f1_nobody_joins_through_a_member_that_has_lost_the_store() {
+fn f1_storeless_member_declines_joiners() {
     let mut world = World::member(1, &[1, 2], 1);
     let answer = |world: &mut World| {
         let seeds = crate::config::seed_digest(&super::world::config().seeds);
@@ -336,7 +336,7 @@ fn f1_nobody_joins_through_a_member_that_has_lost_the_store() {
 }
 
 #[test]
-fn f6_another_seed_list_is_noticed_at_the_first_contact() {
+fn f6_contact_reveals_other_seed_list() {
     let mut world = World::without_cluster(&s(1));
     for _ in 0..3 {
         world.says(
@@ -355,7 +355,7 @@ fn f6_another_seed_list_is_noticed_at_the_first_contact() {
 }
 
 #[test]
-fn f7_a_peer_of_another_cluster_is_named_once_and_ends_nobody() {
+fn f7_foreign_peer_is_logged_once() {
     let mut world = World::member(1, &[1, 2], 1);
     for _ in 0..3 {
         world.tell(Input::Link(LinkEvent::Rejected {
@@ -370,7 +370,7 @@ fn f7_a_peer_of_another_cluster_is_named_once_and_ends_nobody() {
 }
 
 #[test]
-fn f7_a_listed_server_whose_cluster_vanished_ends() {
+fn f7_vanished_cluster_stops_member() {
     let mut world = World::member(1, &[1, 2], 1);
     world.other(|one| one.delete_any(cluster_key()));
     let what = "the `cluster` record is gone".to_owned();
@@ -379,7 +379,7 @@ fn f7_a_listed_server_whose_cluster_vanished_ends() {
 
 /// A record with another id belongs to another cluster, whatever members it contains.
 #[test]
-fn f7_a_listed_server_whose_cluster_has_another_id_ends_and_a_starting_one_starts_anew() {
+fn f7_changed_cluster_id_stops_server() {
     let changed = |world: &mut World| {
         let found: crate::store::Versioned<crate::records::cluster::ClusterRecord> =
             world.get(&cluster_key()).unwrap();
@@ -398,7 +398,7 @@ fn f7_a_listed_server_whose_cluster_has_another_id_ends_and_a_starting_one_start
 
 /// A proxy that still reaches it would keep sending it calls, which it can only hold.
 #[test]
-fn who_reaches_neither_store_nor_servers_is_not_ready() {
+fn isolated_server_is_not_ready() {
     for (is_heard, ready) in [(true, true), (false, false)] {
         let mut world = World::member(1, &[1, 2, 3], 1);
         world.store_away = true;
@@ -414,7 +414,7 @@ fn who_reaches_neither_store_nor_servers_is_not_ready() {
 }
 
 #[test]
-fn f8_a_server_that_is_not_listed_takes_no_calls_and_is_not_ready() {
+fn f8_non_member_takes_no_calls() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     let call = NewCall {
         id: crate::identity::CallId::new("c"),
@@ -437,7 +437,7 @@ fn f8_a_server_that_is_not_listed_takes_no_calls_and_is_not_ready() {
 
 /// A Join from a server that is already a member changes nothing.
 #[test]
-fn f2_who_is_listed_already_is_not_listed_again() {
+fn f2_member_is_not_admitted_again() {
     let mut world = World::member(1, &[1, 2], 1);
     let version = String::new();
     let generation = Generation(3);
@@ -453,7 +453,7 @@ fn f2_who_is_listed_already_is_not_listed_again() {
 }
 
 #[test]
-fn f6_a_starting_server_learns_of_another_seed_list_from_any_answer() {
+fn f6_answer_reveals_other_seed_list() {
     let generation = Generation(3);
     let reason = NackReason::Joining;
     let seeds = || "other".to_owned();
@@ -476,7 +476,7 @@ fn f6_a_starting_server_learns_of_another_seed_list_from_any_answer() {
 /// F1, F4: a member that can neither take over nor admit anybody must not keep a starting server from
 /// bootstrapping the cluster again.
 #[test]
-fn f1_a_member_that_cannot_write_turns_joiners_away_while_the_holder_is_gone() {
+fn f1_holderless_read_only_member_declines() {
     let is_refused = |world: &mut World| {
         world.forget();
         let seeds = crate::config::seed_digest(&super::world::config().seeds);
@@ -507,7 +507,7 @@ fn f1_a_member_that_cannot_write_turns_joiners_away_while_the_holder_is_gone() {
 }
 
 #[test]
-fn f1_a_member_that_can_write_accepts_joiners_while_the_holder_is_gone() {
+fn f1_holderless_writing_member_accepts() {
     let mut world = World::member(2, &[1, 2], 1);
     world.hold(super::world::layout().singleton());
     world.silence(&s(1));
@@ -522,7 +522,7 @@ fn f1_a_member_that_can_write_accepts_joiners_while_the_holder_is_gone() {
 }
 
 #[test]
-fn a_starting_server_says_whether_it_lacks_a_cluster_or_has_not_joined() {
+fn readiness_says_what_is_missing() {
     for (world, words) in [
         (World::without_cluster(&s(2)), "no cluster is known"),
         (World::newcomer(&s(3), &[1, 2], 1), "has not joined"),
@@ -533,7 +533,7 @@ fn a_starting_server_says_whether_it_lacks_a_cluster_or_has_not_joined() {
 }
 
 #[test]
-fn the_start_and_the_end_of_each_store_outage_are_logged_once() {
+fn outage_is_logged_once() {
     let mut world = World::holder();
     for reachable in [false, true, false, true] {
         world.forget();

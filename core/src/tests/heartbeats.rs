@@ -6,7 +6,7 @@ use crate::input::{Input, LinkEvent};
 use crate::output::ClusterEvent::{Reachable, Unreachable};
 
 #[test]
-fn r3_the_holder_and_joiners_send_fast_and_other_members_slowly() {
+fn r3_holder_and_joiners_send_fast() {
     for (world, interval) in [
         (World::member(1, &[1, 2], 1), ms(200)),
         (World::member(1, &[1, 2], 2), secs(1)),
@@ -17,7 +17,7 @@ fn r3_the_holder_and_joiners_send_fast_and_other_members_slowly() {
 }
 
 #[test]
-fn r3_without_the_store_a_stranger_that_is_not_ahead_gets_no_heartbeats() {
+fn r3_storeless_server_ignores_stranger() {
     let mut world = World::member(2, &[1, 2], 1);
     world.hears(&s(9));
     world.outage(secs(2));
@@ -25,21 +25,21 @@ fn r3_without_the_store_a_stranger_that_is_not_ahead_gets_no_heartbeats() {
 }
 
 #[test]
-fn s7_only_the_holder_reports_a_vacancy() {
+fn s7_only_holder_reports_vacancy() {
     let mut world = World::member(2, &[1, 2], 1);
     world.outage(secs(2));
     assert!(!world.plan.beat.unwrap().vacant);
 }
 
 #[test]
-fn r3_a_removed_member_is_no_longer_reported_as_reachable() {
+fn r3_removed_member_is_not_reachable() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.lists(&[s(1), s(2)]);
     assert_eq!(*world.plan.beat.unwrap().hears, [s(2)].into());
 }
 
 #[test]
-fn r3_any_input_finds_a_member_unreachable_and_its_heartbeat_reverses_that() {
+fn r3_heartbeat_reverses_unreachability() {
     let mut world = World::member(1, &[1, 2, 3], 3);
     world.silence(&s(2));
     world.pass(ms(4_999));
@@ -53,14 +53,14 @@ fn r3_any_input_finds_a_member_unreachable_and_its_heartbeat_reverses_that() {
 }
 
 #[test]
-fn s5_our_own_pause_makes_nobody_unreachable() {
+fn s5_own_pause_makes_nobody_unreachable() {
     let mut world = World::member(1, &[1, 2], 1);
     world.sleep(secs(8));
     assert_eq!(world.events, []);
 }
 
 #[test]
-fn r3_a_new_neighbour_has_the_detection_time_for_its_first_heartbeat() {
+fn r3_new_neighbour_gets_detection_time() {
     let mut world = World::member(1, &[1, 2], 1);
     world.lists(&[1, 2, 3].map(s));
     side_announces(&mut world, &[3], 4);

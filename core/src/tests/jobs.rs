@@ -30,7 +30,7 @@ pub(super) fn kill(world: &mut World, request: u64, n: u64) {
 
 /// J1: guarded by the version of the owner record that was read, and by the job's absence.
 #[test]
-fn j1_a_job_is_created_under_the_version_of_the_owner_that_was_seen() {
+fn j1_creation_is_guarded_by_owner() {
     let mut world = World::with_context();
     world.submits(1, true);
     let create = ops(&[
@@ -45,7 +45,7 @@ fn j1_a_job_is_created_under_the_version_of_the_owner_that_was_seen() {
 
 /// J1: the driver that was seen has lost the context, so the submission is decided again.
 #[test]
-fn j1_a_job_for_an_attempt_that_ended_meanwhile_is_not_created() {
+fn j1_ended_attempt_gets_no_job() {
     let mut world = gateway_with_context();
     world.hold(job_key(1));
     world.submits(1, true);
@@ -77,7 +77,7 @@ pub(super) fn gateway_with_context() -> World {
 }
 
 #[test]
-fn j1_a_written_job_is_hinted_to_its_driver() {
+fn j1_driver_gets_hint() {
     let mut world = World::with_context();
     world.submits(1, false);
     let message = Message::JobHint {
@@ -88,7 +88,7 @@ fn j1_a_written_job_is_hinted_to_its_driver() {
 }
 
 #[test]
-fn j2_an_asynchronous_job_is_acknowledged_when_it_runs() {
+fn j2_async_acknowledged_when_running() {
     let mut world = gateway_with_context();
     world.submits(1, false);
     assert_eq!(world.answer_to(1), None, "it is written, and not validated");
@@ -98,7 +98,7 @@ fn j2_an_asynchronous_job_is_acknowledged_when_it_runs() {
 }
 
 #[test]
-fn j2_an_asynchronous_job_is_acknowledged_when_it_is_queued() {
+fn j2_async_acknowledged_when_queued() {
     for sync in [false, true] {
         let mut world = gateway_with_context();
         world.submits(1, sync);
@@ -109,7 +109,7 @@ fn j2_an_asynchronous_job_is_acknowledged_when_it_is_queued() {
 }
 
 #[test]
-fn j2_a_synchronous_job_is_answered_with_its_result() {
+fn j2_sync_answered_with_result() {
     let mut world = gateway_with_context();
     world.submits(1, true);
     world.job_becomes(1, JobState::Running);
@@ -122,7 +122,7 @@ fn j2_a_synchronous_job_is_answered_with_its_result() {
 /// J2: 202 says that validation has passed. A job that ended before that is answered with its
 /// outcome, also for a repeat with its idempotency key (C5).
 #[test]
-fn j2_an_asynchronous_job_that_never_ran_is_answered_as_it_ended() {
+fn j2_never_run_job_reports_outcome() {
     for state in [JobState::Error, JobState::Killed] {
         for never_ran in [true, false] {
             let mut world = gateway_with_context();
@@ -149,7 +149,7 @@ fn j2_an_asynchronous_job_that_never_ran_is_answered_as_it_ended() {
 
 /// J3: a refused job leaves only its `job-context` record; its key is free again (C5).
 #[test]
-fn j3_a_refused_job_leaves_nothing_but_its_place_behind() {
+fn j3_refusal_leaves_only_index() {
     let mut world = gateway_with_context();
     let mut asked = new_job(1, false);
     asked.key = key("ab1", "body");
@@ -169,7 +169,7 @@ fn j3_a_refused_job_leaves_nothing_but_its_place_behind() {
 }
 
 #[test]
-fn j3_a_refused_job_is_answered_though_its_removal_failed() {
+fn j3_refusal_answered_despite_failed_removal() {
     let mut world = gateway_with_context();
     world.submits(1, false);
     world.hold(job_key(1));
@@ -188,7 +188,7 @@ fn j3_a_refused_job_is_answered_though_its_removal_failed() {
 }
 
 #[test]
-fn j1_a_job_for_no_context_is_answered_at_once() {
+fn j1_missing_context_is_answered_immediately() {
     let mut world = gateway();
     world.submits(1, true);
     assert_eq!(world.answer_to(1), Some(&Answer::ContextNotFound));
@@ -197,7 +197,7 @@ fn j1_a_job_for_no_context_is_answered_at_once() {
 
 /// C4: without a response from the store the outcome is unknown; "not found" could be false.
 #[test]
-fn c4_a_job_whose_context_could_not_be_looked_up_is_answered_as_unknown() {
+fn c4_failed_lookup_answers_unknown() {
     let mut world = gateway_with_context();
     world.store_away = true;
     world.submits(1, true);
@@ -213,7 +213,7 @@ fn set(world: &mut World, state: ContextState) {
 
 /// It is equally unknown whether the context is still not ready.
 #[test]
-fn c4_a_job_whose_context_was_not_ready_when_the_store_fell_silent_is_answered_as_unknown() {
+fn c4_outage_during_start_answers_unknown() {
     for silent in [false, true] {
         let mut world = gateway_with_context();
         set(&mut world, ContextState::Started);
@@ -226,7 +226,7 @@ fn c4_a_job_whose_context_was_not_ready_when_the_store_fell_silent_is_answered_a
 }
 
 #[test]
-fn j1_a_job_waits_for_a_context_that_is_not_ready() {
+fn j1_waits_for_starting_context() {
     let mut world = gateway_with_context();
     set(&mut world, ContextState::Started);
     world.submits(1, true);
@@ -241,7 +241,7 @@ fn j1_a_job_waits_for_a_context_that_is_not_ready() {
 }
 
 #[test]
-fn c5_a_job_with_a_known_key_follows_the_job_of_that_key() {
+fn c5_known_key_follows_its_job() {
     let mut world = gateway_with_context();
     let mut first = new_job(1, true);
     first.key = key("ab1", "body");
@@ -262,7 +262,7 @@ fn c5_a_job_with_a_known_key_follows_the_job_of_that_key() {
 }
 
 #[test]
-fn j2_a_job_that_takes_longer_than_its_client_waits_goes_on() {
+fn j2_job_outlasts_client_wait() {
     let mut world = gateway_with_context();
     world.submits(1, true);
     world.job_becomes(1, JobState::Running);
@@ -275,7 +275,7 @@ fn j2_a_job_that_takes_longer_than_its_client_waits_goes_on() {
 }
 
 #[test]
-fn j3_a_kill_is_recorded_hinted_and_answered_when_the_job_is_over() {
+fn j3_kill_answered_at_job_end() {
     let mut world = World::with_context();
     world.puts_job(1, JobState::Running);
     world.forget();
@@ -298,7 +298,7 @@ fn j3_a_kill_is_recorded_hinted_and_answered_when_the_job_is_over() {
 /// ZooKeeper reads one record at a time: a job that ends meanwhile may be missed under both of its
 /// keys.
 #[test]
-fn b2_a_job_that_a_torn_read_misses_in_both_places_is_found_by_the_next() {
+fn b2_torn_read_is_repeated() {
     let mut world = World::with_context();
     world.submits(2, true);
     world.torn = Some(layout().done(&job_id(2)));
@@ -315,7 +315,7 @@ fn b2_a_job_that_a_torn_read_misses_in_both_places_is_found_by_the_next() {
 
 /// A read-only store fails every commit at once, however often it is tried.
 #[test]
-fn j3_a_kill_that_cannot_be_written_is_tried_with_pauses_until_its_time_is_over() {
+fn j3_unwritable_kill_retries_until_timeout() {
     for say in [Say::NotSent, Say::Unknown] {
         let mut world = World::with_context();
         world.puts_job(1, JobState::Running);
@@ -344,7 +344,7 @@ pub(super) fn ends(world: &mut World, orderly: bool) {
 /// J5: first the owner is cleared and the intent number raised; nothing of the attempt is accepted
 /// any more. Then its running jobs end, then the context.
 #[test]
-fn j5_an_attempt_ends_by_clearing_its_owner_before_its_jobs_end() {
+fn j5_owner_cleared_before_jobs_end() {
     let mut world = World::with_context();
     world.puts_job(1, JobState::Running);
     world.puts_job(2, JobState::Submitted);
@@ -384,7 +384,7 @@ fn j5_an_attempt_ends_by_clearing_its_owner_before_its_jobs_end() {
 
 /// J3: a refusal would invite a retry, which would run the job a second time.
 #[test]
-fn j3_a_job_that_a_dead_driver_may_have_started_fails_and_is_not_refused() {
+fn j3_possibly_started_job_fails() {
     let mut world = World::with_context();
     world.puts_job(1, JobState::Submitted);
     world.driver_is_gone();
@@ -395,7 +395,7 @@ fn j3_a_job_that_a_dead_driver_may_have_started_fails_and_is_not_refused() {
 
 /// J5: what the old attempt still commits under its fence is refused.
 #[test]
-fn j5_a_result_that_comes_after_the_end_of_its_attempt_is_refused() {
+fn j5_late_result_is_refused() {
     let mut world = World::with_context();
     world.puts_job(1, JobState::Running);
     let version = world
@@ -415,7 +415,7 @@ fn j5_a_result_that_comes_after_the_end_of_its_attempt_is_refused() {
 }
 
 #[test]
-fn j5_the_jobs_of_an_orderly_stop_say_so() {
+fn j5_graceful_stop_names_itself() {
     let mut world = World::with_context();
     world.puts_job(1, JobState::Running);
     world.asks(2, deletion("etl"));
@@ -428,7 +428,7 @@ fn j5_the_jobs_of_an_orderly_stop_say_so() {
 /// A job's index was deleted by hand, or lost in a restore from a copy: deleting it would make
 /// every step fail.
 #[test]
-fn j5_a_context_ends_whose_job_has_lost_its_index() {
+fn j5_context_ends_despite_missing_index() {
     let mut world = World::with_context();
     world.puts_job(1, JobState::Running);
     world.other(|one| one.delete_any(layout().job_context(&job_id(1))));
@@ -440,7 +440,7 @@ fn j5_a_context_ends_whose_job_has_lost_its_index() {
 
 /// Refused jobs keep their live records for their gateways.
 #[test]
-fn j5_refused_jobs_are_not_read_again_at_each_step() {
+fn j5_refused_jobs_are_not_reread() {
     let mut world = World::with_context();
     (1..=200).for_each(|n| world.puts_job(n, JobState::Submitted));
     ends(&mut world, false);
@@ -451,7 +451,7 @@ fn j5_refused_jobs_are_not_read_again_at_each_step() {
 
 /// S9, J5: a new holder finishes an ending that another holder began, from any step.
 #[test]
-fn s9_an_ending_begun_by_another_holder_is_finished() {
+fn s9_new_holder_finishes_ending() {
     for steps in 0..3 {
         let mut world = World::member(1, &[1, 2], 1).runs_context();
         for n in 1..=6 {

@@ -31,7 +31,7 @@ fn refusals(world: &World) -> Vec<u64> {
 }
 
 #[test]
-fn f2_the_leader_lists_a_joiner_under_the_version_of_the_record_as_the_youngest() {
+fn f2_leader_admits_joiner_as_youngest() {
     let mut world = World::member(1, &[1, 2], 1);
     asks_to_join(&mut world, &s(3), 3);
     assert_eq!(world.listed(), [s(1), s(2)], "it is not heard yet");
@@ -47,7 +47,7 @@ fn f2_the_leader_lists_a_joiner_under_the_version_of_the_record_as_the_youngest(
 
 /// A joiner that asked once and went away is not dialled or sent heartbeats forever.
 #[test]
-fn f2_a_joiner_that_asks_no_more_is_forgotten() {
+fn f2_silent_joiner_is_forgotten() {
     let mut world = World::member(1, &[1, 2], 1);
     asks_to_join(&mut world, &s(4), 3);
     let knows = |world: &World| {
@@ -62,7 +62,7 @@ fn f2_a_joiner_that_asks_no_more_is_forgotten() {
 
 /// It may have been admitted meanwhile, and without our heartbeats one of us would be downed.
 #[test]
-fn f2_a_joiner_is_beaten_to_as_long_as_the_store_says_nothing_of_it() {
+fn f2_joiner_gets_heartbeats_during_outage() {
     let mut world = World::member(1, &[1, 2], 1);
     asks_to_join(&mut world, &s(4), 3);
     world.store_away = true;
@@ -75,7 +75,7 @@ fn f2_a_joiner_is_beaten_to_as_long_as_the_store_says_nothing_of_it() {
 
 /// The same for a joiner that names a generation which this server could not read.
 #[test]
-fn f2_a_joiner_of_a_newer_generation_is_beaten_to() {
+fn f2_newer_generation_joiner_gets_heartbeats() {
     let mut world = World::member(2, &[1, 2], 1);
     world.store_away = true;
     asks_to_join(&mut world, &s(4), 4);
@@ -85,7 +85,7 @@ fn f2_a_joiner_of_a_newer_generation_is_beaten_to() {
 
 /// Otherwise no member could admit it while we drain.
 #[test]
-fn f2_a_joiner_is_beaten_to_by_a_server_that_leaves() {
+fn f2_leaving_server_heartbeats_joiner() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.tell(Input::Command(Command::Leave));
     asks_to_join(&mut world, &s(4), 3);
@@ -95,7 +95,7 @@ fn f2_a_joiner_is_beaten_to_by_a_server_that_leaves() {
 
 /// A server that died repeatedly before it was admitted is still monitored in the end.
 #[test]
-fn f2_a_joiner_is_listed_however_many_lives_it_led_before() {
+fn f2_admitted_after_many_incarnations() {
     let mut world = World::member(1, &[1, 2], 1);
     let life = |n: u64| Identity::new(s(3).address, Incarnation(1_000 + n));
     for n in 0..300 {
@@ -113,7 +113,7 @@ fn f2_a_joiner_is_listed_however_many_lives_it_led_before() {
 
 /// The leader may be able to read the store, but not to write to it.
 #[test]
-fn f2_who_does_not_lead_lists_in_its_turn_who_is_connected_with_all() {
+fn f2_non_leader_admits_in_turn() {
     for connected in [true, false] {
         let mut world = World::member(3, &[1, 2, 3], 1);
         world.meets(&s(4));
@@ -131,7 +131,7 @@ fn f2_who_does_not_lead_lists_in_its_turn_who_is_connected_with_all() {
 
 /// Without this rule, one bad link downs two servers in turn, forever.
 #[test]
-fn f2_a_joiner_is_listed_only_if_connected_with_every_server_that_the_leader_is_connected_with() {
+fn f2_joiner_must_reach_leaders_peers() {
     let mut world = World::member(1, &[1, 2], 1);
     world.meets(&s(3));
     world.peer(&s(3)).hears.remove(&s(2));
@@ -151,7 +151,7 @@ fn f2_a_joiner_is_listed_only_if_connected_with_every_server_that_the_leader_is_
 
 /// Connected with the leader itself, in both directions.
 #[test]
-fn f2_a_joiner_that_does_not_hear_the_leader_is_not_listed() {
+fn f2_joiner_must_reach_leader() {
     let mut world = World::member(1, &[1, 2], 1);
     world.meets(&s(3));
     world.peer(&s(3)).hears.remove(&s(1));
@@ -165,7 +165,7 @@ fn f2_a_joiner_that_does_not_hear_the_leader_is_not_listed() {
 }
 
 #[test]
-fn f2_a_server_that_the_leader_is_not_connected_with_blocks_no_joiner() {
+fn f2_unreachable_member_blocks_no_joiner() {
     let mut world = World::member(1, &[1, 2, 4], 1);
     world.silence(&s(2));
     world.pass(secs(6));
@@ -178,7 +178,7 @@ fn f2_a_server_that_the_leader_is_not_connected_with_blocks_no_joiner() {
 
 /// An incarnation is admitted only in the successor of the generation that its Join named.
 #[test]
-fn f2_an_incarnation_is_listed_only_as_the_successor_of_the_generation_it_read() {
+fn f2_admitted_only_into_next_generation() {
     let mut world = World::member(1, &[1, 2], 1);
     asks_to_join(&mut world, &s(3), 3);
     world.lists(&[s(2), s(1)]);
@@ -189,7 +189,7 @@ fn f2_an_incarnation_is_listed_only_as_the_successor_of_the_generation_it_read()
 
 /// The same, from the other side: this leader is the oldest in both generations.
 #[test]
-fn f2_a_join_that_waits_is_void_when_the_generation_moves() {
+fn f2_new_generation_voids_waiting_join() {
     let mut world = World::member(1, &[1, 2], 1);
     asks_to_join(&mut world, &s(3), 3);
     world.lists(&[s(1)]);
@@ -199,7 +199,7 @@ fn f2_a_join_that_waits_is_void_when_the_generation_moves() {
 }
 
 #[test]
-fn f2_a_join_of_another_generation_is_refused_at_once_naming_the_current_one() {
+fn f2_old_generation_is_refused() {
     let mut world = World::member(1, &[1, 2], 1);
     asks_to_join(&mut world, &s(3), 2);
     assert_eq!(refusals(&world), [3]);
@@ -214,7 +214,7 @@ fn f2_a_join_of_another_generation_is_refused_at_once_naming_the_current_one() {
 
 /// The leader has not read the generation yet: it reads the roster instead of refusing the joiner.
 #[test]
-fn f2_a_join_of_a_later_generation_makes_the_leader_look() {
+fn f2_later_generation_triggers_read() {
     let mut world = World::member(1, &[1, 2], 1);
     world.watched = false;
     world.lists(&[s(1)]);
@@ -228,7 +228,7 @@ fn f2_a_join_of_a_later_generation_makes_the_leader_look() {
 
 /// In one write, without waiting for convergence.
 #[test]
-fn f2_a_new_incarnation_replaces_the_older_one_of_its_address_in_one_write() {
+fn f2_one_write_replaces_incarnation() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.silence(&s(2));
     asks_to_join(&mut world, &reborn(2), 3);
@@ -242,7 +242,7 @@ fn f2_a_new_incarnation_replaces_the_older_one_of_its_address_in_one_write() {
 
 /// The last of several incarnations is admitted.
 #[test]
-fn f2_of_several_lives_of_one_address_the_last_is_listed() {
+fn f2_last_incarnation_is_admitted() {
     let mut world = World::member(1, &[1, 2], 1);
     asks_to_join(&mut world, &s(3), 3);
     asks_to_join(&mut world, &reborn(3), 3);
@@ -255,7 +255,7 @@ fn f2_of_several_lives_of_one_address_the_last_is_listed() {
 
 /// A joiner that asked and went away is forgotten, and blocks nothing.
 #[test]
-fn f2_a_joiner_that_went_away_is_forgotten_with_the_next_generation() {
+fn f2_new_generation_forgets_joiner() {
     let mut world = World::member(1, &[1, 2], 1);
     asks_to_join(&mut world, &s(3), 3);
     assert_eq!(world.server.view(world.now).members.len(), 3);
@@ -267,7 +267,7 @@ fn f2_a_joiner_that_went_away_is_forgotten_with_the_next_generation() {
 
 /// Nor does it matter how many of its incarnations sent a Join but no heartbeat.
 #[test]
-fn f2_a_joiner_is_listed_however_many_lives_of_it_were_never_heard() {
+fn f2_admitted_after_many_silent_incarnations() {
     let mut world = World::member(1, &[1, 2], 1);
     let life = |n: u64| Identity::new(s(3).address, Incarnation(1_000 + n));
     (0..300).for_each(|n| asks_to_join(&mut world, &life(n), 3));
@@ -278,7 +278,7 @@ fn f2_a_joiner_is_listed_however_many_lives_of_it_were_never_heard() {
 
 /// A server that replaces its earlier incarnation needs no free slot.
 #[test]
-fn f2_in_a_full_cluster_a_server_replaces_its_earlier_life_and_nobody_else_comes() {
+fn f2_full_cluster_admits_only_replacements() {
     let all: Vec<u16> = (1..=16).collect();
     let mut world = World::member(1, &all, 1);
     world.silence(&s(2));
@@ -302,7 +302,7 @@ fn f2_in_a_full_cluster_a_server_replaces_its_earlier_life_and_nobody_else_comes
 
 /// The member that it asked may be gone too, and then only gossip reports it.
 #[test]
-fn a_joiner_that_only_gossip_tells_of_is_forgotten() {
+fn gossiped_joiner_is_forgotten() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     let mut theirs = Membership::new(s(2), String::new());
     theirs.adopt(&world.roster().unwrap());

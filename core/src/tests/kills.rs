@@ -14,7 +14,7 @@ fn with_job(state: JobState) -> World {
 }
 
 #[test]
-fn j3_two_kills_are_one_write_and_both_clients_are_told_that_it_goes_on() {
+fn j3_two_kills_share_one_write() {
     let mut world = with_job(JobState::Running);
     kill(&mut world, 5, 1);
     kill(&mut world, 6, 1);
@@ -25,7 +25,7 @@ fn j3_two_kills_are_one_write_and_both_clients_are_told_that_it_goes_on() {
 }
 
 #[test]
-fn j3_a_kill_that_was_written_goes_on_though_nothing_is_read_afterwards() {
+fn j3_written_kill_survives_outage() {
     let mut world = with_job(JobState::Running);
     world.watched = false;
     kill(&mut world, 5, 1);
@@ -36,7 +36,7 @@ fn j3_a_kill_that_was_written_goes_on_though_nothing_is_read_afterwards() {
 }
 
 #[test]
-fn j3_a_refused_job_is_not_there_to_be_killed() {
+fn j3_refused_job_is_not_found() {
     let refusal = JobRefusal::ClassNotFound;
     let mut world = with_job(JobState::Refused { refusal });
     kill(&mut world, 5, 1);
@@ -45,7 +45,7 @@ fn j3_a_refused_job_is_not_there_to_be_killed() {
 }
 
 #[test]
-fn b2_a_job_that_is_missed_twice_and_seen_between_is_not_gone() {
+fn b2_separate_misses_are_no_absence() {
     let mut world = with_job(JobState::Running);
     world.torn = Some(job_key(1));
     kill(&mut world, 5, 1);
@@ -55,7 +55,7 @@ fn b2_a_job_that_is_missed_twice_and_seen_between_is_not_gone() {
 }
 
 #[test]
-fn a_job_records_only_its_first_killer() {
+fn only_first_killer_is_recorded() {
     let mut world = with_job(JobState::Running);
     for (request, user) in [(5, "ann"), (6, "bob")] {
         world.tell(Input::Command(Command::KillJobAs {

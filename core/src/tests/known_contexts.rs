@@ -25,7 +25,7 @@ fn looks(world: &World) -> usize {
 }
 
 #[test]
-fn the_next_job_of_a_context_is_written_without_a_look() {
+fn next_job_needs_no_read() {
     let mut world = World::with_context();
     world.submits(1, true);
     let before = looks(&world);
@@ -41,7 +41,7 @@ fn the_next_job_of_a_context_is_written_without_a_look() {
 
 /// W3: no event came, so only the guards detect the change.
 #[test]
-fn a_job_for_a_context_that_changed_unseen_is_decided_anew() {
+fn unseen_change_is_decided_again() {
     let mut world = World::with_context();
     assert!(is_running(&world, 1));
     world.submits(1, true);
@@ -57,7 +57,7 @@ fn a_job_for_a_context_that_changed_unseen_is_decided_anew() {
 }
 
 #[test]
-fn j2_a_job_is_acknowledged_with_its_write_while_there_is_room() {
+fn j2_credit_acknowledges_with_write() {
     let mut world = World::with_context();
     offers(&mut world, 2);
     for number in [2, 3] {
@@ -85,7 +85,7 @@ fn j2_a_job_is_acknowledged_with_its_write_while_there_is_room() {
 
 /// W4: the outcome is unknown, and the record says that it was queued.
 #[test]
-fn j2_a_lost_answer_to_a_queued_job_is_settled_by_its_record() {
+fn j2_read_settles_lost_queue_response() {
     let mut world = World::with_context();
     offers(&mut world, 5);
     world.hold(job_key(2));
@@ -97,7 +97,7 @@ fn j2_a_lost_answer_to_a_queued_job_is_settled_by_its_record() {
 }
 
 #[test]
-fn a_context_that_is_seen_to_stop_gets_no_job_written_in_vain() {
+fn stopping_context_gets_no_write() {
     let mut world = World::with_context();
     world.submits(1, true);
     world.asks(9, deletion("etl"));

@@ -64,7 +64,7 @@ fn gossips(world: &mut World, observer: &Identity, lost: &Identity) {
 }
 
 #[test]
-fn r3_servers_that_exchange_no_beats_are_connected_over_those_that_do() {
+fn r3_non_neighbours_are_connected_indirectly() {
     for n in [1, pair(1).0, 12] {
         let mut world = crowd(n, 1);
         lives(&mut world, 30);
@@ -74,7 +74,7 @@ fn r3_servers_that_exchange_no_beats_are_connected_over_those_that_do() {
 }
 
 #[test]
-fn r3_whom_none_of_its_observers_hears_is_left_out() {
+fn r3_unreachable_for_all_observers_downed() {
     let (me, far) = pair(1);
     let mut world = crowd(me, 1);
     for observer in neighbours(1).of(&s(far)).cloned().collect::<Vec<_>>() {
@@ -89,7 +89,7 @@ fn r3_whom_none_of_its_observers_hears_is_left_out() {
 
 /// One broken link disconnects its two ends only from each other.
 #[test]
-fn r3_whom_one_observer_does_not_hear_is_still_connected_over_the_others() {
+fn r3_one_broken_link_downs_nobody() {
     let (me, far) = pair(1);
     let mut world = crowd(me, 1);
     let observer = neighbours(1).of(&s(far)).next().unwrap().clone();
@@ -99,7 +99,7 @@ fn r3_whom_one_observer_does_not_hear_is_still_connected_over_the_others() {
 }
 
 #[test]
-fn r3_heartbeats_go_to_all_members_while_the_ring_is_broken_and_a_little_longer() {
+fn r3_broken_ring_heartbeats_all_members() {
     let (me, far) = pair(1);
     let mut world = crowd(me, 1);
     let interval = |world: &World| world.plan.targets.get(&s(far).address).copied();
@@ -116,7 +116,7 @@ fn r3_heartbeats_go_to_all_members_while_the_ring_is_broken_and_a_little_longer(
 }
 
 #[test]
-fn r3_a_side_keeps_a_member_to_which_no_path_over_neighbours_leads() {
+fn r3_side_keeps_directly_connected_member() {
     let (me, far) = pair(1);
     let mut world = crowd(me, 1);
     for near in neighbours(1).of(&s(me)) {
@@ -131,7 +131,7 @@ fn r3_a_side_keeps_a_member_to_which_no_path_over_neighbours_leads() {
 
 /// A member's observers report it in gossip only after the detection time, if they are new.
 #[test]
-fn r3_no_path_leads_to_a_member_that_the_heartbeats_of_its_neighbours_omit() {
+fn r3_neighbours_heartbeats_can_cut_paths() {
     let (me, far) = pair(1);
     let mut world = crowd(me, 1);
     for observer in neighbours(1).of(&s(far)) {
@@ -145,7 +145,7 @@ fn r3_no_path_leads_to_a_member_that_the_heartbeats_of_its_neighbours_omit() {
 /// Otherwise a new holder downs a member that cannot read the new epoch, and so sends it no
 /// heartbeats.
 #[test]
-fn r3_who_knows_of_a_later_office_is_beaten_to_at_once() {
+fn r3_later_epoch_gets_heartbeats_immediately() {
     let (me, far) = pair(1);
     let mut world = crowd(me, 1);
     let far = s(far);
@@ -163,7 +163,7 @@ fn r3_who_knows_of_a_later_office_is_beaten_to_at_once() {
 /// The new holder starts sending heartbeats to its candidates. A member that announced a split must
 /// wait for them before it downs the holder.
 #[test]
-fn r4_a_new_neighbour_is_heard_before_a_side_acts_on_its_announcement() {
+fn r4_side_awaits_new_neighbour() {
     let holder = 6;
     let pairs = (3..=5).flat_map(|me| (7..=COUNT).map(move |far| (me, far)));
     let apart = |(me, far): &(u16, u16)| !neighbours(holder).contains(&s(*me), &s(*far));
@@ -192,7 +192,7 @@ fn r4_a_new_neighbour_is_heard_before_a_side_acts_on_its_announcement() {
 
 /// R3: between neighbours only their own heartbeats decide, whatever others report.
 #[test]
-fn r3_a_neighbour_that_does_not_hear_one_is_not_connected_over_others() {
+fn r3_neighbours_need_direct_connection() {
     let mut world = crowd(12, 1);
     let near = neighbours(1).of(&s(12)).last().unwrap().clone();
     world.peer(&near).hears.remove(&s(12));
@@ -201,7 +201,7 @@ fn r3_a_neighbour_that_does_not_hear_one_is_not_connected_over_others() {
 }
 
 #[test]
-fn r2_the_leader_is_the_oldest_that_is_reachable_also_over_others() {
+fn r2_leader_may_be_indirectly_reachable() {
     // The holder is not the oldest, so the oldest need not be every server's neighbour.
     let holder = 12;
     let me = far_from(1, holder)[0];
@@ -217,7 +217,7 @@ fn r2_the_leader_is_the_oldest_that_is_reachable_also_over_others() {
 
 /// F2: the joiner sends heartbeats to all members, and reports which it reaches.
 #[test]
-fn f2_a_joiner_is_listed_in_a_crowd_when_it_hears_everybody_that_the_leader_is_connected_with() {
+fn f2_joiner_must_reach_leaders_peers() {
     let holder = 12;
     let far = far_from(1, holder)[0];
     let mut world = crowd(1, holder);
@@ -240,7 +240,7 @@ fn f2_a_joiner_is_listed_in_a_crowd_when_it_hears_everybody_that_the_leader_is_c
 
 /// The holder and its candidates exchange heartbeats wherever they are on the ring.
 #[test]
-fn s5_candidates_beat_to_the_holder() {
+fn s5_candidates_heartbeat_holder() {
     let listed: Vec<_> = (1..=COUNT).map(s).collect();
     let ring = Neighbours::new(&s(1), &listed, None, 9);
     let apart = |holder: u16| (1..=5).find(|n| *n != holder && !ring.contains(&s(*n), &s(holder)));
@@ -263,7 +263,7 @@ fn s5_candidates_beat_to_the_holder() {
 /// S4, R3: a firewall may refuse a dial to a live server, and a non-neighbour sends no heartbeat
 /// that would correct the verdict.
 #[test]
-fn s4_a_far_one_that_is_refused_is_left_to_its_neighbours() {
+fn s4_refused_non_neighbour_stays_reachable() {
     let (me, far) = pair(1);
     let mut world = crowd(me, 1);
     let peer = s(far);
@@ -278,7 +278,7 @@ fn s4_a_far_one_that_is_refused_is_left_to_its_neighbours() {
 
 /// S3: the next oldest of twelve is known to be alive.
 #[test]
-fn s3_the_office_is_granted_to_the_next_oldest_of_a_crowd() {
+fn s3_hand_over_to_next_oldest() {
     for holder in [1, 7, 12] {
         let mut world = crowd(holder, holder);
         world.tell(Input::Command(Command::Leave));
@@ -291,7 +291,7 @@ fn s3_the_office_is_granted_to_the_next_oldest_of_a_crowd() {
 /// S8: older candidates count even if they are not neighbours, unless they are known to be
 /// unreachable.
 #[test]
-fn s8_older_candidates_are_waited_for_in_a_crowd() {
+fn s8_older_candidates_go_first() {
     let holder = 1;
     let far = |me: u16| far_from(me, holder).into_iter().find(|far| *far < me);
     let (me, far) = (2..=COUNT)

@@ -73,7 +73,7 @@ fn cost_of_first_decision(world: &mut World, n: u64, operation: CallOperation) -
 }
 
 #[test]
-fn s9_the_first_decision_costs_no_more_with_10_000_contexts_than_with_100() {
+fn s9_first_decision_has_constant_cost() {
     let [small, large] = [100, 10_000].map(|count| {
         let mut world = site(count, 16_000, "{}");
         let costs = [
@@ -92,7 +92,7 @@ fn s9_the_first_decision_costs_no_more_with_10_000_contexts_than_with_100() {
 }
 
 #[test]
-fn s9_a_creation_waits_until_all_contexts_are_counted() {
+fn s9_creation_awaits_full_count() {
     let mut world = site(9_999, 10_000, "{}");
     world.others_call(CALL + 1, creation("one-too-many"));
     let cost = cost_of_first_decision(&mut world, CALL, creation("last"));
@@ -109,7 +109,7 @@ fn s9_a_creation_waits_until_all_contexts_are_counted() {
 }
 
 #[test]
-fn c1_a_higher_limit_admits_more_settings_than_fit_one_response() {
+fn c1_higher_limit_admits_more_settings() {
     let settings = "x".repeat(64 * 1024);
     let mut world = site(127, 2_000, &settings);
     let name = "last".to_owned();
@@ -147,7 +147,7 @@ const ENDED: DriverPhase = DriverPhase::Ended {
 };
 
 #[test]
-fn s10_lost_events_are_made_up_for_at_one_page_for_each_store_heartbeat() {
+fn s10_periodic_pages_repair_lost_events() {
     let mut world = unwatched_holder();
     let ending = [1, 500, 999];
     for n in ending {
@@ -161,7 +161,7 @@ fn s10_lost_events_are_made_up_for_at_one_page_for_each_store_heartbeat() {
 }
 
 #[test]
-fn s10_a_lost_event_of_a_starting_context_does_not_wait_for_its_page() {
+fn s10_starting_context_skips_page_order() {
     let mut world = unwatched_holder();
     world.watched = true;
     world.others_call(0, creation("oldest"));
@@ -174,7 +174,7 @@ fn s10_a_lost_event_of_a_starting_context_does_not_wait_for_its_page() {
 }
 
 #[test]
-fn s10_after_a_lost_watch_all_contexts_are_read_without_a_pause() {
+fn s10_lost_watch_rereads_without_pause() {
     let mut world = unwatched_holder();
     world.pass(secs(2));
     // The pass that is under way has left one of them behind.
@@ -185,7 +185,7 @@ fn s10_after_a_lost_watch_all_contexts_are_read_without_a_pause() {
 }
 
 #[test]
-fn c8_a_flood_of_events_is_read_in_parts() {
+fn c8_event_flood_read_in_parts() {
     let mut world = unwatched_holder();
     world.driver_says(999, ENDED);
     let keys = (1..=999)
@@ -202,7 +202,7 @@ fn c8_a_flood_of_events_is_read_in_parts() {
 }
 
 #[test]
-fn e3_many_disconnected_drivers_are_all_checked_but_not_at_once() {
+fn e3_driver_checks_are_spread() {
     let mut world = site(999, 1_000, "{}");
     world.tell(Input::Link(LinkEvent::Down { peer: driver() }));
     world.forget();
@@ -221,7 +221,7 @@ fn e3_many_disconnected_drivers_are_all_checked_but_not_at_once() {
 }
 
 #[test]
-fn e8_a_higher_limit_keeps_the_drivers_that_other_servers_report() {
+fn e8_higher_limit_keeps_reported_drivers() {
     let mut world = site(0, 10_000, "{}");
     for driver in (1_000..11_000).map(Incarnation) {
         world.says(&s(1), Message::DriverSeen { driver });
@@ -230,7 +230,7 @@ fn e8_a_higher_limit_keeps_the_drivers_that_other_servers_report() {
 }
 
 #[test]
-fn a_driver_that_disconnects_takes_only_its_own_hints_away() {
+fn disconnect_removes_only_own_hints() {
     let mut world = World::holder();
     let [old, new] = [7, 8].map(|n| Identity::new(Address::new("host", 0), Incarnation(n)));
     for (peer, n) in [(&old, 1), (&old, 2), (&new, 2)] {

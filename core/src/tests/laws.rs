@@ -366,7 +366,7 @@ proptest! {
     /// No panic, no spinning (a timeout is never due when it was just handled), no output after the
     /// last one, and every transaction keeps its invariants.
     #[test]
-    fn whatever_happens_every_transaction_is_guarded_and_no_timer_spins(
+    fn transactions_guarded_and_timers_quiet(
         start in prop_oneof![
             Just(Start::Empty),
             Just(Start::Newcomer),
@@ -380,7 +380,7 @@ proptest! {
 
     /// Same inputs, same outputs.
     #[test]
-    fn the_same_inputs_give_the_same_outputs(
+    fn equal_inputs_give_equal_outputs(
         steps in prop::collection::vec(step(), 1..25),
     ) {
         let one = run(Start::Holder, &steps);

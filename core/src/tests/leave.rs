@@ -28,7 +28,7 @@ fn grants(world: &World) -> Vec<Vec<String>> {
 
 /// It is not ready from the first moment, but keeps serving while it drains.
 #[test]
-fn s3_a_leaving_holder_is_not_ready_and_serves_on_while_it_drains() {
+fn s3_draining_holder_serves_unready() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     leaves(&mut world);
     assert!(!ready(&world));
@@ -40,7 +40,7 @@ fn s3_a_leaving_holder_is_not_ready_and_serves_on_while_it_drains() {
 
 /// S2, S3: one transaction gives epoch + 1 to the next oldest member.
 #[test]
-fn s3_a_leaving_holder_grants_the_office_to_the_next_oldest_and_leaves() {
+fn s3_hand_over_to_next_oldest() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.pass(ms(50));
     world.forget();
@@ -59,7 +59,7 @@ fn s3_a_leaving_holder_grants_the_office_to_the_next_oldest_and_leaves() {
 
 /// S3: the successor is the next oldest member that is alive.
 #[test]
-fn s3_the_office_is_granted_to_nobody_who_is_not_heard() {
+fn s3_unreachable_member_is_no_successor() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.silence(&s(2));
     world.pass(secs(6));
@@ -76,7 +76,7 @@ pub(super) fn says_that_it_leaves(world: &mut World, n: u16) {
 
 /// S3: otherwise the singleton would move a second time.
 #[test]
-fn s3_the_office_is_granted_to_nobody_who_leaves_while_another_one_stays() {
+fn s3_staying_successor_is_preferred() {
     for (leaving, heir) in [(vec![], 2), (vec![2], 3), (vec![3], 2), (vec![2, 3], 2)] {
         let mut world = World::member(1, &[1, 2, 3], 1);
         for n in &leaving {
@@ -90,7 +90,7 @@ fn s3_the_office_is_granted_to_nobody_who_leaves_while_another_one_stays() {
 
 /// Both would hand it over to each other, hundreds of times a second, until one is seen to exit.
 #[test]
-fn s3_who_has_only_leaving_heirs_takes_itself_off_with_the_office() {
+fn s3_leaving_successor_needs_one_transaction() {
     let mut world = World::member(1, &[1, 2], 1);
     let epoch = world.office().epoch.0;
     says_that_it_leaves(&mut world, 2);
@@ -104,7 +104,7 @@ fn s3_who_has_only_leaving_heirs_takes_itself_off_with_the_office() {
 
 /// S8: a leaving member is not a candidate, and is not waited for.
 #[test]
-fn s8_a_leaving_server_is_no_candidate_while_another_one_stays() {
+fn s8_leaving_server_is_no_candidate() {
     let mut world = World::member(3, &[1, 2, 3], 1);
     says_that_it_leaves(&mut world, 2);
     world.tell(Input::Link(crate::input::LinkEvent::Up {
@@ -116,7 +116,7 @@ fn s8_a_leaving_server_is_no_candidate_while_another_one_stays() {
 /// S8: it serves while it drains if no other member can; then it exits and leaves the singleton to
 /// a remaining member.
 #[test]
-fn s8_a_leaving_server_takes_the_office_if_nobody_else_is_there() {
+fn s8_leaver_takes_over_when_alone() {
     let mut world = World::member(2, &[1, 2], 1);
     leaves(&mut world);
     world.silence(&s(1));
@@ -135,7 +135,7 @@ fn s8_a_leaving_server_takes_the_office_if_nobody_else_is_there() {
 /// S3: two members leave, and one misses the other's gossip and hands the singleton back. It is not
 /// handed over to the same member again.
 #[test]
-fn s3_an_office_that_came_back_is_not_given_to_the_same_heir_again() {
+fn s3_returned_singleton_skips_same_successor() {
     for (listed, heirs) in [(&[1, 2][..], 0), (&[1, 2, 3], 1)] {
         let mut world = World::member(1, listed, 1);
         world.hold(layout().singleton());
@@ -154,7 +154,7 @@ fn s3_an_office_that_came_back_is_not_given_to_the_same_heir_again() {
 
 /// S2: the successor is in the roster that guards the hand-over.
 #[test]
-fn s3_a_grant_is_void_when_the_roster_moved_and_is_made_again() {
+fn s3_changed_roster_repeats_hand_over() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.hold(layout().singleton());
     leaves(&mut world);
@@ -169,7 +169,7 @@ fn s3_a_grant_is_void_when_the_roster_moved_and_is_made_again() {
 }
 
 #[test]
-fn s3_a_grant_whose_answer_was_lost_is_not_repeated() {
+fn s3_lost_response_repeats_nothing() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.hold(layout().singleton());
     leaves(&mut world);
@@ -182,7 +182,7 @@ fn s3_a_grant_whose_answer_was_lost_is_not_repeated() {
 
 /// There is no successor; the empty roster is bootstrapped again at once (F5).
 #[test]
-fn s3_the_last_server_leaves_an_empty_roster() {
+fn s3_last_server_empties_roster() {
     let mut world = World::holder();
     leaves(&mut world);
     world.pass(ms(250));
@@ -192,7 +192,7 @@ fn s3_the_last_server_leaves_an_empty_roster() {
 
 /// The last server has no peer to drain to, but answers the requests that it holds.
 #[test]
-fn s3_the_last_server_drains_while_it_holds_requests() {
+fn s3_last_server_drains_requests() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     leaves(&mut world);
@@ -205,7 +205,7 @@ fn s3_the_last_server_drains_while_it_holds_requests() {
 
 /// S3: leaving has a timeout, whatever the store and the others do.
 #[test]
-fn s3_leaving_is_bounded_without_the_store_and_without_anybody() {
+fn s3_timeout_without_store_or_peers() {
     for n in [1, 2] {
         let mut world = World::member(n, &[1, 2, 3], 1);
         world.store_away = true;
@@ -223,7 +223,7 @@ fn s3_leaving_is_bounded_without_the_store_and_without_anybody() {
 /// A member that the leader does not remove in time removes itself, without waiting for
 /// convergence.
 #[test]
-fn r1_a_leaving_server_takes_itself_off_without_waiting_for_anybody() {
+fn r1_leaver_removes_itself() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.silence(&s(3));
     world.pass(secs(6));
@@ -239,7 +239,7 @@ fn r1_a_leaving_server_takes_itself_off_without_waiting_for_anybody() {
 /// W2: without a candidate, the singleton goes to the oldest remaining member, in the transaction
 /// that removes its holder. That holder's fenced writes that are still in flight are refused.
 #[test]
-fn s3_a_holder_that_takes_itself_off_writes_nothing_under_the_office_any_more() {
+fn s3_removed_holder_is_fenced() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     for n in [2, 3] {
         world.silence(&s(n));
@@ -264,7 +264,7 @@ fn s3_a_holder_that_takes_itself_off_writes_nothing_under_the_office_any_more() 
 }
 
 #[test]
-fn s3_a_starting_server_leaves_at_once() {
+fn s3_starting_server_leaves_immediately() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     leaves(&mut world);
     assert_eq!(
@@ -282,7 +282,7 @@ fn s3_a_starting_server_leaves_at_once() {
 
 /// A leaving member does not take over, whatever it sees.
 #[test]
-fn s3_a_leaving_server_claims_nothing() {
+fn s3_leaver_does_not_take_over() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     leaves(&mut world);
     world.silence(&s(1));
@@ -295,7 +295,7 @@ fn s3_a_leaving_server_claims_nothing() {
 
 /// A leaving member cannot be joined through, and admits no joiner.
 #[test]
-fn s3_a_leaving_server_takes_no_joiners() {
+fn s3_leaver_admits_no_joiner() {
     let mut world = World::member(1, &[1, 2], 1);
     leaves(&mut world);
     world.says(
@@ -325,7 +325,7 @@ fn s3_a_leaving_server_takes_no_joiners() {
 
 /// The others see it leave.
 #[test]
-fn s3_a_leaving_server_says_so() {
+fn s3_leaver_gossips_its_status() {
     let mut world = World::member(2, &[1, 2], 1);
     leaves(&mut world);
     world.pass(ms(100));
@@ -341,7 +341,7 @@ fn s3_a_leaving_server_says_so() {
 }
 
 #[test]
-fn s3_leaving_twice_is_leaving_once() {
+fn s3_second_request_changes_nothing() {
     let mut world = World::member(1, &[1, 2], 1);
     leaves(&mut world);
     world.pass(secs(1));
@@ -353,7 +353,7 @@ fn s3_leaving_twice_is_leaving_once() {
 
 /// A split that becomes due while the server leaves is not resolved, and no timer spins.
 #[test]
-fn s3_a_leaving_server_decides_no_split() {
+fn s3_leaver_resolves_no_partition() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.silence(&s(2));
     world.silence(&s(3));
@@ -376,7 +376,7 @@ fn says_that_it_exits(world: &mut World, n: u16) {
 }
 
 #[test]
-fn s3_a_server_drains_for_exactly_the_delay_if_another_joins_or_still_leaves() {
+fn s3_drain_lasts_exactly_its_delay() {
     let mut with_joiner = World::member(1, &[1], 1);
     asks_to_join(&mut with_joiner, &s(2), 3);
     let mut with_leaver = World::member(1, &[1, 2], 1);
@@ -392,7 +392,7 @@ fn s3_a_server_drains_for_exactly_the_delay_if_another_joins_or_still_leaves() {
 }
 
 #[test]
-fn s8_an_exiting_member_gets_no_singleton_and_a_leaver_removes_only_itself() {
+fn s8_exiting_member_is_no_successor() {
     let mut world = World::member(3, &[1, 2, 3, 4], 3);
     says_that_it_exits(&mut world, 1);
     leaves(&mut world);
@@ -402,7 +402,7 @@ fn s8_an_exiting_member_gets_no_singleton_and_a_leaver_removes_only_itself() {
 }
 
 #[test]
-fn r1_a_refused_removal_is_retried_after_half_a_second() {
+fn r1_refused_removal_is_retried() {
     let mut world = World::member(1, &[1, 2, 3], 2);
     world.hold(cluster_key());
     says_that_it_exits(&mut world, 3);

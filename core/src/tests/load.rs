@@ -33,7 +33,7 @@ fn answer_oldest_commit(world: &mut World, say: Say) {
 }
 
 #[test]
-fn a6_heartbeats_and_kills_do_not_wait_behind_new_work() {
+fn a6_heartbeats_and_kills_go_first() {
     let mut world = World::with_context();
     world.puts_job(1, JobState::Running);
     for n in 10..110 {
@@ -51,7 +51,7 @@ fn a6_heartbeats_and_kills_do_not_wait_behind_new_work() {
 }
 
 #[test]
-fn a6_writes_that_were_dropped_in_an_outage_are_sent_after_it() {
+fn a6_dropped_writes_follow_outage() {
     let mut world = gateway();
     for n in 1..=100 {
         world.hold(layout().call(&call_id(n)));
@@ -69,7 +69,7 @@ fn a6_writes_that_were_dropped_in_an_outage_are_sent_after_it() {
 }
 
 #[test]
-fn a7_many_requests_share_few_reads_and_miss_no_change() {
+fn a7_requests_share_reads() {
     let mut world = World::with_context();
     (10..310).for_each(|n| world.submits(n, true));
     world.watched = false;
@@ -81,7 +81,7 @@ fn a7_many_requests_share_few_reads_and_miss_no_change() {
 }
 
 #[test]
-fn a8_a_full_context_gets_no_further_jobs_of_the_user_who_fills_it() {
+fn a8_full_context_refuses_flooding_user() {
     let mut world = World::with_context();
     (10..20).for_each(|n| submit_as(&mut world, n, "flood"));
     let refusal = JobRefusal::NoSlots { max: 8 };
@@ -96,7 +96,7 @@ fn a8_a_full_context_gets_no_further_jobs_of_the_user_who_fills_it() {
 }
 
 #[test]
-fn a8_repeats_of_an_old_job_do_not_make_a_silent_driver_look_slow() {
+fn a8_repeats_do_not_distort_rate() {
     let mut world = World::with_context();
     let keyed = |n| NewJob {
         key: key("ab1", "body"),
@@ -115,7 +115,7 @@ fn a8_repeats_of_an_old_job_do_not_make_a_silent_driver_look_slow() {
 }
 
 #[test]
-fn c6_one_user_cannot_keep_out_the_requests_of_others_or_kills() {
+fn c6_flood_spares_others_and_kills() {
     let mut config = config();
     config.limits.held_max = 20;
     let mut world = World::member_with(1, &[1], 1, config).runs_context();
@@ -131,7 +131,7 @@ fn c6_one_user_cannot_keep_out_the_requests_of_others_or_kills() {
 }
 
 #[test]
-fn a6_a_store_client_can_tell_heartbeats_from_the_work_of_users() {
+fn a6_only_heartbeats_are_urgent() {
     let mut world = World::with_context();
     for is_idle in [true, false] {
         world.commits.clear();
@@ -155,7 +155,7 @@ fn a6_a_store_client_can_tell_heartbeats_from_the_work_of_users() {
 }
 
 #[test]
-fn a6_a_write_that_has_waited_for_four_store_timeouts_is_dropped() {
+fn a6_long_waiting_write_is_dropped() {
     let mut world = gateway();
     for n in 1..=32 {
         world.hold(layout().call(&call_id(n)));
@@ -191,7 +191,7 @@ fn full_admission() -> Admission {
 }
 
 #[test]
-fn users_without_a_seat_are_admitted_in_the_order_of_their_arrival() {
+fn unseated_users_keep_arrival_order() {
     let mut admission = full_admission();
     let (seated, _) = admission.poll_decision().unwrap();
     while admission.poll_decision().is_some() {}
@@ -202,7 +202,7 @@ fn users_without_a_seat_are_admitted_in_the_order_of_their_arrival() {
 }
 
 #[test]
-fn a_waiting_read_is_refused_as_soon_as_an_outage_begins() {
+fn outage_refuses_waiting_read() {
     let mut admission = full_admission();
     while admission.poll_decision().is_some() {}
     let read = admission.arrive(Time::ZERO, "amy", Class::Read);
@@ -215,7 +215,7 @@ fn a_waiting_read_is_refused_as_soon_as_an_outage_begins() {
 }
 
 #[test]
-fn submissions_under_one_quota_take_turns_and_do_not_conflict() {
+fn shared_quota_submissions_take_turns() {
     let mut world = World::with_context();
     let account = Account {
         user: "u".into(),

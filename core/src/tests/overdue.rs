@@ -31,7 +31,7 @@ fn restarting() -> Answer {
 }
 
 #[test]
-fn a_submission_waits_for_a_restart_and_is_then_refused() {
+fn long_restart_refuses_submission() {
     let mut world = silent_driver(true);
     let mut context = world.context(1).unwrap();
     context.state = ContextState::Restarting;
@@ -45,7 +45,7 @@ fn a_submission_waits_for_a_restart_and_is_then_refused() {
 }
 
 #[test]
-fn a_job_that_no_driver_began_is_withdrawn_and_frees_its_key() {
+fn unstarted_job_is_withdrawn() {
     for sync in [false, true] {
         let mut world = silent_driver(true);
         for number in [1, 2] {
@@ -61,7 +61,7 @@ fn a_job_that_no_driver_began_is_withdrawn_and_frees_its_key() {
 }
 
 #[test]
-fn the_job_of_another_request_with_the_key_is_acknowledged_to_both() {
+fn shared_job_is_acknowledged_to_both() {
     let mut world = silent_driver(true);
     for (number, wait) in [(1, 20), (2, 1)] {
         let mut job = new_job(number, false);
@@ -74,7 +74,7 @@ fn the_job_of_another_request_with_the_key_is_acknowledged_to_both() {
 }
 
 #[test]
-fn a_job_that_may_have_begun_is_acknowledged_unless_it_is_synchronous() {
+fn numbered_async_job_is_acknowledged() {
     for sync in [false, true] {
         let mut world = silent_driver(true);
         world.submits(1, sync);
@@ -91,7 +91,7 @@ fn a_job_that_may_have_begun_is_acknowledged_unless_it_is_synchronous() {
 }
 
 #[test]
-fn a_job_stays_if_its_driver_may_start_it_without_a_number() {
+fn job_without_lease_stays() {
     for mut world in [silent_driver(false), gateway_with_context()] {
         world.submits(1, false);
         world.pass(secs(21));
@@ -102,7 +102,7 @@ fn a_job_stays_if_its_driver_may_start_it_without_a_number() {
 }
 
 #[test]
-fn a_driver_that_takes_the_job_before_the_withdrawal_wins() {
+fn driver_wins_against_withdrawal() {
     for sync in [false, true] {
         let mut world = silent_driver(true);
         world.submits(1, sync);
@@ -121,7 +121,7 @@ fn a_driver_that_takes_the_job_before_the_withdrawal_wins() {
 }
 
 #[test]
-fn withdrawals_without_an_outcome_end_in_an_answer_that_promises_nothing() {
+fn unknown_withdrawal_answers_unknown() {
     let mut world = silent_driver(true);
     world.submits(1, false);
     world.hold(job_key(1));
@@ -136,7 +136,7 @@ fn withdrawals_without_an_outcome_end_in_an_answer_that_promises_nothing() {
 }
 
 #[test]
-fn a_refusal_that_overtakes_the_withdrawal_is_the_answer() {
+fn refusal_overtakes_withdrawal() {
     let mut world = silent_driver(true);
     world.submits(1, false);
     world.hold(job_key(1));
@@ -156,7 +156,7 @@ fn a_refusal_that_overtakes_the_withdrawal_is_the_answer() {
 }
 
 #[test]
-fn a_withdrawal_whose_response_is_lost_is_confirmed_by_a_read() {
+fn read_confirms_lost_withdrawal_response() {
     for submission in [Say::Commit, Say::Lost] {
         let mut world = silent_driver(true);
         world.hold(job_key(1));
@@ -170,7 +170,7 @@ fn a_withdrawal_whose_response_is_lost_is_confirmed_by_a_read() {
 }
 
 #[test]
-fn a_repeat_without_a_write_in_doubt_names_the_waiting_job_of_its_key() {
+fn repeat_names_waiting_job() {
     let mut world = gateway_with_context();
     for number in [1, 2] {
         let mut job = new_job(number, false);

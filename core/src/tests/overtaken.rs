@@ -16,7 +16,7 @@ fn listings(world: &World) -> usize {
 }
 
 #[test]
-fn b1_events_during_a_read_share_the_next_one() {
+fn b1_events_share_next_read() {
     let mut world = World::holder();
     world.forget();
     world.slow_reads = true;
@@ -29,7 +29,7 @@ fn b1_events_during_a_read_share_the_next_one() {
 }
 
 #[test]
-fn b1_a_read_that_failed_is_made_again_long_before_the_next_pulse() {
+fn b1_failed_read_is_retried_promptly() {
     let mut world = World::holder();
     world.store_away = true;
     world.others_call(1, deletion("none"));
@@ -40,7 +40,7 @@ fn b1_a_read_that_failed_is_made_again_long_before_the_next_pulse() {
 }
 
 #[test]
-fn a_read_from_before_an_own_write_does_not_take_it_back() {
+fn stale_read_keeps_own_write() {
     let mut world = World::holder();
     let call = layout().call(&call_id(1));
     world.hold(call.clone());
@@ -54,7 +54,7 @@ fn a_read_from_before_an_own_write_does_not_take_it_back() {
 }
 
 #[test]
-fn a_late_answer_to_an_own_write_does_not_take_back_what_followed_it() {
+fn late_response_keeps_later_changes() {
     let mut world = World::holder();
     let context = layout().context(&context_id(1));
     world.hold(context.clone());
@@ -71,7 +71,7 @@ fn a_late_answer_to_an_own_write_does_not_take_back_what_followed_it() {
 }
 
 #[test]
-fn w4_what_became_of_a_decision_without_an_answer_is_read_at_once() {
+fn w4_unknown_decision_is_read_immediately() {
     let mut world = World::holder();
     world.hold(layout().context(&context_id(1)));
     world.others_call(1, creation("etl"));
@@ -81,7 +81,7 @@ fn w4_what_became_of_a_decision_without_an_answer_is_read_at_once() {
 }
 
 #[test]
-fn w1_a_decision_that_its_fence_refuses_ends_the_tenure_at_once() {
+fn w1_refused_fence_ends_tenure() {
     let mut world = World::member(1, &[1, 2], 1);
     world.hold(layout().context(&context_id(1)));
     world.others_call(1, creation("etl"));
@@ -93,7 +93,7 @@ fn w1_a_decision_that_its_fence_refuses_ends_the_tenure_at_once() {
 }
 
 #[test]
-fn s9_what_was_read_in_an_earlier_tenure_is_not_decided_from() {
+fn s9_earlier_tenures_read_is_ignored() {
     let mut world = World::member(1, &[1, 2], 1);
     world.slow_reads = true;
     world.others_call(1, deletion("none"));
@@ -108,7 +108,7 @@ fn s9_what_was_read_in_an_earlier_tenure_is_not_decided_from() {
 }
 
 #[test]
-fn s5_a_pulse_or_a_challenge_that_is_under_way_is_not_sent_again() {
+fn s5_no_second_write_in_flight() {
     for (me, other, key) in [(1, 2, layout().pulse()), (2, 1, layout().challenge())] {
         let mut world = World::member(me, &[1, 2], 1);
         world.hold(key);
@@ -119,7 +119,7 @@ fn s5_a_pulse_or_a_challenge_that_is_under_way_is_not_sent_again() {
 }
 
 #[test]
-fn s5_a_challenge_that_was_not_sent_is_made_again_without_the_pause_of_a_second() {
+fn s5_unsent_challenge_is_retried_promptly() {
     let mut world = World::member(2, &[1, 2], 1);
     world.hold(layout().challenge());
     world.silence(&s(1));

@@ -20,7 +20,7 @@ fn copies(world: &World, value: &impl std::fmt::Debug) -> usize {
 }
 
 #[test]
-fn s4_a_second_proof_is_not_reported() {
+fn s4_second_proof_is_not_reported() {
     let mut world = World::member(3, &[1, 2, 3], 1);
     dies(&mut world, 1);
     world.tell(Input::Link(LinkEvent::Up { peer: reborn(1) }));
@@ -32,7 +32,7 @@ fn s4_a_second_proof_is_not_reported() {
 }
 
 #[test]
-fn s4_one_broken_connection_serves_for_one_proof() {
+fn s4_one_disconnect_gives_one_proof() {
     let mut world = World::member(1, &[1, 2], 1);
     dies(&mut world, 2);
     world.beat(&s(2));
@@ -44,14 +44,14 @@ fn s4_one_broken_connection_serves_for_one_proof() {
 }
 
 #[test]
-fn s4_a_server_never_takes_itself_for_dead() {
+fn s4_never_against_itself() {
     let mut world = World::member(1, &[1, 2], 1);
     world.tell(Input::Link(LinkEvent::Up { peer: reborn(1) }));
     assert_eq!(world.events, []);
 }
 
 #[test]
-fn s4_the_successor_of_a_dead_holder_can_be_proved_dead_too() {
+fn s4_successor_can_be_proved_dead() {
     let mut world = World::member(3, &[1, 2, 3], 1);
     dies(&mut world, 1);
     world.takes_office(&s(2));
@@ -61,7 +61,7 @@ fn s4_the_successor_of_a_dead_holder_can_be_proved_dead_too() {
 }
 
 #[test]
-fn s4_evidence_about_removed_members_does_not_accumulate() {
+fn s4_removed_members_evidence_is_dropped() {
     let remembered = |evidence: fn(&mut World)| {
         let mut world = World::member(4, &[1, 2, 3, 4], 1);
         evidence(&mut world);
@@ -82,7 +82,7 @@ fn s4_evidence_about_removed_members_does_not_accumulate() {
 }
 
 #[test]
-fn w4_only_the_latest_claims_are_kept_to_name_the_reason_of_a_late_one() {
+fn w4_only_latest_claims_are_kept() {
     let mut world = World::member(2, &[1, 2], 1);
     world.read_only = true;
     dies(&mut world, 1);

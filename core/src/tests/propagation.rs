@@ -31,7 +31,7 @@ fn told(world: &World) -> Vec<Identity> {
 }
 
 #[test]
-fn at_rest_one_peer_a_second_gets_gossip_each_in_its_turn() {
+fn idle_gossip_rotates_each_second() {
     let mut world = at_rest();
     world.pass(secs(2));
     assert_eq!(world.sent.len(), 2);
@@ -39,7 +39,7 @@ fn at_rest_one_peer_a_second_gets_gossip_each_in_its_turn() {
 }
 
 #[test]
-fn news_of_a_member_goes_to_all_at_once() {
+fn member_change_reaches_all_immediately() {
     let leaves: fn(&mut World) = |world| says_that_it_leaves(world, 3);
     let joins: fn(&mut World) = |world| asks_to_join(world, &s(4), 3);
     for news in [leaves, joins] {
@@ -50,7 +50,7 @@ fn news_of_a_member_goes_to_all_at_once() {
 }
 
 #[test]
-fn a_member_that_is_linked_again_gets_gossip_at_once() {
+fn reconnected_member_gets_gossip() {
     let mut world = at_rest();
     world.tell(Input::Link(LinkEvent::Down { peer: s(3) }));
     world.tell(Input::Link(LinkEvent::Up { peer: s(3) }));
@@ -58,7 +58,7 @@ fn a_member_that_is_linked_again_gets_gossip_at_once() {
 }
 
 #[test]
-fn a_new_roster_and_a_new_holder_are_in_the_log_and_in_the_beat_at_once() {
+fn roster_and_holder_announced_immediately() {
     let mut world = at_rest();
     let generation = Generation(4);
     let listed = vec![s(1), s(2), s(3), s(4)];
@@ -74,7 +74,7 @@ fn a_new_roster_and_a_new_holder_are_in_the_log_and_in_the_beat_at_once() {
 }
 
 #[test]
-fn b1_a_peer_that_knows_a_later_roster_makes_up_for_a_lost_event() {
+fn b1_peers_generation_replaces_lost_event() {
     let beats: fn(&mut World) = |world| world.beat(&s(1));
     let joins: fn(&mut World) = |world| asks_to_join(world, &s(4), 4);
     for knows in [beats, joins] {
@@ -87,7 +87,7 @@ fn b1_a_peer_that_knows_a_later_roster_makes_up_for_a_lost_event() {
 }
 
 #[test]
-fn b1_a_call_that_changes_while_it_is_read_is_read_once_more() {
+fn b1_change_during_read_rereads_once() {
     let mut world = gateway();
     world.asks(1, creation("etl"));
     world.forget();
@@ -113,7 +113,7 @@ pub(super) fn gossips(world: &mut World, from: u16, change: impl FnOnce(&mut Mem
 }
 
 #[test]
-fn news_just_after_a_round_waits_for_20_ms() {
+fn rounds_are_20_ms_apart() {
     let mut world = at_rest();
     asks_to_join(&mut world, &s(4), 3);
     world.forget();
@@ -125,7 +125,7 @@ fn news_just_after_a_round_waits_for_20_ms() {
 }
 
 #[test]
-fn a_draining_server_does_not_repeat_its_news() {
+fn draining_server_gossips_once() {
     let mut world = at_rest();
     world.tell(Input::Command(Command::Leave));
     world.pass(ms(500));
@@ -133,7 +133,7 @@ fn a_draining_server_does_not_repeat_its_news() {
 }
 
 #[test]
-fn replies_beyond_the_limit_become_one_round_after_which_they_resume() {
+fn excess_replies_become_one_round() {
     let mut world = at_rest();
     let gossip = Membership::new(s(1), String::new()).gossip().clone();
     let outdated = Message::Gossip { to: s(2), gossip };
@@ -146,7 +146,7 @@ fn replies_beyond_the_limit_become_one_round_after_which_they_resume() {
 }
 
 #[test]
-fn gossip_goes_only_to_other_members() {
+fn only_members_get_gossip() {
     let mut world = at_rest();
     for peer in [s(2), s(9)] {
         world.tell(Input::Link(LinkEvent::Up { peer }));
@@ -155,7 +155,7 @@ fn gossip_goes_only_to_other_members() {
 }
 
 #[test]
-fn a_server_that_has_read_no_cluster_sends_no_gossip() {
+fn no_gossip_before_first_read() {
     let mut world = World::start(&s(2), at_rest().store, config());
     world.store_away = true;
     gossips(&mut world, 1, |_| true);

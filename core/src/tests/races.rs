@@ -36,7 +36,7 @@ fn joins(world: &World) -> Vec<(Identity, u64)> {
 /// F3: all start, the first seed node twenty seconds later. The others wait, and join the cluster
 /// that it bootstraps.
 #[test]
-fn f3_the_other_seeds_wait_for_a_first_seed_that_is_slower_by_twenty_seconds() {
+fn f3_seeds_await_slow_first_seed() {
     for me in [2, 3] {
         let mut world = World::without_cluster(&s(me));
         world.pass(secs(20));
@@ -53,7 +53,7 @@ fn f3_the_other_seeds_wait_for_a_first_seed_that_is_slower_by_twenty_seconds() {
 
 /// F4, for a cluster that was there before: bootstrap again by the first seed, in its turn.
 #[test]
-fn f4_after_a_restart_of_all_the_others_wait_for_the_first_seed_to_found_again() {
+fn f4_full_restart_awaits_first_seed() {
     for me in [2, 3] {
         let mut world = World::newcomer(&reborn(me), &[1, 2, 3], 1);
         world.pass(secs(29));
@@ -71,7 +71,7 @@ fn f4_after_a_restart_of_all_the_others_wait_for_the_first_seed_to_found_again()
 /// F2, F5: it is only joining, so its Nack does not keep another server from bootstrapping again.
 /// After that it joins as a new incarnation.
 #[test]
-fn f5_a_joiner_whose_member_restarts_says_that_it_is_only_joining_and_comes_again() {
+fn f5_joiner_retries_after_member_restart() {
     let mut world = World::newcomer(&s(2), &[1], 1);
     answers(&mut world, &s(1));
     assert_eq!(joins(&world), [(s(1), 3)]);
@@ -96,7 +96,7 @@ fn f5_a_joiner_whose_member_restarts_says_that_it_is_only_joining_and_comes_agai
 
 /// F5, from the other side: the Nack of a joining server is ignored.
 #[test]
-fn f5_a_restarted_member_founds_its_own_roster_again_whatever_a_joiner_says() {
+fn f5_restarted_member_bootstraps_despite_joiner() {
     let mut world = World::newcomer(&reborn(1), &[1], 1);
     assert_eq!(world.listed(), [reborn(1)]);
     asks_to_join(&mut world, &s(2), 3);
@@ -112,7 +112,7 @@ fn f5_a_restarted_member_founds_its_own_roster_again_whatever_a_joiner_says() {
 /// F2: a roster admits a joiner after it gave up. That does not admit its next incarnation, which
 /// joins in the successor of that roster.
 #[test]
-fn f2_a_listing_that_comes_after_the_joiner_gave_up_is_not_taken_for_its_next_life() {
+fn f2_late_admission_skips_next_incarnation() {
     let mut world = World::newcomer(&reborn(3), &[1, 2], 1);
     world.lists(&[s(1), s(2), s(3)]);
     let listed = |event: &ClusterEvent| matches!(event, ClusterEvent::Listed { .. });
@@ -126,7 +126,7 @@ fn f2_a_listing_that_comes_after_the_joiner_gave_up_is_not_taken_for_its_next_li
 /// F2, when the next incarnation has already sent its Join: that Join is void, and another
 /// incarnation retries.
 #[test]
-fn f2_a_late_listing_of_the_former_life_voids_the_join_of_the_next_one() {
+fn f2_late_admission_voids_next_join() {
     let mut world = World::newcomer(&reborn(3), &[1, 2], 1);
     answers(&mut world, &s(1));
     world.lists(&[s(1), s(2), s(3)]);
@@ -149,7 +149,7 @@ pub(super) fn warnings(world: &World) -> Vec<&str> {
 /// F2: of two servers at one address (misconfigured), at most one is a member, and a warning is
 /// logged.
 #[test]
-fn f2_of_two_servers_with_one_address_at_most_one_is_listed_and_it_is_said_aloud() {
+fn f2_duplicate_address_admits_one() {
     let mut world = World::member(1, &[1, 2], 1);
     for joiner in [s(3), reborn(3)] {
         world.meets(&joiner);
@@ -176,7 +176,7 @@ fn f2_of_two_servers_with_one_address_at_most_one_is_listed_and_it_is_said_aloud
 
 /// A restart is not a second server: the old incarnation sends no heartbeat after the new one.
 #[test]
-fn f2_a_restarted_server_is_not_taken_for_a_second_one() {
+fn f2_restart_is_no_duplicate() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.silence(&s(3));
     world.meets(&reborn(3));
@@ -194,7 +194,7 @@ fn f2_a_restarted_server_is_not_taken_for_a_second_one() {
 /// F2: the leader leaves while a server joins. The next leader admits it, in the successor of the
 /// roster without the old leader.
 #[test]
-fn f2_when_the_leader_leaves_the_next_one_lists_the_joiner() {
+fn f2_next_leader_admits_joiner() {
     let mut world = World::member(2, &[1, 2], 2);
     world.meets(&s(3));
     asks_to_join(&mut world, &s(3), 3);
@@ -217,7 +217,7 @@ fn f2_when_the_leader_leaves_the_next_one_lists_the_joiner() {
 
 /// F2, as the joiner sees it.
 #[test]
-fn f2_a_joiner_whose_leader_left_joins_through_the_next_one() {
+fn f2_joiner_follows_next_leader() {
     let mut world = World::newcomer(&s(3), &[1, 2], 2);
     answers(&mut world, &s(1));
     answers(&mut world, &s(2));

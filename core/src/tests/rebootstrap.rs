@@ -17,7 +17,7 @@ fn restarted(n: u16, listed: &[u16]) -> World {
 }
 
 #[test]
-fn f4_a_pulse_that_stands_still_for_ten_seconds_lets_the_first_seed_found_again() {
+fn f4_stalled_store_heartbeat_allows_it() {
     let mut world = restarted(1, &[1, 2, 3]);
     world.pass(ms(9_990));
     assert_eq!(world.commits, []);
@@ -43,7 +43,7 @@ fn f4_a_pulse_that_stands_still_for_ten_seconds_lets_the_first_seed_found_again(
 
 /// While the store is unavailable, the holder cannot advance `pulse`; it does so as soon as it can.
 #[test]
-fn f4_a_pulse_that_stood_still_while_the_store_was_away_proves_nothing() {
+fn f4_stall_during_outage_proves_nothing() {
     let mut world = restarted(1, &[2, 3]);
     world.pass(secs(1));
     world.outage(secs(60));
@@ -54,7 +54,7 @@ fn f4_a_pulse_that_stood_still_while_the_store_was_away_proves_nothing() {
 }
 
 #[test]
-fn f4_short_outages_do_not_restart_a_turn() {
+fn f4_short_outages_keep_turn() {
     // The turn is at 50 s. Outages less than 10 s apart put it off by 30 s.
     for (up, rounds) in [(15, 4), (4, 22)] {
         let mut world = restarted(3, &[1, 2]);
@@ -71,7 +71,7 @@ fn f4_short_outages_do_not_restart_a_turn() {
 }
 
 #[test]
-fn f4_after_an_outage_the_holder_has_time_to_reconnect() {
+fn f4_holder_may_reconnect_after_outage() {
     let mut world = restarted(1, &[2, 3]);
     world.pass(secs(9));
     world.outage(secs(5));
@@ -83,7 +83,7 @@ fn f4_after_an_outage_the_holder_has_time_to_reconnect() {
 
 /// The server reaches no member, but sees in the store that the cluster is alive.
 #[test]
-fn f4_a_pulse_that_moves_keeps_everybody_waiting() {
+fn f4_advancing_store_heartbeat_prevents_it() {
     for watched in [true, false] {
         let mut world = restarted(1, &[2, 3]);
         world.watched = watched;
@@ -97,7 +97,7 @@ fn f4_a_pulse_that_moves_keeps_everybody_waiting() {
 
 /// The guard on `pulse` decides: `pulse` advanced after it was last read.
 #[test]
-fn f4_a_pulse_that_moved_unseen_refuses_the_refounding() {
+fn f4_unseen_store_heartbeat_refuses_commit() {
     let mut world = restarted(1, &[2, 3]);
     world.hold(cluster_key());
     world.pass(secs(11));
@@ -114,7 +114,7 @@ fn f4_a_pulse_that_moved_unseen_refuses_the_refounding() {
 }
 
 #[test]
-fn f4_a_roster_or_an_office_that_moved_refuses_the_refounding() {
+fn f4_roster_or_singleton_change_refuses() {
     type Change = fn(&mut World);
     let changes: [Change; 2] = [
         |world| world.lists(&[s(3)]),
@@ -133,7 +133,7 @@ fn f4_a_roster_or_an_office_that_moved_refuses_the_refounding() {
 
 /// The store was unavailable at first: the wait counts only from the first successful read.
 #[test]
-fn f4_looks_are_counted_by_the_own_clock_and_not_while_nothing_was_read() {
+fn f4_wait_starts_at_first_read() {
     let mut store = StoreModel::new();
     cluster(&mut store, 3, &[2, 3], &s(2));
     let mut world = World::start(&reborn(1), store, config());
@@ -152,7 +152,7 @@ fn f4_looks_are_counted_by_the_own_clock_and_not_while_nothing_was_read() {
 }
 
 #[test]
-fn f4_the_ith_seed_waits_its_turn_and_who_is_no_seed_waits_for_all_of_them() {
+fn f4_seeds_precede_non_seeds() {
     for (me, turn) in [(1, 10_000), (2, 30_000), (3, 50_000), (9, 70_000)] {
         let mut world = restarted(me, &[4, 5]);
         world.pass(ms(turn - 10));
@@ -164,7 +164,7 @@ fn f4_the_ith_seed_waits_its_turn_and_who_is_no_seed_waits_for_all_of_them() {
 
 /// While a member answers, its cluster is joined, never replaced.
 #[test]
-fn f4_nobody_founds_again_while_a_member_answers() {
+fn f4_answering_member_prevents_it() {
     let mut world = restarted(1, &[2, 3]);
     let seeds = seed_digest(&config().seeds);
     world.tell(Input::Link(LinkEvent::Up { peer: s(2) }));
@@ -177,7 +177,7 @@ fn f4_nobody_founds_again_while_a_member_answers() {
 
 /// A Nack does not keep a dead cluster from being bootstrapped again.
 #[test]
-fn f4_a_nack_does_not_count_as_a_members_answer() {
+fn f4_nack_does_not_prevent_it() {
     let mut world = restarted(1, &[2, 3]);
     let seeds = seed_digest(&config().seeds);
     let reason = NackReason::Joining;
@@ -187,7 +187,7 @@ fn f4_a_nack_does_not_count_as_a_members_answer() {
 }
 
 #[test]
-fn f4_a_refounding_whose_answer_was_lost_is_found_by_reading() {
+fn f4_read_confirms_lost_response() {
     let mut world = restarted(1, &[2, 3]);
     world.hold(cluster_key());
     world.pass(secs(11));
@@ -199,7 +199,7 @@ fn f4_a_refounding_whose_answer_was_lost_is_found_by_reading() {
 
 /// The last server left gracefully.
 #[test]
-fn f5_an_empty_roster_is_founded_again_at_once() {
+fn f5_empty_roster_needs_no_wait() {
     for me in [1, 2, 3, 9] {
         let world = restarted(me, &[]);
         assert_eq!(world.written(&cluster_key()), [REFOUNDING]);
@@ -208,7 +208,7 @@ fn f5_an_empty_roster_is_founded_again_at_once() {
 }
 
 #[test]
-fn f5_a_roster_of_older_incarnations_of_the_own_address_is_founded_again_at_once() {
+fn f5_own_roster_needs_no_wait() {
     let world = restarted(2, &[2]);
     assert_eq!(world.written(&cluster_key()), [REFOUNDING]);
     assert_eq!(world.listed(), [reborn(2)]);
@@ -217,7 +217,7 @@ fn f5_a_roster_of_older_incarnations_of_the_own_address_is_founded_again_at_once
 }
 
 #[test]
-fn f5_two_that_found_again_at_once_make_one_roster() {
+fn f5_concurrent_attempts_make_one_roster() {
     let mut world = World::start(&reborn(2), StoreModel::new(), config());
     cluster(&mut world.store, 3, &[], &s(1));
     world.hold(cluster_key());
@@ -231,7 +231,7 @@ fn f5_two_that_found_again_at_once_make_one_roster() {
 
 /// Rule W3: absence cannot be guarded against a cluster that is another one by now.
 #[test]
-fn f4_a_cluster_that_was_made_anew_is_not_taken_for_the_old_one() {
+fn f4_deleted_cluster_refuses_commit() {
     let mut world = restarted(1, &[2, 3]);
     world.hold(cluster_key());
     world.pass(secs(11));
@@ -245,7 +245,7 @@ fn f4_a_cluster_that_was_made_anew_is_not_taken_for_the_old_one() {
 
 /// An unreadable `singleton` cannot be taken; the server waits for its repair.
 #[test]
-fn f4_a_cluster_whose_office_cannot_be_read_is_not_founded_again() {
+fn f4_unreadable_singleton_prevents_it() {
     let mut store = StoreModel::new();
     cluster(&mut store, 3, &[2, 3], &s(2));
     let mut world = World::start(&reborn(1), store, config());
@@ -263,7 +263,7 @@ fn f4_a_cluster_whose_office_cannot_be_read_is_not_founded_again() {
 /// Its turn comes before the answers that wait in its queue. The guards in the store decide whether
 /// the cluster is alive; then the answers are handled.
 #[test]
-fn f4_a_server_that_slept_over_the_answers_joins_all_the_same() {
+fn f4_paused_server_still_joins() {
     let mut world = restarted(1, &[2, 3]);
     world.pass(secs(1));
     world.watched = false;
@@ -303,7 +303,7 @@ fn f4_a_server_that_slept_over_the_answers_joins_all_the_same() {
 /// F2: its bootstrap was committed without its knowledge, and others have since bootstrapped again
 /// without it. This incarnation was a member once, so it must never rejoin.
 #[test]
-fn f2_who_may_have_been_listed_without_knowing_comes_again_as_another() {
+fn f2_possible_former_member_reincarnates() {
     for say in [Say::Lost, Say::Unknown] {
         let mut world = World::without_cluster(&s(1));
         world.hold(cluster_key());
@@ -329,7 +329,7 @@ fn f2_who_may_have_been_listed_without_knowing_comes_again_as_another() {
 }
 
 #[test]
-fn f2_a_bootstrap_that_is_answered_after_its_roster_was_replaced_needs_a_new_incarnation() {
+fn f2_replaced_roster_needs_new_incarnation() {
     for say in [Say::Commit, Say::Unknown] {
         let mut store = StoreModel::new();
         cluster(&mut store, 3, &[], &s(2));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// The oldest server has lost the store, and no other.
 #[test]
-fn r2_who_has_no_store_does_not_lead() {
+fn r2_storeless_member_does_not_lead() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.peer(&s(1)).store_age_ms = 60_000;
     world.meets(&s(4));
@@ -25,7 +25,7 @@ fn r2_who_has_no_store_does_not_lead() {
 
 /// R2: the leader is the oldest reachable member.
 #[test]
-fn r2_the_next_oldest_lists_when_the_leader_is_not_heard() {
+fn r2_next_oldest_replaces_unreachable_leader() {
     let mut world = World::member(2, &[1, 2], 2);
     world.silence(&s(1));
     world.pass(secs(6));
@@ -41,7 +41,7 @@ fn r2_the_next_oldest_lists_when_the_leader_is_not_heard() {
 
 /// R1: two leaders at once are harmless.
 #[test]
-fn r1_a_generation_has_at_most_one_successor() {
+fn r1_generation_has_one_successor() {
     let mut world = World::member(1, &[1, 2], 1);
     world.hold(cluster_key());
     asks_to_join(&mut world, &s(3), 3);
@@ -60,7 +60,7 @@ fn r1_a_generation_has_at_most_one_successor() {
 }
 
 #[test]
-fn r1_a_listing_whose_answer_was_lost_is_not_repeated() {
+fn r1_lost_response_repeats_no_admission() {
     let mut world = World::member(1, &[1, 2], 1);
     world.hold(cluster_key());
     asks_to_join(&mut world, &s(3), 3);
@@ -74,7 +74,7 @@ fn r1_a_listing_whose_answer_was_lost_is_not_repeated() {
 
 /// R1: an `Exiting` member is removed at once, even while others are unreachable.
 #[test]
-fn r1_an_unreachable_member_blocks_nobodys_leaving() {
+fn r1_unreachable_member_blocks_no_leaver() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.silence(&s(3));
     world.pass(secs(6));
@@ -86,7 +86,7 @@ fn r1_an_unreachable_member_blocks_nobodys_leaving() {
 }
 
 #[test]
-fn r2_only_the_leader_takes_off_who_leaves() {
+fn r2_only_leader_removes_leavers() {
     let mut world = World::member(3, &[1, 2, 3], 1);
     let gossip = exiting(&world, 2);
     world.says(&s(2), gossip);
@@ -109,7 +109,7 @@ fn exiting(world: &World, n: u16) -> Message {
 
 /// R2: a lower generation is never merged.
 #[test]
-fn r2_gossip_of_a_lower_generation_is_answered_and_not_merged() {
+fn r2_older_gossip_answered_not_merged() {
     let mut world = World::member(1, &[1, 2], 1);
     let old = exiting(&world, 2);
     world.lists(&[s(1), s(2), s(3)]);
@@ -130,7 +130,7 @@ fn r2_gossip_of_a_lower_generation_is_answered_and_not_merged() {
 
 /// A server that resumes from a pause finds a thousand old states of each peer in its queue.
 #[test]
-fn r2_old_gossip_that_piled_up_is_not_answered_one_by_one() {
+fn r2_gossip_backlog_gets_few_answers() {
     let mut world = World::member(1, &[1, 2], 1);
     let old = exiting(&world, 2);
     world.lists(&[s(1), s(2), s(3)]);
@@ -145,7 +145,7 @@ fn r2_old_gossip_that_piled_up_is_not_answered_one_by_one() {
 
 /// R2: gossip of a higher generation triggers one read; only the store is trusted for the roster.
 #[test]
-fn r2_gossip_of_a_higher_generation_makes_one_look_and_ends_nobody() {
+fn r2_newer_gossip_only_triggers_read() {
     let mut world = World::member(1, &[1, 2], 1);
     let mut gossip = Gossip::default();
     let member = Member {
@@ -166,7 +166,7 @@ fn r2_gossip_of_a_higher_generation_makes_one_look_and_ends_nobody() {
 
 /// R2: a member that never sent a heartbeat is unreachable after the detection time.
 #[test]
-fn r2_a_listed_server_that_is_never_heard_is_unreachable() {
+fn r2_always_silent_member_is_unreachable() {
     let mut world = World::member(1, &[1, 2], 1);
     world.lists(&[s(1), s(2), s(3)]);
     world.forget();
@@ -194,7 +194,7 @@ fn call() -> NewCall {
 
 /// R6, R8: a gateway that is downed answers 503, leaves the records open, and exits.
 #[test]
-fn r6_who_a_later_roster_does_not_list_answers_its_calls_and_goes_down() {
+fn r6_downed_member_answers_and_exits() {
     let mut world = World::member(2, &[1, 2], 1);
     let request = RequestId(1);
     let call = call();
@@ -216,7 +216,7 @@ fn r6_who_a_later_roster_does_not_list_answers_its_calls_and_goes_down() {
 
 /// R6: only the roster read from the store stops a member; other members' reports do not.
 #[test]
-fn r6_nobody_goes_down_before_the_later_roster_is_read() {
+fn r6_downing_needs_roster_read() {
     let mut world = World::member(2, &[1, 2], 1);
     world.slow_reads = true;
     world.lists(&[s(1)]);
@@ -228,7 +228,7 @@ fn r6_nobody_goes_down_before_the_later_roster_is_read() {
 
 /// R6: a server is downed only by a roster later than one that contained it.
 #[test]
-fn r6_a_starting_server_that_is_not_listed_joins_and_does_not_go_down() {
+fn r6_joiner_is_not_downed() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     world.lists(&[s(1)]);
     world.pass(secs(3));
@@ -237,7 +237,7 @@ fn r6_a_starting_server_that_is_not_listed_joins_and_does_not_go_down() {
 
 /// R7: this holds however unstable the cluster is, and heartbeats, links and the process stay up.
 #[test]
-fn r7_without_store_nobody_decides_and_nobody_goes_down() {
+fn r7_no_downing_without_store() {
     for n in 1..=3 {
         let mut world = World::member(n, &[1, 2, 3], 1);
         world.store_away = true;

@@ -20,7 +20,7 @@ fn large(n: u64) -> CallOperation {
 }
 
 #[test]
-fn settings_of_live_contexts_and_of_those_being_made_are_bounded_together() {
+fn live_and_pending_share_limit() {
     let mut world = World::holder();
     world.hold(layout().context(&context_id(64)));
     for n in 1..=64 {
@@ -37,7 +37,7 @@ fn settings_of_live_contexts_and_of_those_being_made_are_bounded_together() {
 }
 
 #[test]
-fn a_gateway_bounds_the_settings_that_it_holds_and_still_takes_deletions() {
+fn full_gateway_still_takes_deletions() {
     let mut world = gateway();
     for n in 1..=15 {
         world.asks(n, large(n));
@@ -62,7 +62,7 @@ fn a_gateway_bounds_the_settings_that_it_holds_and_still_takes_deletions() {
 
 /// C6: nobody decides the calls, and their clients hang up.
 #[test]
-fn abandoned_calls_count_until_their_gateway_has_expired_them() {
+fn abandoned_calls_count_until_expired() {
     let mut world = gateway();
     for n in 1..=100 {
         if n % 2 == 0 {

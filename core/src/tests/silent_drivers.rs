@@ -13,7 +13,7 @@ fn silent_since(world: &World) -> Option<Stamp> {
 }
 
 #[test]
-fn e19_a_driver_is_silent_from_its_last_heartbeat_until_its_next() {
+fn e19_silence_lasts_between_heartbeats() {
     let mut world = World::with_context();
     world.pass(secs(5));
     world.driver_beats(1, 2);
@@ -31,7 +31,7 @@ fn e19_a_driver_is_silent_from_its_last_heartbeat_until_its_next() {
 }
 
 #[test]
-fn e19_the_list_says_nothing_of_another_tenure_or_attempt() {
+fn e19_list_names_tenure_and_attempt() {
     let mut world = World::with_context();
     world.pass(secs(18));
     let list = world.server.silent_drivers().unwrap();
@@ -50,7 +50,7 @@ fn e19_the_list_says_nothing_of_another_tenure_or_attempt() {
 }
 
 #[test]
-fn e19_a_driver_that_reaches_only_another_server_is_not_silent() {
+fn e19_reported_driver_is_not_silent() {
     let mut world = World::member(1, &[1, 2, 3], 1).runs_context();
     world.driver_is_gone();
     for _ in 0..5 {
@@ -62,7 +62,7 @@ fn e19_a_driver_that_reaches_only_another_server_is_not_silent() {
 }
 
 #[test]
-fn e19_a_driver_that_reaches_only_the_store_is_silent_once_it_misses_a_store_heartbeat() {
+fn e19_missed_store_heartbeat_is_silence() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     world.driver_takes(1);
@@ -79,7 +79,7 @@ fn e19_a_driver_that_reaches_only_the_store_is_silent_once_it_misses_a_store_hea
 }
 
 #[test]
-fn e19_a_holder_that_was_paused_reads_its_heartbeats_first() {
+fn e19_paused_holder_reads_heartbeats_first() {
     for pause in [8, 60] {
         let mut world = World::with_context();
         world.pass(secs(9));

@@ -52,7 +52,7 @@ pub(super) fn taken_by(world: &World) -> Vec<TakenBy> {
 }
 
 #[test]
-fn s1_the_holder_keeps_the_office_while_it_lives_is_listed_and_can_commit() {
+fn s1_healthy_holder_keeps_it() {
     let mut world = World::member(2, &[1, 2, 3], 2);
     world.lists(&[s(1), s(3), s(2)]);
     world.silence(&s(1));
@@ -62,7 +62,7 @@ fn s1_the_holder_keeps_the_office_while_it_lives_is_listed_and_can_commit() {
 
 /// The holder: `pulse` every 2 s, under the fence.
 #[test]
-fn s5_the_holder_raises_pulse_every_two_seconds_under_its_fence() {
+fn s5_store_heartbeat_every_two_seconds() {
     let mut world = World::member(1, &[1, 2], 1);
     world.pass(secs(10));
     let pulses = world.written(&layout().pulse());
@@ -71,7 +71,7 @@ fn s5_the_holder_raises_pulse_every_two_seconds_under_its_fence() {
 
 /// S4: the connection broke and a new dial is refused by the peer itself.
 #[test]
-fn s4_a_broken_link_and_a_refused_dial_prove_death_and_the_office_is_claimed_at_once() {
+fn s4_disconnect_and_refusal_prove_death() {
     let mut world = candidate(2, &[1, 2, 3]);
     broke(&mut world, &s(1));
     assert_eq!(world.commits, []);
@@ -82,7 +82,7 @@ fn s4_a_broken_link_and_a_refused_dial_prove_death_and_the_office_is_claimed_at_
 }
 
 #[test]
-fn s4_a_refused_dial_alone_proves_nothing() {
+fn s4_refusal_alone_is_no_proof() {
     let mut world = candidate(2, &[1, 2, 3]);
     refused(&mut world, 1);
     world.pass(ms(500));
@@ -100,7 +100,7 @@ fn s4_silence_is_no_proof() {
 }
 
 #[test]
-fn s4_a_link_that_came_again_takes_back_the_first_half_of_a_proof() {
+fn s4_reconnect_cancels_partial_proof() {
     let mut world = candidate(2, &[1, 2, 3]);
     broke(&mut world, &s(1));
     world.tell(Input::Link(LinkEvent::Up { peer: s(1) }));
@@ -110,7 +110,7 @@ fn s4_a_link_that_came_again_takes_back_the_first_half_of_a_proof() {
 }
 
 #[test]
-fn s4_another_incarnation_at_the_holders_address_proves_its_death() {
+fn s4_new_incarnation_proves_death() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.tell(Input::Link(LinkEvent::Up { peer: reborn(1) }));
     assert_eq!(claims(&world), [CLAIM_BY_PROOF]);
@@ -120,7 +120,7 @@ fn s4_another_incarnation_at_the_holders_address_proves_its_death() {
 /// A slow link delivers the answer of the holder's earlier incarnation after the current one is
 /// known.
 #[test]
-fn s4_a_life_that_was_taken_off_proves_nothing_against_the_one_after_it() {
+fn s4_removed_incarnation_proves_nothing() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.lists(&[s(2), s(3), reborn(1)]);
     world.takes_office(&reborn(1));
@@ -131,7 +131,7 @@ fn s4_a_life_that_was_taken_off_proves_nothing_against_the_one_after_it() {
 }
 
 #[test]
-fn s4_the_death_of_another_server_moves_no_office() {
+fn s4_other_servers_death_moves_nothing() {
     let mut world = candidate(2, &[1, 2, 3]);
     broke(&mut world, &s(3));
     refused(&mut world, 3);
@@ -142,7 +142,7 @@ fn s4_the_death_of_another_server_moves_no_office() {
 
 /// S4: if the member turns out to be alive, no proof is accepted against that incarnation again.
 #[test]
-fn s4_proof_is_never_again_taken_against_a_victim_that_lives() {
+fn s4_refuted_proof_is_not_repeated() {
     let mut world = candidate(3, &[1, 2, 3]);
     broke(&mut world, &s(1));
     refused(&mut world, 1);
@@ -166,7 +166,7 @@ fn s4_proof_is_never_again_taken_against_a_victim_that_lives() {
 
 /// S4: the same if that shows only after the take-over, and the member holds the singleton again.
 #[test]
-fn s4_proof_is_never_again_taken_against_a_victim_that_lives_and_holds_the_office_again() {
+fn s4_refutation_outlasts_take_over() {
     let mut world = candidate(2, &[1, 2, 3]);
     broke(&mut world, &s(1));
     refused(&mut world, 1);
@@ -183,7 +183,7 @@ fn s4_proof_is_never_again_taken_against_a_victim_that_lives_and_holds_the_offic
 
 /// S2: the claim is refused if the roster or the singleton changed.
 #[test]
-fn s2_a_claim_is_guarded_by_the_office_and_by_the_roster_that_lists_the_claimant() {
+fn s2_claim_guards_singleton_and_roster() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.hold(layout().singleton());
     broke(&mut world, &s(1));
@@ -210,7 +210,7 @@ fn s2_a_claim_is_guarded_by_the_office_and_by_the_roster_that_lists_the_claimant
 }
 
 #[test]
-fn s2_a_claim_whose_answer_was_lost_is_found_by_reading() {
+fn s2_read_confirms_lost_claim_response() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.hold(layout().singleton());
     broke(&mut world, &s(1));
@@ -223,7 +223,7 @@ fn s2_a_claim_whose_answer_was_lost_is_found_by_reading() {
 
 /// W4: it may still be committed, and only its guards decide whether it is.
 #[test]
-fn s2_a_claim_of_unknown_outcome_is_decided_anew() {
+fn s2_unknown_claim_is_decided_again() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.hold(layout().singleton());
     world.silence(&s(1));
@@ -236,7 +236,7 @@ fn s2_a_claim_of_unknown_outcome_is_decided_anew() {
 
 /// S5: guarded by the versions of `singleton` and `pulse`.
 #[test]
-fn s5_silence_for_claim_after_is_challenged() {
+fn s5_silent_holder_is_challenged() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.silence(&s(1));
     world.pass(ms(640));
@@ -249,7 +249,7 @@ fn s5_silence_for_claim_after_is_challenged() {
 }
 
 #[test]
-fn s5_a_challenge_is_void_when_pulse_or_office_moved_meanwhile() {
+fn s5_changed_records_void_challenge() {
     type Change = fn(&mut World);
     let changes: [Change; 2] = [World::pulses, |world| world.takes_office(&s(3))];
     for change in changes {
@@ -269,7 +269,7 @@ fn s5_a_challenge_is_void_when_pulse_or_office_moved_meanwhile() {
 }
 
 #[test]
-fn s5_pulse_unmoved_for_250_ms_lets_the_challenger_claim() {
+fn s5_unanswered_challenge_allows_claim() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.silence(&s(1));
     world.pass(ms(890));
@@ -282,7 +282,7 @@ fn s5_pulse_unmoved_for_250_ms_lets_the_challenger_claim() {
 
 /// S5: the claim is guarded by the version of `pulse` at the challenge's commit.
 #[test]
-fn s5_a_challenge_that_is_answered_moves_nothing() {
+fn s5_answered_challenge_moves_nothing() {
     for watched in [true, false] {
         let mut world = candidate(2, &[1, 2, 3]);
         world.silence(&s(1));
@@ -297,7 +297,7 @@ fn s5_a_challenge_that_is_answered_moves_nothing() {
 
 /// S5: three times the challenge's own commit time, if that is longer.
 #[test]
-fn s5_a_slow_store_gives_the_holder_more_time() {
+fn s5_slow_store_lengthens_wait() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.hold(layout().challenge());
     world.silence(&s(1));
@@ -312,7 +312,7 @@ fn s5_a_slow_store_gives_the_holder_more_time() {
 
 /// The server is paused for 4 s after it sent its challenge. That must not add 12 s to its wait.
 #[test]
-fn s5_a_store_is_at_most_as_slow_as_a_call_of_it_may_be() {
+fn s5_store_timeout_limits_wait() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.silence(&s(1));
     world.hold(layout().challenge());
@@ -326,7 +326,7 @@ fn s5_a_store_is_at_most_as_slow_as_a_call_of_it_may_be() {
 }
 
 #[test]
-fn s5_a_new_epoch_voids_a_challenge() {
+fn s5_new_epoch_voids_challenge() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.silence(&s(1));
     world.pass(ms(700));
@@ -338,7 +338,7 @@ fn s5_a_new_epoch_voids_a_challenge() {
 
 /// The outcome of the older challenge arrives late, and says nothing about the newer one.
 #[test]
-fn s5_the_late_answer_of_an_older_challenge_starts_no_claim() {
+fn s5_older_challenge_starts_no_claim() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.hold(layout().challenge());
     world.silence(&s(1));
@@ -354,7 +354,7 @@ fn s5_the_late_answer_of_an_older_challenge_starts_no_claim() {
 }
 
 #[test]
-fn s5_each_server_challenges_at_most_once_a_second() {
+fn s5_one_challenge_per_second() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.silence(&s(1));
     let mut answered = 0;
@@ -379,7 +379,7 @@ fn s5_each_server_challenges_at_most_once_a_second() {
 
 /// S5: only servers that get the holder's fast heartbeats challenge it when they are missing.
 #[test]
-fn s5_only_the_first_five_candidates_challenge_by_silence() {
+fn s5_only_five_candidates_challenge_silence() {
     let listed: Vec<u16> = (1..=8).collect();
     for (n, owed) in [(6, true), (7, false), (8, false)] {
         let mut world = candidate(n, &listed);
@@ -390,7 +390,7 @@ fn s5_only_the_first_five_candidates_challenge_by_silence() {
 }
 
 #[test]
-fn s5_the_holder_beats_fast_to_its_first_five_candidates_and_its_ring() {
+fn s5_five_candidates_get_fast_heartbeats() {
     let listed: Vec<u16> = (1..=8).collect();
     let mut world = World::member(1, &listed, 1);
     world.pass(secs(1));
@@ -405,7 +405,7 @@ fn s5_the_holder_beats_fast_to_its_first_five_candidates_and_its_ring() {
 
 /// S5: a server whose own timers fired late starts its count again.
 #[test]
-fn s5_a_server_that_did_not_run_counts_the_holders_silence_anew() {
+fn s5_own_pause_restarts_silence() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.silence(&s(1));
     world.sleep(secs(3));
@@ -427,7 +427,7 @@ fn asks(world: &mut World, challenger: u16, epoch: u64) {
 
 /// S5: one write of `pulse` for every change of `challenge`, after it was read.
 #[test]
-fn s5_the_holder_raises_pulse_once_for_every_challenge() {
+fn s5_one_answer_per_challenge() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.pass(ms(2_100));
     world.forget();
@@ -444,7 +444,7 @@ fn s5_the_holder_raises_pulse_once_for_every_challenge() {
 }
 
 #[test]
-fn s5_a_raise_that_the_store_did_not_confirm_is_made_again() {
+fn s5_unconfirmed_answer_is_repeated() {
     for say in [Say::Unknown, Say::NotSent, Say::Lost] {
         let mut world = World::member(1, &[1, 2, 3], 1);
         world.pass(ms(100));
@@ -459,7 +459,7 @@ fn s5_a_raise_that_the_store_did_not_confirm_is_made_again() {
 
 /// An unavailable store is retried after a pause, however urgent the answer is.
 #[test]
-fn s5_a_holder_that_cannot_answer_tries_again_after_a_pause() {
+fn s5_failed_answer_retries_after_pause() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.pass(ms(100));
     world.forget();
@@ -476,7 +476,7 @@ fn s5_a_holder_that_cannot_answer_tries_again_after_a_pause() {
 }
 
 #[test]
-fn s5_a_challenge_of_an_older_epoch_is_not_answered() {
+fn s5_older_epochs_challenge_is_ignored() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.pass(ms(100));
     world.forget();
@@ -486,7 +486,7 @@ fn s5_a_challenge_of_an_older_epoch_is_not_answered() {
 
 /// S5: it answers after it has read the challenge, not on the change event.
 #[test]
-fn s5_the_holder_answers_only_a_challenge_that_it_has_read() {
+fn s5_answer_follows_read() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.pass(ms(100));
     world.forget();
@@ -498,7 +498,7 @@ fn s5_the_holder_answers_only_a_challenge_that_it_has_read() {
 }
 
 #[test]
-fn s5_a_challenge_during_a_store_heartbeat_is_answered_after_it() {
+fn s5_answer_follows_running_store_heartbeat() {
     let mut world = World::member(1, &[1, 2], 1);
     let count = |world: &World| {
         world
@@ -522,7 +522,7 @@ fn s5_a_challenge_during_a_store_heartbeat_is_answered_after_it() {
 }
 
 #[test]
-fn s6_store_heartbeats_count_without_their_events() {
+fn s6_store_heartbeats_count_without_events() {
     let mut world = World::member(2, &[1, 2], 1);
     world.watched = false;
     world.pass(secs(6));
@@ -530,7 +530,7 @@ fn s6_store_heartbeats_count_without_their_events() {
 }
 
 #[test]
-fn s7_an_answer_voids_both_the_challenge_and_the_vacancy() {
+fn s7_answer_voids_challenge_and_vacancy() {
     let mut world = candidate(2, &[1, 2]);
     world.peer(&s(1)).vacant = true;
     world.beat(&s(1));

@@ -26,7 +26,7 @@ pub(super) fn announcement(world: &World) -> Option<SplitRecord> {
 
 /// The side of the oldest does not wait beyond `stable-after`.
 #[test]
-fn r4_the_preferred_side_replaces_the_roster_after_stable_after() {
+fn r4_preferred_side_acts_after_stable() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     split_off(&mut world, &[3]);
     world.pass(ms(DECIDES - 200));
@@ -40,7 +40,7 @@ fn r4_the_preferred_side_replaces_the_roster_after_stable_after() {
 
 /// A lone oldest member is not preferred; the other two are, and they remove the holder.
 #[test]
-fn r5_a_change_that_leaves_out_the_holder_takes_the_office_in_the_same_transaction() {
+fn r5_downing_holder_takes_singleton_atomically() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.hold(layout().challenge());
     split_off(&mut world, &[1]);
@@ -53,7 +53,7 @@ fn r5_a_change_that_leaves_out_the_holder_takes_the_office_in_the_same_transacti
 
 /// Guarded by `singleton` even when the holder stays.
 #[test]
-fn r5_a_change_that_leaves_anyone_out_is_guarded_by_the_office() {
+fn r5_downing_is_guarded_by_singleton() {
     let mut world = World::member(1, &[1, 2, 3], 2);
     world.hold(cluster_key());
     split_off(&mut world, &[3]);
@@ -76,7 +76,7 @@ fn r5_a_change_that_leaves_anyone_out_is_guarded_by_the_office() {
 
 /// Announce, wait `witness-delay` after that commit, then replace.
 #[test]
-fn r4_a_side_that_is_not_preferred_announces_and_waits_before_it_replaces() {
+fn r4_other_side_announces_and_waits() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     split_off(&mut world, &[2, 3]);
     world.pass(ms(DECIDES + 200));
@@ -99,7 +99,7 @@ fn r4_a_side_that_is_not_preferred_announces_and_waits_before_it_replaces() {
 
 /// Where Akka downs the whole cluster, the survivor waits and stays.
 #[test]
-fn r4_the_survivor_of_two_stays_after_the_witness_delay() {
+fn r4_survivor_of_two_stays() {
     let mut world = World::member(2, &[1, 2], 1);
     world.hold(layout().challenge());
     split_off(&mut world, &[1]);
@@ -112,7 +112,7 @@ fn r4_the_survivor_of_two_stays_after_the_witness_delay() {
 
 /// The delay counts from the commit of the announcement, not from its sending.
 #[test]
-fn r4_the_witness_delay_counts_from_the_commit_of_the_announcement() {
+fn r4_downing_delay_counts_from_commit() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.hold(layout().split());
     split_off(&mut world, &[2, 3]);
@@ -126,7 +126,7 @@ fn r4_the_witness_delay_counts_from_the_commit_of_the_announcement() {
 }
 
 #[test]
-fn r4_an_announcement_that_was_refused_or_not_answered_is_made_again() {
+fn r4_failed_announcement_is_repeated() {
     for say in [Say::Refuse(1), Say::Unknown, Say::NotSent, Say::Lost] {
         let mut world = World::member(1, &[1, 2, 3], 1);
         world.hold(layout().split());
@@ -149,7 +149,7 @@ fn r4_an_announcement_that_was_refused_or_not_answered_is_made_again() {
 
 /// An announcement, sent or committed, is void once all members have been connected again.
 #[test]
-fn r4_having_been_connected_with_all_voids_an_announcement() {
+fn r4_healing_voids_announcement() {
     for committed in [false, true] {
         let mut world = World::member(1, &[1, 2, 3], 1);
         if !committed {
@@ -178,7 +178,7 @@ fn r4_having_been_connected_with_all_voids_an_announcement() {
 }
 
 #[test]
-fn r4_an_announcement_is_void_when_the_generation_moves() {
+fn r4_new_generation_voids_announcement() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     split_off(&mut world, &[2, 3]);
     world.pass(ms(DECIDES + 200));
@@ -191,7 +191,7 @@ fn r4_an_announcement_is_void_when_the_generation_moves() {
 /// The preferred side's roster arrives while the other side waits, which is the purpose of the
 /// wait.
 #[test]
-fn r4_the_preferred_sides_roster_wins_over_an_announcement() {
+fn r4_preferred_roster_beats_announcement() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     split_off(&mut world, &[2, 3]);
     world.pass(ms(DECIDES + 1_000));
@@ -203,7 +203,7 @@ fn r4_the_preferred_sides_roster_wins_over_an_announcement() {
 /// Connectivity is recomputed in the step that sends the roster, so a member that reconnected
 /// stays.
 #[test]
-fn r4_whom_it_is_connected_with_is_recomputed_when_the_roster_is_sent() {
+fn r4_reconnected_member_stays() {
     let mut world = World::member(1, &[1, 2, 3, 4], 1);
     split_off(&mut world, &[2, 3, 4]);
     world.pass(ms(DECIDES + 1_000));
@@ -214,7 +214,7 @@ fn r4_whom_it_is_connected_with_is_recomputed_when_the_roster_is_sent() {
 }
 
 #[test]
-fn r4_a_change_of_the_unconnected_begins_stable_after_anew() {
+fn r4_connectivity_change_restarts_stable_after() {
     let mut world = World::member(1, &[1, 2, 3, 4], 1);
     split_off(&mut world, &[4]);
     world.pass(secs(15));
@@ -227,7 +227,7 @@ fn r4_a_change_of_the_unconnected_begins_stable_after_anew() {
 
 /// A member that is reachable again in time is not downed.
 #[test]
-fn r4_a_split_that_heals_in_time_leaves_nobody_out() {
+fn r4_timely_healing_downs_nobody() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     split_off(&mut world, &[3]);
     world.pass(ms(DECIDES - 1_000));
@@ -238,7 +238,7 @@ fn r4_a_split_that_heals_in_time_leaves_nobody_out() {
 
 /// R3: a one-way link does not connect.
 #[test]
-fn r3_two_servers_are_connected_only_if_each_hears_the_other() {
+fn r3_connection_needs_both_directions() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.peer(&s(3)).hears.remove(&s(1));
     world.pass(ms(19_500));
@@ -252,7 +252,7 @@ fn r3_two_servers_are_connected_only_if_each_hears_the_other() {
 }
 
 #[test]
-fn r3_the_beats_of_a_server_say_whom_it_hears() {
+fn r3_heartbeats_name_reachable_members() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     let hears = |world: &World| (*world.plan.beat.as_ref().unwrap().hears).clone();
     assert_eq!(hears(&world), BTreeSet::from([s(2), s(3)]));
@@ -281,7 +281,7 @@ pub(super) fn side_announces(world: &mut World, side: &[u16], generation: u64) {
 /// A member that reads another side's announcement skips `stable-after` for the disconnected
 /// members.
 #[test]
-fn r4_an_announcement_of_the_other_side_hurries_the_preferred_one() {
+fn r4_announcement_hurries_preferred_side() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     split_off(&mut world, &[3]);
     world.pass(secs(7));
@@ -291,7 +291,7 @@ fn r4_an_announcement_of_the_other_side_hurries_the_preferred_one() {
 
 /// The other side acts soon: one write that is lost must not cost the preferred one its turn.
 #[test]
-fn r4_a_hurried_side_whose_write_failed_tries_again_at_once() {
+fn r4_hurried_side_retries_immediately() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     split_off(&mut world, &[3]);
     world.pass(secs(7));
@@ -305,7 +305,7 @@ fn r4_a_hurried_side_whose_write_failed_tries_again_at_once() {
 
 /// A side that is not preferred still announces and waits.
 #[test]
-fn r4_a_hurried_side_that_is_not_preferred_still_announces_and_waits() {
+fn r4_hurried_other_side_still_waits() {
     let mut world = World::member(2, &[1, 2, 3], 2);
     split_off(&mut world, &[1, 3]);
     world.pass(secs(7));
@@ -319,7 +319,7 @@ fn r4_a_hurried_side_that_is_not_preferred_still_announces_and_waits() {
 
 /// As the others see it: two paused members resume, and one's heartbeats arrive first.
 #[test]
-fn r4_where_one_has_just_come_back_an_announcement_hurries_nobody_for_a_moment() {
+fn r4_recent_return_delays_hurry() {
     for (comes, left) in [(true, vec![]), (false, vec![s(2)])] {
         let mut world = World::member(4, &[1, 2, 3, 4], 1);
         split_off(&mut world, &[1, 2]);
@@ -340,7 +340,7 @@ fn r4_where_one_has_just_come_back_an_announcement_hurries_nobody_for_a_moment()
 }
 
 #[test]
-fn r4_an_announcement_of_another_generation_or_without_a_split_hurries_nobody() {
+fn r4_irrelevant_announcement_hurries_nobody() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     split_off(&mut world, &[3]);
     world.pass(secs(7));
@@ -355,7 +355,7 @@ fn r4_an_announcement_of_another_generation_or_without_a_split_hurries_nobody() 
 
 /// With `down-if-alone` off a lone oldest is preferred.
 #[test]
-fn r4_a_lone_oldest_is_preferred_when_down_if_alone_is_off() {
+fn r4_down_if_alone_off() {
     let mut config = config();
     config.down_if_alone = false;
     let mut world = World::member_with(1, &[1, 2, 3], 1, config);
@@ -366,7 +366,7 @@ fn r4_a_lone_oldest_is_preferred_when_down_if_alone_is_off() {
 
 /// S5: its own pause looks like the silence of all others, and must not down them.
 #[test]
-fn r4_a_server_that_did_not_run_decides_nothing_when_it_wakes() {
+fn r4_own_pause_downs_nobody() {
     let mut world = World::member(1, &[1, 2], 1);
     world.sleep(secs(60));
     world.pass(secs(60));
@@ -389,7 +389,7 @@ fn wakes_among_the_deaf() -> World {
 
 /// It waits for current heartbeats before it acts on an announcement.
 #[test]
-fn r4_who_just_woke_leaves_nobody_out_that_has_not_heard_it_yet() {
+fn r4_resumed_server_awaits_current_heartbeats() {
     let mut world = wakes_among_the_deaf();
     world.pass(secs(2));
     for n in [3, 4] {
@@ -400,7 +400,7 @@ fn r4_who_just_woke_leaves_nobody_out_that_has_not_heard_it_yet() {
 }
 
 #[test]
-fn r4_whom_it_still_does_not_hear_when_it_has_been_awake_is_left_out_hurriedly() {
+fn r4_resumed_server_downs_still_unreachable() {
     let mut world = wakes_among_the_deaf();
     world.pass(ms(4_600));
     assert_eq!(world.listed(), [s(1), s(2), s(3), s(4)]);
@@ -410,7 +410,7 @@ fn r4_whom_it_still_does_not_hear_when_it_has_been_awake_is_left_out_hurriedly()
 
 /// Its own pause does not count towards the wait after its announcement.
 #[test]
-fn r4_who_stood_still_after_its_announcement_hears_anew_before_it_acts() {
+fn r4_pause_after_announcement_delays_downing() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     split_off(&mut world, &[2, 3]);
     world.pass(ms(DECIDES + 200));
@@ -430,7 +430,7 @@ fn r4_who_stood_still_after_its_announcement_hears_anew_before_it_acts() {
 
 /// A busy host stalls for a moment again and again.
 #[test]
-fn s5_short_standstills_do_not_bring_the_dead_back() {
+fn s5_short_pauses_revive_nobody() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     split_off(&mut world, &[3]);
     for _ in 0..12 {

@@ -79,7 +79,7 @@ fn assert_failed(world: &World, request: u64, text: &str) {
 }
 
 #[test]
-fn c12_a_failure_between_two_requests_goes_to_the_second_and_only_then_frees_the_key() {
+fn c12_unreported_failure_keeps_key() {
     for request in REQUESTS {
         for (text, fail) in FAILURES {
             let mut world = World::holder();
@@ -102,7 +102,7 @@ fn c12_a_failure_between_two_requests_goes_to_the_second_and_only_then_frees_the
 }
 
 #[test]
-fn c12_a_failure_waits_for_a_client_that_hung_up_but_yields_to_another_request() {
+fn c12_unreported_failure_yields_to_correction() {
     for request in REQUESTS {
         for body in ["body", "corrected"] {
             let mut world = World::holder();
@@ -136,7 +136,7 @@ fn driver_starts_for(world: &mut World, seconds: u64, is_compiling: bool) {
 }
 
 #[test]
-fn e16_the_timeout_of_a_start_runs_from_the_end_or_the_limit_of_its_compilation() {
+fn e16_start_timeout_excludes_compilation() {
     for (seconds, goes_on, text) in [
         (200, false, "context-init-timeout"),
         (600, true, "doyen jvm install"),
@@ -155,7 +155,7 @@ fn e16_the_timeout_of_a_start_runs_from_the_end_or_the_limit_of_its_compilation(
 }
 
 #[test]
-fn e16_the_timeout_of_a_launch_runs_from_the_end_of_its_compilation() {
+fn e16_launch_timeout_excludes_compilation() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     for (is_running, seconds) in [(true, 200), (false, 29)] {
@@ -171,7 +171,7 @@ fn e16_the_timeout_of_a_launch_runs_from_the_end_of_its_compilation() {
 }
 
 #[test]
-fn store_outages_in_quick_succession_delay_the_timeout_of_a_start_but_not_for_ever() {
+fn outages_delay_timeout_finitely() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     world.driver_takes(1);

@@ -8,7 +8,7 @@ fn view(world: &World) -> ClusterView {
 }
 
 #[test]
-fn f8_only_a_member_takes_context_operations() {
+fn f8_only_members_take_operations() {
     assert!(view(&World::member(1, &[1], 1)).takes_calls);
     assert!(!view(&World::newcomer(&s(2), &[1], 1)).takes_calls);
 }
@@ -20,14 +20,14 @@ fn members_are_shown_oldest_first() {
 }
 
 #[test]
-fn a_single_server_stays_ready_without_the_store() {
+fn single_server_ready_without_store() {
     let mut world = World::member(1, &[1], 1);
     world.outage(secs(2));
     assert!(view(&world).ready);
 }
 
 #[test]
-fn s7_others_are_known_to_have_the_store_only_while_they_are_reachable() {
+fn s7_only_reachable_peers_store_counts() {
     let mut world = World::member(2, &[1, 2], 1);
     world.outage(secs(2));
     assert!(view(&world).others_have_store && !view(&world).ready);
@@ -37,7 +37,7 @@ fn s7_others_are_known_to_have_the_store_only_while_they_are_reachable() {
 }
 
 #[test]
-fn the_first_server_to_lose_the_store_is_ready_once_the_others_have_lost_it_too() {
+fn ready_once_all_lack_store() {
     let mut world = World::member(2, &[1, 2], 1);
     world.outage(secs(60));
     assert!(!view(&world).ready);
@@ -47,7 +47,7 @@ fn the_first_server_to_lose_the_store_is_ready_once_the_others_have_lost_it_too(
 }
 
 #[test]
-fn r2_a_member_without_the_store_is_not_the_leader() {
+fn r2_storeless_member_is_not_leader() {
     let mut world = World::member(3, &[1, 2, 3], 3);
     world.peer(&s(1)).store_age_ms = 5_000;
     world.beat(&s(1));

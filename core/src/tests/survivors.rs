@@ -27,7 +27,7 @@ pub(super) fn assert_acts_after(world: &mut World, millis: u64, side: &[u16]) {
 }
 
 #[test]
-fn r9_a_side_yields_to_a_larger_or_preferred_one_and_then_announces_again() {
+fn r9_lower_side_yields_then_announces() {
     for (gone, rival, side) in [
         (&[1, 2, 3, 4][..], &[2, 3][..], &[5][..]),
         (&[1, 2], &[1, 2], &[3, 4, 5]),
@@ -42,7 +42,7 @@ fn r9_a_side_yields_to_a_larger_or_preferred_one_and_then_announces_again() {
 }
 
 #[test]
-fn r9_an_equal_side_is_ignored_and_a_lower_one_answered_without_losing_time() {
+fn r9_equal_ignored_lower_answered() {
     for (rival, writes) in [(&[2, 3][..], 1), (&[2], 2)] {
         let mut world = announced_without(&[1, 2, 3]);
         world.pass(secs(1));
@@ -53,7 +53,7 @@ fn r9_an_equal_side_is_ignored_and_a_lower_one_answered_without_losing_time() {
 }
 
 #[test]
-fn r9_a_higher_side_that_never_acts_is_given_up() {
+fn r9_inactive_higher_side_is_overruled() {
     let mut world = announced_without(&[1, 2, 3, 4]);
     // Four extensions, and 2 s for each of the four other members.
     for _ in 0..12 {
@@ -65,7 +65,7 @@ fn r9_a_higher_side_that_never_acts_is_given_up() {
 }
 
 #[test]
-fn r9_a_preferred_side_that_has_just_resumed_answers_and_acts_later() {
+fn r9_resumed_preferred_side_answers_first() {
     let mut world = World::member(1, &ALL, 1);
     split_off(&mut world, &[3, 4, 5]);
     world.pass(secs(20));
@@ -80,7 +80,7 @@ fn r9_a_preferred_side_that_has_just_resumed_answers_and_acts_later() {
 
 /// An isolated oldest member loses the others one by one, and is preferred until the last.
 #[test]
-fn r9_a_side_that_has_just_changed_does_not_act_and_corrects_its_answer() {
+fn r9_changed_side_corrects_its_answer() {
     let mut world = World::member(1, &ALL, 1);
     split_off(&mut world, &[3, 4, 5]);
     world.pass(secs(1));
@@ -94,7 +94,7 @@ fn r9_a_side_that_has_just_changed_does_not_act_and_corrects_its_answer() {
 }
 
 #[test]
-fn r9_after_an_outage_of_any_length_only_a_preferred_side_acts_at_once() {
+fn r9_outage_delays_all_but_preferred() {
     for (gone, wait, side) in [
         (&[1, 2, 3, 4][..], 7_300, &[5][..]),
         (&[2], 400, &[1, 3, 4, 5]),
@@ -111,7 +111,7 @@ fn r9_after_an_outage_of_any_length_only_a_preferred_side_acts_at_once() {
 
 /// It could arrive just when the store is back for this server alone.
 #[test]
-fn r9_an_announced_roster_is_not_sent_during_an_outage() {
+fn r9_no_roster_sent_during_outage() {
     let mut world = announced_without(&[1, 2, 3, 4]);
     world.store_away = true;
     world.pass(secs(60));
@@ -121,7 +121,7 @@ fn r9_an_announced_roster_is_not_sent_during_an_outage() {
 }
 
 #[test]
-fn r9_repeated_outages_do_not_keep_a_partition_open() {
+fn r9_repeated_outages_still_resolve() {
     let mut world = announced_without(&[1, 2, 3, 4]);
     for _ in 0..7 {
         world.outage(secs(1));
@@ -131,7 +131,7 @@ fn r9_repeated_outages_do_not_keep_a_partition_open() {
 }
 
 #[test]
-fn r9_an_answer_that_was_not_read_yet_refuses_the_roster() {
+fn r9_unread_answer_refuses_roster() {
     for (rival, wait) in [(&[2, 3][..], 9_000), (&[2], 500)] {
         let mut world = announced_without(&[1, 2, 3, 4]);
         world.hold(cluster_key());
@@ -143,7 +143,7 @@ fn r9_an_answer_that_was_not_read_yet_refuses_the_roster() {
 }
 
 #[test]
-fn r9_a_new_session_counts_as_an_outage() {
+fn r9_new_session_counts_as_outage() {
     let mut world = announced_without(&[1, 2, 3, 4]);
     world.tell(Input::StoreChanged(Change::Everything));
     assert_acts_after(&mut world, 7_000, &[5]);
@@ -151,7 +151,7 @@ fn r9_a_new_session_counts_as_an_outage() {
 
 /// A lone server of an older release would act 2 s after its announcement.
 #[test]
-fn r9_the_wait_after_an_outage_ends_when_no_higher_side_is_possible() {
+fn r9_wait_ends_without_higher_side() {
     let mut world = announced_without(&[1, 2]);
     world.outage(secs(5));
     world.pass(secs(3));

@@ -24,7 +24,7 @@ fn dies(world: &mut World, n: u16) {
 
 /// S6: heartbeats arrive, but the store heartbeat stalls.
 #[test]
-fn s6_whoever_sees_pulse_unmoved_for_five_seconds_challenges_whatever_it_hears() {
+fn s6_stalled_store_heartbeat_is_challenged() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.pass(ms(1_050));
     world.pulses();
@@ -43,7 +43,7 @@ fn s6_whoever_sees_pulse_unmoved_for_five_seconds_challenges_whatever_it_hears()
 /// S6: nobody sees `pulse` stall while the store is unavailable, and a holder that could not
 /// advance it gets the full timeout when the store is back.
 #[test]
-fn s6_the_time_without_the_store_does_not_count_as_a_look_at_pulse() {
+fn s6_outage_is_no_stall() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.holder_pulses = false;
     world.store_away = true;
@@ -61,7 +61,7 @@ fn s6_the_time_without_the_store_does_not_count_as_a_look_at_pulse() {
 }
 
 #[test]
-fn s6_frequent_outages_do_not_protect_a_hung_holder_for_ever() {
+fn s6_outages_cannot_protect_hung_holder() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.holder_pulses = false;
     for round in 0..8 {
@@ -74,7 +74,7 @@ fn s6_frequent_outages_do_not_protect_a_hung_holder_for_ever() {
 
 /// S6: this includes a server that does not get the holder's fast heartbeats.
 #[test]
-fn s6_a_server_without_fast_beats_challenges_a_hung_holder_too() {
+fn s6_any_member_challenges_hung_holder() {
     let listed: Vec<u16> = (1..=8).collect();
     let mut world = World::member(8, &listed, 1);
     world.holder_pulses = false;
@@ -84,7 +84,7 @@ fn s6_a_server_without_fast_beats_challenges_a_hung_holder_too() {
 
 /// S6: the plan is renewed before the heartbeat thread's timeout stops it.
 #[test]
-fn s6_the_beat_is_renewed_often_enough_for_the_beat_thread() {
+fn s6_heartbeat_plan_is_renewed() {
     let mut world = World::member(1, &[1, 2], 1);
     for _ in 0..20 {
         world.plan.beat = None;
@@ -95,7 +95,7 @@ fn s6_the_beat_is_renewed_often_enough_for_the_beat_thread() {
 
 /// S7: the holder reports `vacant` in every heartbeat while another member has the store.
 #[test]
-fn s7_a_holder_without_store_says_vacant_until_it_can_commit_again() {
+fn s7_storeless_holder_reports_vacancy() {
     let mut world = World::member(1, &[1, 2], 1);
     let vacant = |world: &World| world.plan.beat.as_ref().unwrap().vacant;
     world.store_away = true;
@@ -110,7 +110,7 @@ fn s7_a_holder_without_store_says_vacant_until_it_can_commit_again() {
 }
 
 #[test]
-fn s7_a_holder_is_not_vacant_while_nobody_else_has_the_store() {
+fn s7_vacancy_needs_peer_with_store() {
     let mut world = World::member(1, &[1, 2], 1);
     world.peer(&s(2)).store_age_ms = 60_000;
     world.store_away = true;
@@ -120,7 +120,7 @@ fn s7_a_holder_is_not_vacant_while_nobody_else_has_the_store() {
 
 /// S7: the store is unavailable for all, so the store age in the others' heartbeats grows too.
 #[test]
-fn s7_a_holder_is_not_vacant_when_the_store_itself_is_away() {
+fn s7_general_outage_is_no_vacancy() {
     // Other servers send a heartbeat once a second, and the last success of an idle one may be half
     // a second later than the holder's.
     for (last_success, beat_after) in [(0, 0), (0, 900), (500, 300), (500, 990)] {
@@ -145,7 +145,7 @@ fn s7_a_holder_is_not_vacant_when_the_store_itself_is_away() {
 
 /// S7, the other way round: the others' slow heartbeats show that they have the store.
 #[test]
-fn s7_a_holder_that_alone_lost_the_store_is_vacant_within_three_seconds() {
+fn s7_vacancy_within_three_seconds() {
     let mut world = World::member(1, &[1, 2], 1);
     world.silence(&s(2));
     world.store_away = true;
@@ -164,7 +164,7 @@ fn s7_a_holder_that_alone_lost_the_store_is_vacant_within_three_seconds() {
 }
 
 #[test]
-fn s7_who_does_not_hold_the_office_is_never_vacant() {
+fn s7_non_holder_is_never_vacant() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.store_away = true;
     world.pass(secs(3));
@@ -181,7 +181,7 @@ fn taken_by(world: &World) -> Vec<TakenBy> {
 
 /// W4: the answer comes after the read that shows the claim, or never.
 #[test]
-fn w4_a_claim_that_a_read_shows_is_called_what_it_was() {
+fn w4_read_claim_keeps_its_reason() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.hold(layout().singleton());
     dies(&mut world, 1);
@@ -192,7 +192,7 @@ fn w4_a_claim_that_a_read_shows_is_called_what_it_was() {
 }
 
 #[test]
-fn s7_a_vacant_office_is_challenged_at_once_and_claimed_unanswered() {
+fn s7_vacancy_is_challenged_immediately() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.peer(&s(1)).vacant = true;
     world.beat(&s(1));
@@ -208,7 +208,7 @@ fn s7_a_vacant_office_is_challenged_at_once_and_claimed_unanswered() {
 /// S1, S7: its `vacant` heartbeat was delayed, and `pulse` is not due yet. It has the store again,
 /// so it answers the challenge.
 #[test]
-fn s7_a_holder_that_answers_is_not_vacant_whatever_an_old_beat_says() {
+fn s7_answer_refutes_old_vacancy() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.peer(&s(1)).vacant = true;
     world.beat(&s(1));
@@ -221,7 +221,7 @@ fn s7_a_holder_that_answers_is_not_vacant_whatever_an_old_beat_says() {
 
 /// S1, S7: its `vacant` heartbeat was delayed; it has the store again, as `pulse` shows.
 #[test]
-fn s7_a_holder_whose_pulse_moves_is_not_vacant_whatever_an_old_beat_says() {
+fn s7_store_heartbeat_refutes_old_vacancy() {
     let mut world = World::member(2, &[1, 2], 1);
     world.pass(secs(3));
     world.forget();
@@ -235,7 +235,7 @@ fn s7_a_holder_whose_pulse_moves_is_not_vacant_whatever_an_old_beat_says() {
 }
 
 #[test]
-fn s7_a_candidate_without_store_claims_nothing() {
+fn s7_storeless_candidate_claims_nothing() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.store_away = true;
     world.pass(secs(1));
@@ -248,7 +248,7 @@ fn s7_a_candidate_without_store_claims_nothing() {
 /// S7: an idle server reads from the store every 500 ms, or up to a quarter earlier, so that its
 /// store age stays below 700 ms.
 #[test]
-fn s7_an_idle_server_makes_a_barrier_every_half_second() {
+fn s7_idle_server_probes_store() {
     let mut world = World::member(3, &[1, 2, 3], 1);
     world.watched = false;
     world.forget();
@@ -258,7 +258,7 @@ fn s7_an_idle_server_makes_a_barrier_every_half_second() {
 
 /// S8: 150 ms for each older candidate that is a member, is alive and has the store.
 #[test]
-fn s8_the_ith_candidate_waits_150_ms_times_i() {
+fn s8_candidates_wait_150_ms_each() {
     for (me, wait) in [(2, 0), (3, 150), (4, 300)] {
         let mut world = World::member(me, &[1, 2, 3, 4], 1);
         dies(&mut world, 1);
@@ -272,7 +272,7 @@ fn s8_the_ith_candidate_waits_150_ms_times_i() {
 }
 
 #[test]
-fn s8_candidates_that_are_dead_or_without_store_are_not_waited_for() {
+fn s8_unfit_candidates_are_skipped() {
     let mut world = World::member(4, &[1, 2, 3, 4], 1);
     world.peer(&s(3)).store_age_ms = 10_000;
     world.silence(&s(2));
@@ -283,7 +283,7 @@ fn s8_candidates_that_are_dead_or_without_store_are_not_waited_for() {
 }
 
 #[test]
-fn s8_the_turn_is_kept_for_challenges_too() {
+fn s8_challenges_take_turns_too() {
     let mut world = World::member(3, &[1, 2, 3], 1);
     world.pass(ms(50));
     world.silence(&s(1));
@@ -295,7 +295,7 @@ fn s8_the_turn_is_kept_for_challenges_too() {
 
 /// S9, in order: claim; then everything is read in a round after it; only then decisions.
 #[test]
-fn s9_the_new_holder_reads_the_first_pages_after_its_claim_before_it_is_ready() {
+fn s9_first_pages_precede_readiness() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.pass(ms(50));
     world.slow_reads = true;
@@ -322,7 +322,7 @@ fn s9_the_new_holder_reads_the_first_pages_after_its_claim_before_it_is_ready() 
 }
 
 #[test]
-fn s9_a_take_over_whose_read_failed_reads_again() {
+fn s9_failed_first_read_is_repeated() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.hold(layout().singleton());
     dies(&mut world, 1);
@@ -338,7 +338,7 @@ fn s9_a_take_over_whose_read_failed_reads_again() {
 
 /// S9: every transaction that takes the singleton advances `pulse`, so that F4's wait restarts.
 #[test]
-fn s9_whoever_takes_the_office_raises_pulse_in_the_same_transaction() {
+fn s9_claim_writes_store_heartbeat() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     dies(&mut world, 1);
     let claim = &claims(&world)[0];
@@ -347,7 +347,7 @@ fn s9_whoever_takes_the_office_raises_pulse_in_the_same_transaction() {
 
 /// Its own write of `singleton` gives it everything but the record's creation time.
 #[test]
-fn who_took_the_office_does_not_decode_its_record_at_each_look() {
+fn own_record_is_decoded_once() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     dies(&mut world, 1);
     world.pass(secs(1));
@@ -358,7 +358,7 @@ fn who_took_the_office_does_not_decode_its_record_at_each_look() {
 
 /// W1: a read confirms the failed fence; the holder steps down and remains a member.
 #[test]
-fn w1_a_holder_whose_fence_failed_steps_down_and_serves_on() {
+fn w1_fenced_holder_steps_down() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.watched = false;
     world.takes_office(&s(2));
@@ -374,7 +374,7 @@ fn w1_a_holder_whose_fence_failed_steps_down_and_serves_on() {
 
 /// W1: a refusal alone ends nothing: the read says that the singleton is still its own.
 #[test]
-fn w1_a_refused_pulse_alone_ends_no_tenure() {
+fn w1_refusal_alone_ends_no_tenure() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.hold(layout().pulse());
     world.pass(secs(3));
@@ -387,7 +387,7 @@ fn w1_a_refused_pulse_alone_ends_no_tenure() {
 
 /// What a paused holder had decided is refused by the fence.
 #[test]
-fn w2_what_a_holder_that_slept_commits_is_refused_by_the_fence() {
+fn w2_paused_holders_commit_is_fenced() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.hold(layout().pulse());
     world.pass(secs(3));
@@ -406,7 +406,7 @@ fn w2_what_a_holder_that_slept_commits_is_refused_by_the_fence() {
 
 /// An older read does not bring back the former holder.
 #[test]
-fn s2_a_read_from_before_the_own_claim_takes_nobody_back() {
+fn s2_stale_read_keeps_own_claim() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.pass(ms(50));
     world.slow_reads = true;
@@ -424,7 +424,7 @@ fn s2_a_read_from_before_the_own_claim_takes_nobody_back() {
 /// S5: during the outage the holder could not write its answer, nor could the challenger see that
 /// it was missing.
 #[test]
-fn s5_a_challenge_from_before_an_outage_takes_no_office_after_it() {
+fn s5_outage_voids_challenge() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.holder_pulses = false;
     world.hold(layout().challenge());

@@ -64,7 +64,7 @@ fn member(n: u16, listed: &[u16]) -> World {
 }
 
 #[test]
-fn w7_the_clusters_own_records_keep_unknown_fields_whoever_writes_them() {
+fn w7_kept_in_cluster_records() {
     type Story = fn() -> World;
     let l = layout();
     let cluster = cluster_key();
@@ -155,7 +155,7 @@ fn refounds() -> World {
 }
 
 #[test]
-fn w7_calls_contexts_and_owners_keep_unknown_fields_from_the_call_to_what_is_final() {
+fn w7_kept_through_context_lifecycle() {
     let l = layout();
     let mut world = World::holder();
     world.hold(l.context(&context_id(1)));
@@ -202,7 +202,7 @@ fn w7_calls_contexts_and_owners_keep_unknown_fields_from_the_call_to_what_is_fin
 }
 
 #[test]
-fn w7_the_last_context_of_a_name_is_replaced_without_the_loss_of_unknown_fields() {
+fn w7_kept_in_last_name() {
     let last = layout().last_context("etl");
     let mut world = World::with_context();
     let ended = |world: &mut World, n: u64| {
@@ -232,7 +232,7 @@ fn w7_the_last_context_of_a_name_is_replaced_without_the_loss_of_unknown_fields(
 }
 
 #[test]
-fn w7_a_call_that_expires_keeps_unknown_fields() {
+fn w7_kept_in_expired_call() {
     let mut world = super::fixtures::gateway();
     world.asks(1, creation("etl"));
     world.newer(layout().call(&call_id(1)));
@@ -241,7 +241,7 @@ fn w7_a_call_that_expires_keeps_unknown_fields() {
 }
 
 #[test]
-fn w7_jobs_that_a_server_rewrites_keep_unknown_fields() {
+fn w7_kept_in_rewritten_jobs() {
     let mut world = World::with_context();
     for (n, state) in [
         (1, JobState::Running),

@@ -13,7 +13,7 @@ use crate::store::transaction::{CommitOutcome, Transaction};
 /// Of two submissions one was committed, and its job refused and withdrawn. The other arrives late,
 /// and does not create the job again.
 #[test]
-fn j3_a_submission_that_comes_after_its_job_was_withdrawn_is_refused() {
+fn j3_write_after_withdrawal_is_refused() {
     let mut world = gateway_with_context();
     world.hold(job_key(1));
     world.submits(1, false);
@@ -33,7 +33,7 @@ fn j3_a_submission_that_comes_after_its_job_was_withdrawn_is_refused() {
 /// W4: the commit whose response was lost takes effect after a read missed it. The records watched
 /// then do not include the context's name, which must not count as its absence.
 #[test]
-fn w4_a_job_that_appears_after_it_was_looked_for_in_vain_is_followed() {
+fn w4_late_job_is_followed() {
     let mut world = gateway_with_context();
     world.hold(job_key(1));
     world.submits(1, true);
@@ -49,7 +49,7 @@ fn w4_a_job_that_appears_after_it_was_looked_for_in_vain_is_followed() {
 
 /// W4: after a lost answer the record is read, never written blindly again.
 #[test]
-fn j1_a_job_whose_answer_was_lost_is_found_by_reading() {
+fn j1_read_confirms_lost_response() {
     let mut world = gateway_with_context();
     world.hold(job_key(1));
     world.submits(1, true);
@@ -62,7 +62,7 @@ fn j1_a_job_whose_answer_was_lost_is_found_by_reading() {
 }
 
 #[test]
-fn j1_a_job_that_was_not_committed_is_decided_anew() {
+fn j1_uncommitted_job_is_decided_again() {
     for say in [Say::Unknown, Say::NotSent] {
         let mut world = gateway_with_context();
         world.hold(job_key(1));
@@ -77,7 +77,7 @@ fn j1_a_job_that_was_not_committed_is_decided_anew() {
 
 /// W4: a repeated write does not bring back a job that ended meanwhile.
 #[test]
-fn j1_a_job_that_is_final_is_not_created_again() {
+fn j1_ended_job_is_not_recreated() {
     let mut world = gateway_with_context();
     world.hold(job_key(1));
     world.submits(1, true);
@@ -94,7 +94,7 @@ fn j1_a_job_that_is_final_is_not_created_again() {
 
 /// W4: nor does the first write, when it comes after the second one's job ended.
 #[test]
-fn j1_the_first_write_of_a_job_that_was_written_again_comes_too_late() {
+fn j1_late_first_write_is_refused() {
     for killed in [false, true] {
         let mut world = World::with_context();
         world.hold(job_key(1));
@@ -119,7 +119,7 @@ fn j1_the_first_write_of_a_job_that_was_written_again_comes_too_late() {
 /// W4: the context stops taking jobs before the gateway decides again. Its first write may have come
 /// before that, and is followed then.
 #[test]
-fn w4_a_job_that_may_have_been_written_is_looked_for_before_it_is_refused() {
+fn w4_lookup_precedes_refusal() {
     for came in [true, false] {
         let mut world = gateway_with_context();
         world.hold(job_key(1));
@@ -146,7 +146,7 @@ fn w4_a_job_that_may_have_been_written_is_looked_for_before_it_is_refused() {
 /// W4: the name belongs to another context when the gateway decides again, and the first write went
 /// to the previous one.
 #[test]
-fn w4_a_job_that_came_into_the_context_before_is_followed_there() {
+fn w4_followed_into_previous_context() {
     let mut world = gateway_with_context();
     world.hold(job_key(1));
     world.submits(1, true);
@@ -183,7 +183,7 @@ fn arrives_once_the_key_is_free(world: &mut World, late: &Transaction) -> bool {
 }
 
 #[test]
-fn c5_a_job_in_doubt_is_not_refused_for_its_key() {
+fn c5_doubtful_job_hides_key_mismatch() {
     for (say, answer) in [
         (Say::Commit, Answer::KeyMismatch),
         (Say::Unknown, Answer::Unknown),
@@ -207,7 +207,7 @@ fn gateway_with_held_call() -> World {
 }
 
 #[test]
-fn c5_a_call_in_doubt_is_not_refused_for_its_key() {
+fn c5_doubtful_call_hides_key_mismatch() {
     for (say, answer) in [
         (Say::Commit, Answer::KeyMismatch),
         (Say::Unknown, Answer::Unknown),
@@ -220,7 +220,7 @@ fn c5_a_call_in_doubt_is_not_refused_for_its_key() {
 }
 
 #[test]
-fn c5_a_call_in_doubt_shares_the_success_of_its_keys_call_but_not_a_refusal() {
+fn c5_doubtful_call_shares_only_success() {
     let context = context_id(2);
     let created = CallOutcome::ContextCreated { context };
     for (say, outcome, is_shared) in [
@@ -241,7 +241,7 @@ fn c5_a_call_in_doubt_shares_the_success_of_its_keys_call_but_not_a_refusal() {
 }
 
 #[test]
-fn c5_a_call_in_doubt_does_not_share_the_expiry_of_its_keys_call() {
+fn c5_doubtful_call_shares_no_expiry() {
     let mut world = gateway_with_held_call();
     world.others_call(2, creation("etl"));
     key_is_taken(

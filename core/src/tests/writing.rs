@@ -18,7 +18,7 @@ use crate::time::Stamp;
 
 /// W2: from a creation to its end, every write of the holder carries the fence on the singleton.
 #[test]
-fn w2_every_deciding_write_of_the_holder_carries_the_fence() {
+fn w2_every_decision_is_fenced() {
     let mut world = World::with_context();
     world.puts_job(1, JobState::Running);
     world.asks(2, deletion("etl"));
@@ -49,7 +49,7 @@ fn w2_every_deciding_write_of_the_holder_carries_the_fence() {
 
 /// W3: `owner` and `life` are cleared in place, and deleted only with their context.
 #[test]
-fn w3_owner_and_life_are_deleted_only_with_their_context() {
+fn w3_context_records_are_deleted_together() {
     let mut world = World::with_context();
     world.puts_job(1, JobState::Running);
     world.driver_says(
@@ -74,7 +74,7 @@ fn w3_owner_and_life_are_deleted_only_with_their_context() {
 /// W3: a guard on a deletable record (the name, whose versions start over) goes with one on its
 /// context: the same name, made again by another context, is not the one that was seen.
 #[test]
-fn w3_a_name_that_was_made_again_does_not_pass_for_the_one_that_was_seen() {
+fn w3_recreated_name_fails_guard() {
     let mut world = World::with_context();
     world.hold(layout().call(&call_id(2)));
     world.others_call(2, creation("etl"));
@@ -99,7 +99,7 @@ fn w3_a_name_that_was_made_again_does_not_pass_for_the_one_that_was_seen() {
 
 /// W4: an acceptance whose answer was lost is found by reading, and launched once.
 #[test]
-fn w4_an_acceptance_whose_answer_was_lost_is_launched_once() {
+fn w4_lost_acceptance_response_launches_once() {
     let mut world = World::holder();
     world.hold(layout().context(&context_id(1)));
     world.asks(1, creation("etl"));
@@ -111,7 +111,7 @@ fn w4_an_acceptance_whose_answer_was_lost_is_launched_once() {
 }
 
 #[test]
-fn w4_an_acceptance_that_was_not_committed_is_decided_anew() {
+fn w4_uncommitted_acceptance_is_decided_again() {
     for say in [Say::Unknown, Say::NotSent, Say::Refuse(1)] {
         let mut world = World::holder();
         world.hold(layout().context(&context_id(1)));
@@ -129,7 +129,7 @@ fn w4_an_acceptance_that_was_not_committed_is_decided_anew() {
 
 /// W4: the first attempt comes late, after the second: one context, one launch.
 #[test]
-fn w4_a_late_transaction_does_nothing_twice() {
+fn w4_late_transaction_repeats_nothing() {
     let mut world = World::holder();
     world.hold(layout().context(&context_id(1)));
     world.asks(1, creation("etl"));
@@ -144,7 +144,7 @@ fn w4_a_late_transaction_does_nothing_twice() {
 
 /// W4: the gateway's own record, written by an attempt whose answer was lost.
 #[test]
-fn w4_a_call_whose_answer_was_lost_is_not_written_twice() {
+fn w4_lost_call_response_writes_once() {
     let mut world = super::fixtures::gateway();
     world.hold(layout().call(&call_id(1)));
     world.asks(1, creation("etl"));
@@ -163,7 +163,7 @@ fn w4_a_call_whose_answer_was_lost_is_not_written_twice() {
 
 /// W5: intent before effect; the number travels in the effect.
 #[test]
-fn w5_nothing_is_launched_before_its_intent_is_committed() {
+fn w5_intent_precedes_launch() {
     let mut world = World::holder();
     world.hold(layout().context(&context_id(1)));
     world.asks(1, creation("etl"));
@@ -196,7 +196,7 @@ fn w5_intent_numbers_only_rise() {
 
 /// W6: no transaction exceeds the size limit, however many jobs of the largest size end.
 #[test]
-fn w6_the_end_of_many_large_jobs_fits_into_bounded_transactions() {
+fn w6_large_jobs_fit_transactions() {
     let mut world = World::with_context();
     for n in 1..=20 {
         world.puts_job(n, JobState::Running);
@@ -225,7 +225,7 @@ fn w6_the_end_of_many_large_jobs_fits_into_bounded_transactions() {
 
 /// W7: a record that cannot be read is reported by its key, and left as it is.
 #[test]
-fn w7_a_record_that_cannot_be_read_is_reported_and_left() {
+fn w7_damaged_record_is_only_reported() {
     let mut world = World::with_context();
     let damaged = layout().call(&call_id(5));
     world.other(|one| one.create(damaged.clone(), "{".into()));
@@ -238,7 +238,7 @@ fn w7_a_record_that_cannot_be_read_is_reported_and_left() {
 
 /// W7: an unreadable record causes no busy loop, and nothing is decided without it.
 #[test]
-fn w7_records_of_the_cluster_that_cannot_be_read_are_waited_for() {
+fn w7_damaged_cluster_records_block_decisions() {
     let mut store = crate::store::model::StoreModel::new();
     super::world::cluster(&mut store, 3, &[1, 2], &s(1));
     let mut world = World::start(&s(2), store, super::world::config());
@@ -263,7 +263,7 @@ fn w7_records_of_the_cluster_that_cannot_be_read_are_waited_for() {
 
 /// A starting server reads it again, with pauses.
 #[test]
-fn w7_a_cluster_record_that_cannot_be_read_is_waited_for() {
+fn w7_damaged_cluster_is_read_again() {
     let mut store = crate::store::model::StoreModel::new();
     super::world::cluster(&mut store, 3, &[1, 2], &s(1));
     let whole = store.get(&cluster_key()).unwrap().value.clone();
@@ -278,7 +278,7 @@ fn w7_a_cluster_record_that_cannot_be_read_is_waited_for() {
 
 /// B1: watches may be lost; after every reconnect everything is read again.
 #[test]
-fn b1_after_a_reconnect_everything_is_read_again() {
+fn b1_reconnect_rereads_everything() {
     let mut world = World::member(1, &[1, 2], 1);
     world.watched = false;
     world.others_call(1, creation("etl"));
@@ -290,7 +290,7 @@ fn b1_after_a_reconnect_everything_is_read_again() {
 
 /// B1: an event that arrives during a read triggers one more read.
 #[test]
-fn b1_a_change_during_a_read_is_read_too() {
+fn b1_change_during_read_is_read() {
     let mut world = World::member(1, &[1, 2], 1);
     world.slow_reads = true;
     world.tell(Input::StoreChanged(Change::Record(cluster_key())));
@@ -301,7 +301,7 @@ fn b1_a_change_during_a_read_is_read_too() {
 
 /// An unavailable store is not flooded, however much work is pending.
 #[test]
-fn w4_a_store_that_is_away_is_asked_with_pauses() {
+fn w4_unavailable_store_gets_back_off() {
     let mut world = World::member(1, &[1, 2, 3], 1).runs_context();
     world.asks(2, creation("other"));
     world.others_call(3, creation("third"));
@@ -325,7 +325,7 @@ fn w4_a_store_that_is_away_is_asked_with_pauses() {
 
 /// W6: one job's input may fill a transaction, so that its end would not fit with anything added.
 #[test]
-fn w6_the_end_of_a_job_that_fills_a_transaction_leaves_out_what_is_large() {
+fn w6_oversized_job_end_drops_fields() {
     let mut world = World::with_context();
     for (n, entries) in [(1, 60), (2, 60), (3, 60), (4, 242)] {
         let mut large = job(n, JobState::Running);
@@ -356,7 +356,7 @@ fn w6_the_end_of_a_job_that_fills_a_transaction_leaves_out_what_is_large() {
 
 /// W6: a context's settings are in its record and in that of its creation, and its error is too.
 #[test]
-fn w6_a_context_with_large_settings_ends_with_a_long_error() {
+fn w6_large_settings_and_long_error() {
     let mut world = World::holder();
     let settings = format!("\"{}\"", "s".repeat(120_000));
     let operation = CallOperation::CreateContext {

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn all_earlier_attempts_are_killed_and_confirmed_before_the_start() {
+    fn start_awaits_confirmed_kills() {
         let mut clearance = clearance(0);
         let mut next = |now, listed: &[Executors]| clearance.next(at(now), Ok(listed));
         let both = vec![of(1, Running), of(3, Running)];
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn no_kill_hits_this_attempt_a_later_one_or_a_stranger() {
+    fn kills_only_earlier_attempts() {
         let other = |id: &str, tag| Executors::new(id.into(), tag, Running, String::new());
         let mut listed = vec![
             of(5, Running),
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_confirmation_the_start_comes_at_the_limit_with_the_reason() {
+    fn starts_unconfirmed_at_limit() {
         let unconfirmed = |why: &str| Step::StartUnconfirmed(why.into());
         assert_eq!(clearance(0).next(at(19), Err("no master")), WAIT);
         let step = clearance(0).next(at(20), Err("no master"));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_host_is_reported_and_not_waited_for() {
+    fn lost_host_is_not_awaited() {
         let mut clearance = clearance(0);
         let step = clearance.next(at(0), Ok(&[of(1, Lost), of(2, Ending)]));
         assert_eq!(step, WAIT);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn an_application_that_the_manager_has_forgotten_is_not_confirmed() {
+    fn forgotten_application_is_unconfirmed() {
         let mut clearance = clearance(0);
         assert_eq!(clearance.earlier.missing_from(["stored"].into_iter()), None);
         let missing = clearance.earlier.missing_from(["other"].into_iter());
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kill_gets_its_time_to_settle() {
+    fn kill_gets_time_to_settle() {
         let mut clearance = clearance(2);
         clearance.next(at(0), Ok(&[of(1, Running)]));
         assert_eq!(clearance.next(at(4), Ok(&[of(1, Gone)])), WAIT);
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_leaves_a_start_most_of_its_timeout() {
+    fn wait_leaves_most_of_timeout() {
         let limit = |seconds| Clearance::limit(Duration::from_secs(seconds)).as_secs();
         assert_eq!([limit(30), limit(60), limit(300)], [10, 20, 30]);
     }

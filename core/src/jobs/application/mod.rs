@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_fits_a_label_and_is_read_back() {
+    fn tag_fits_label_and_parses() {
         let tag = tag(u64::from(u32::MAX), u64::MAX);
         assert!(tag.to_string().len() <= 63);
         assert_eq!(tag.to_string().parse(), Ok(tag));
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_driver_that_can_never_own_its_context_is_abandoned() {
+    fn abandoned_only_if_never_owner() {
         for (record, expected) in [
             (Some(record(2, None)), Standing::Awaited),
             (Some(record(2, Some(7))), Standing::Owner),
@@ -250,14 +250,14 @@ mod tests {
     }
 
     #[test]
-    fn applications_of_another_cluster_are_left_alone() {
+    fn other_clusters_are_foreign() {
         let standing = |cluster| tag(1, 1).standing(&ClusterId::new(cluster), &Snapshot::default());
         assert_eq!(standing("one"), Standing::Abandoned);
         assert_eq!(standing("two"), Standing::Foreign);
     }
 
     #[test]
-    fn the_mode_is_known_in_every_spelling() {
+    fn mode_in_every_spelling() {
         for (settings, expected) in [
             (r#"{"spark.submit.deployMode": "cluster"}"#, true),
             (

@@ -75,7 +75,7 @@ fn follow(lists: Vec<(u64, Response)>) -> Step<ManagerRequest, Result<(), Launch
 }
 
 #[test]
-fn a_submission_is_repeated_only_when_the_manager_has_not_listed_it_for_five_seconds() {
+fn missing_submission_is_repeated() {
     let wait = Step::Wait(Duration::from_secs(1));
     let submit = Step::Request(ManagerRequest::Submit);
     let waiting = || listed(&[application(tag(1, 7), State::Waiting)]);
@@ -92,7 +92,7 @@ fn a_submission_is_repeated_only_when_the_manager_has_not_listed_it_for_five_sec
 }
 
 #[test]
-fn a_launch_fails_with_its_application_but_not_with_a_copy() {
+fn launch_fails_only_with_all_copies() {
     let [exited, running] =
         [State::Exited, State::Running].map(|state| application(tag(1, 7), state));
     let both = listed(&[exited.clone(), running]);
@@ -105,7 +105,7 @@ fn a_launch_fails_with_its_application_but_not_with_a_copy() {
 }
 
 #[test]
-fn only_the_exit_of_every_application_with_the_tag_proves_a_death() {
+fn death_needs_all_copies_exited() {
     let check = |states: &[State]| {
         let all: Vec<_> = states
             .iter()
@@ -127,7 +127,7 @@ fn only_the_exit_of_every_application_with_the_tag_proves_a_death() {
 }
 
 #[test]
-fn an_application_is_killed_after_two_rounds_in_a_row_that_show_it_abandoned() {
+fn reaper_kills_in_second_round() {
     let [old, awaited] = [1, 2].map(|intent| application(tag(intent, intent), State::Running));
     let mut reaper = Reaper::new(cluster());
     let mut round = |owners: Response| {
@@ -155,7 +155,7 @@ fn an_application_is_killed_after_two_rounds_in_a_row_that_show_it_abandoned() {
 }
 
 #[test]
-fn an_owner_behind_the_first_page_protects_its_application() {
+fn reaper_reads_all_owner_pages() {
     let layout = Layout::new(&cluster());
     let mut store = StoreModel::new();
     for context in (0..1_500).map(|n| n.to_string()).chain(["c".to_owned()]) {
@@ -181,7 +181,7 @@ fn an_owner_behind_the_first_page_protects_its_application() {
 }
 
 #[test]
-fn a_check_lists_the_applications_and_ends_with_the_proof_after_its_wait() {
+fn proof_follows_its_wait() {
     let exited = application(tag(1, 7), State::Exited);
     let mut check = DeathCheck::new(Incarnation(7), false);
     assert_eq!(
@@ -196,7 +196,7 @@ fn a_check_lists_the_applications_and_ends_with_the_proof_after_its_wait() {
 }
 
 #[test]
-fn f11_only_the_cluster_that_replaced_another_kills_its_applications() {
+fn f11_successor_reaps_former_cluster() {
     let old = application(tag(1, 1), State::Running);
     let kill = Step::Request(ManagerRequest::Kill(old.clone()));
     for (former, expected) in [(cluster(), kill), (ClusterId::new("x"), Step::Done(true))] {

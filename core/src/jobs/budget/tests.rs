@@ -185,7 +185,7 @@ impl Site {
 }
 
 #[test]
-fn o7_jobs_keep_their_content_and_retention_and_the_store_returns_to_half_its_budget() {
+fn o7_moves_keep_content_and_retention() {
     for seed in 0..30 {
         let mut site = Site::new(seed);
         site.has_faults = true;
@@ -226,7 +226,7 @@ fn o7_jobs_keep_their_content_and_retention_and_the_store_returns_to_half_its_bu
 }
 
 #[test]
-fn o7_a_record_from_a_real_store_is_rewritten() {
+fn o7_stored_text_is_rewritten() {
     let mut site = Site::new(0);
     (0..20).for_each(|_| site.add_job(12_000));
     site.run_for(10);
@@ -234,7 +234,7 @@ fn o7_a_record_from_a_real_store_is_rewritten() {
 }
 
 #[test]
-fn o6_a_small_store_keeps_its_payloads_and_is_not_read_again() {
+fn o6_small_store_is_left_alone() {
     let mut site = Site::new(0);
     (0..5).for_each(|_| site.add_job(12_000));
     site.run_for(10);
@@ -244,7 +244,7 @@ fn o6_a_small_store_keeps_its_payloads_and_is_not_read_again() {
 }
 
 #[test]
-fn o6_a_store_stays_full_through_a_failover_but_not_without_an_accountant() {
+fn o6_full_level_survives_failover() {
     let mut site = Site::new(0);
     (0..600).for_each(|_| site.add_job(10));
     site.run_for(10);
@@ -260,7 +260,7 @@ fn o6_a_store_stays_full_through_a_failover_but_not_without_an_accountant() {
 }
 
 #[test]
-fn o6_an_outdated_size_is_not_published_again() {
+fn o6_outdated_size_is_not_republished() {
     let mut site = Site::new(0);
     (0..600).for_each(|_| site.add_job(10));
     site.run_for(10);
@@ -276,7 +276,7 @@ fn o6_an_outdated_size_is_not_published_again() {
 }
 
 #[test]
-fn o6_a_large_change_is_published_within_seconds_and_a_small_one_is_not() {
+fn o6_only_large_changes_publish_promptly() {
     for (bytes, is_published) in [(10, false), (12_000, true)] {
         let mut site = Site::new(0);
         site.run_for(5);
@@ -287,7 +287,7 @@ fn o6_a_large_change_is_published_within_seconds_and_a_small_one_is_not() {
 }
 
 #[test]
-fn o7_a_backlog_of_results_is_moved_without_pauses() {
+fn o7_backlog_moves_without_pauses() {
     let mut site = Site::new(0);
     site.run_for(5);
     (0..160).for_each(|_| site.add_job(2_000));

@@ -129,7 +129,7 @@ impl World {
 }
 
 #[test]
-fn a_callback_waits_for_its_job_and_leaves_its_report_there() {
+fn awaits_job_and_leaves_report() {
     let mut world = World::new();
     let mut server = world.server("a");
     world.wait(&mut server, 0);
@@ -146,7 +146,7 @@ fn a_callback_waits_for_its_job_and_leaves_its_report_there() {
 }
 
 #[test]
-fn failures_are_retried_after_growing_pauses_until_the_last_attempt() {
+fn retries_back_off_until_limit() {
     let mut world = World::finished();
     let mut server = world.server("a");
     for pause in [10, 20] {
@@ -164,7 +164,7 @@ fn failures_are_retried_after_growing_pauses_until_the_last_attempt() {
 }
 
 #[test]
-fn no_pause_is_longer_than_the_maximum() {
+fn pause_has_a_maximum() {
     let policy = RetryPolicy::default();
     for attempt in [10, 33, u32::MAX] {
         let pause = policy.pause(&JobId::new("j"), attempt);
@@ -173,7 +173,7 @@ fn no_pause_is_longer_than_the_maximum() {
 }
 
 #[test]
-fn a_redirect_or_gone_ends_delivery_at_once() {
+fn redirect_or_gone_ends_delivery() {
     for status in [302, 307, 410] {
         let mut world = World::finished();
         world.attempt(&mut world.server("a"), status);
@@ -182,7 +182,7 @@ fn a_redirect_or_gone_ends_delivery_at_once() {
 }
 
 #[test]
-fn claims_of_dead_servers_expire_and_never_end_delivery() {
+fn dead_servers_claims_expire() {
     let mut world = World::finished();
     for name in ["a", "b", "c", "d"] {
         world.send(&mut world.server(name));
@@ -194,7 +194,7 @@ fn claims_of_dead_servers_expire_and_never_end_delivery() {
 }
 
 #[test]
-fn a_server_that_was_paused_after_its_claim_does_not_send() {
+fn paused_claimant_does_not_send() {
     let mut world = World::finished();
     let mut server = world.server("a");
     world.step(&mut server, 0);
@@ -203,7 +203,7 @@ fn a_server_that_was_paused_after_its_claim_does_not_send() {
 }
 
 #[test]
-fn after_a_take_over_a_late_failure_is_dropped_and_a_late_success_counts() {
+fn only_late_success_counts() {
     for (status, is_pending) in [(410, true), (200, false)] {
         let mut world = World::finished();
         let mut slow = world.server("a");
@@ -218,7 +218,7 @@ fn after_a_take_over_a_late_failure_is_dropped_and_a_late_success_counts() {
 }
 
 #[test]
-fn a_refusal_that_no_gateway_removes_is_reported_also_after_its_cleanup() {
+fn lasting_refusal_is_reported() {
     let mut world = World::new();
     let refusal = JobRefusal::ClassNotFound;
     world.job.state = JobState::Refused { refusal };
@@ -235,7 +235,7 @@ fn a_refusal_that_no_gateway_removes_is_reported_also_after_its_cleanup() {
 }
 
 #[test]
-fn a_callback_without_a_job_is_deleted_unless_the_read_missed_the_job() {
+fn jobless_deletion_is_guarded() {
     let mut world = World::new();
     let mut server = world.server("a");
     world.now = world.now.after(UNSUBMITTED_AFTER);
@@ -255,7 +255,7 @@ fn a_callback_without_a_job_is_deleted_unless_the_read_missed_the_job() {
 }
 
 #[test]
-fn reachable_servers_take_distinct_turns_and_each_is_first_for_some_jobs() {
+fn servers_take_distinct_turns() {
     let identity = |port| Identity::new(Address::new("host", port), Incarnation(1));
     let member = |port| MemberView {
         identity: identity(port),
@@ -297,7 +297,7 @@ fn reachable_servers_take_distinct_turns_and_each_is_first_for_some_jobs() {
 }
 
 #[test]
-fn a_delivery_fails_at_once_when_its_job_is_cleaned_up() {
+fn cleaned_up_job_fails_delivery() {
     let mut world = World::finished();
     let mut server = world.server("a");
     world.attempt(&mut server, 503);

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_idle_interval_follows_the_timeouts() {
+    fn idle_interval_follows_timeouts() {
         for (normal_ms, lost_after_s, idle_ms) in [
             (1_000, 300, 4_000),
             (100, 300, 400),

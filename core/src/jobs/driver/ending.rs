@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_setting_may_be_a_word_as_a_query_parameter_gives_it() {
+    fn setting_accepts_text() {
         for (settings, on) in [
             ("{}", false),
             (r#"{"stop-context-on-job-error":true}"#, true),

@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pause_doubles_to_a_second_and_starts_over_after_an_answer() {
+    fn back_off_doubles_and_resets() {
         let mut store = StoreLink::default();
         let mut now = Time::ZERO;
         let mut pauses = Vec::new();

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_that_events_name_are_read_alone_and_only_a_whole_read_counts_as_one() {
+    fn named_read_is_no_round() {
         let mut listing = Listing::default();
         let sees = listing.name(&JobId::new("a"));
         assert_eq!(listing.name(&JobId::new("b")), sees);
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_failed_read_asked_for_is_wanted_again() {
+    fn failed_scope_is_wanted_again() {
         let mut listing = Listing::default();
         listing.name(&JobId::new("a"));
         listing.begin(listing.wanted(), Ticket(1), Time::ZERO);
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_and_names_take_turns_and_what_changed_meanwhile_makes_another_round() {
+    fn pages_and_names_alternate() {
         let mut listing = Listing::default();
         let sees = listing.mark();
         read(&mut listing, 1, true);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_with_more_jobs_than_places_is_read_again_when_there_are_some() {
+    fn overflowing_page_is_read_again() {
         let mut listing = Listing::default();
         listing.mark();
         read(&mut listing, 1, true);
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_names_are_a_listing() {
+    fn too_many_names_read_all() {
         let mut listing = Listing::default();
         for number in 0..=NAMED_MAX {
             listing.name(&JobId::new(number.to_string()));

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_of_events_makes_one_more_read() {
+    fn event_burst_adds_one_read() {
         let mut reader = Reader::default();
         reader.mark();
         assert!(reader.is_wanted());
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_that_failed_is_wanted_again() {
+    fn failed_read_is_wanted_again() {
         let mut reader = Reader::default();
         reader.mark();
         reader.begin(Ticket(1), Time::ZERO);

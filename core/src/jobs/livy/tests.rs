@@ -198,14 +198,14 @@ impl Site {
 }
 
 #[test]
-fn a_site_without_objects_costs_one_read_in_ten_seconds() {
+fn idle_site_reads_every_ten_seconds() {
     let mut site = Site::new();
     site.reconcile(595);
     assert_eq!(site.calls, (60, 0));
 }
 
 #[test]
-fn a_statement_of_an_idle_session_takes_one_read_and_one_commit_and_a_poll_one_read() {
+fn statement_and_poll_costs() {
     let mut site = Site::new();
     let heartbeat_ms = Some(60_000);
     let id = site.session(Timeouts {
@@ -223,7 +223,7 @@ fn a_statement_of_an_idle_session_takes_one_read_and_one_commit_and_a_poll_one_r
 }
 
 #[test]
-fn statements_are_limited_and_old_ones_are_deleted() {
+fn statements_are_limited_and_pruned() {
     let mut site = Site::new();
     (
         site.policy.statements_kept,
@@ -252,7 +252,7 @@ fn statements_are_limited_and_old_ones_are_deleted() {
 }
 
 #[test]
-fn a_session_expires_only_after_a_server_has_watched_it_for_its_heartbeat_timeout() {
+fn expiry_needs_observed_timeout() {
     let mut site = Site::new();
     let heartbeat_ms = Some(60_000);
     let id = site.session(Timeouts {
@@ -272,7 +272,7 @@ fn a_session_expires_only_after_a_server_has_watched_it_for_its_heartbeat_timeou
 }
 
 #[test]
-fn a_ttl_ends_a_session_and_kills_its_statement() {
+fn ttl_kills_running_statement() {
     let mut site = Site::new();
     let id = site.session(Timeouts {
         idle_ms: Some(1_000),
@@ -291,7 +291,7 @@ fn a_ttl_ends_a_session_and_kills_its_statement() {
 }
 
 #[test]
-fn a_statement_records_who_cancelled_it_or_stopped_its_session() {
+fn statement_records_its_killer() {
     for action in [Action::Cancel(0), Action::Stop, Action::Delete] {
         let mut site = Site::new();
         let id = site.session(Timeouts::default());
@@ -309,7 +309,7 @@ fn a_statement_records_who_cancelled_it_or_stopped_its_session() {
 }
 
 #[test]
-fn a_creation_that_expired_is_repeated_and_one_that_was_refused_ends_the_batch() {
+fn only_expired_creation_is_repeated() {
     let mut site = Site::new();
     let batch = site.batch(Some("nightly"));
     let first = site.create(batch).unwrap();
@@ -334,7 +334,7 @@ fn a_creation_that_expired_is_repeated_and_one_that_was_refused_ends_the_batch()
 }
 
 #[test]
-fn a_creation_beyond_a_limit_is_refused() {
+fn creation_beyond_limit_is_refused() {
     for (objects_max, starting_bytes_max) in [(1, 100), (100, 10)] {
         let mut site = Site::new();
         (site.policy.objects_max, site.policy.starting_bytes_max) =
@@ -354,7 +354,7 @@ fn a_creation_beyond_a_limit_is_refused() {
 }
 
 #[test]
-fn a_session_ends_with_its_variables_and_not_with_any_failed_job() {
+fn only_lost_variables_end_session() {
     for (class, ends) in [("doyen.EngineFailed", false), (SESSION_LOST, true)] {
         let mut site = Site::new();
         let id = site.session(Timeouts::default());
@@ -374,7 +374,7 @@ fn a_session_ends_with_its_variables_and_not_with_any_failed_job() {
 }
 
 #[test]
-fn a_session_ends_when_its_last_right_to_use_the_context_is_revoked() {
+fn revoked_right_ends_session() {
     for (grants, ends) in [
         (json!({}), true),
         (json!({"users": {"bob": "see"}}), true),
@@ -412,7 +412,7 @@ fn a_session_ends_when_its_last_right_to_use_the_context_is_revoked() {
 }
 
 #[test]
-fn a_session_with_a_damaged_login_ends() {
+fn damaged_login_ends_session() {
     let mut site = Site::new();
     let id = site.session(Timeouts::default());
     site.post(id).unwrap();
@@ -427,7 +427,7 @@ fn a_session_with_a_damaged_login_ends() {
 }
 
 #[test]
-fn a_report_has_the_context_of_its_session() {
+fn report_includes_context() {
     let mut site = Site::new();
     let id = site.session(Timeouts::default());
     assert_eq!(
@@ -437,7 +437,7 @@ fn a_report_has_the_context_of_its_session() {
 }
 
 #[test]
-fn a_job_counts_as_gone_only_when_two_reads_have_missed_that_job() {
+fn gone_job_needs_two_misses() {
     let mut site = Site::new();
     let id = site.session(Timeouts::default());
     site.post(id).unwrap();

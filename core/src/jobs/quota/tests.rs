@@ -80,7 +80,7 @@ fn role(configured: &[&str], is_member: Option<bool>) -> Option<Quota> {
 }
 
 #[test]
-fn q2_what_a_server_without_the_quota_stored_counts_after_its_restart() {
+fn q2_unmetered_writes_count_after_restart() {
     let mut site = Site::default();
     assert_eq!(site.upload("ann", None, 4), Ok(()));
     assert!(
@@ -99,7 +99,7 @@ fn q2_what_a_server_without_the_quota_stored_counts_after_its_restart() {
 }
 
 #[test]
-fn q4_a_user_counts_for_a_role_from_the_first_request_with_it_until_one_without() {
+fn q4_role_membership_follows_requests() {
     let mut site = Site::default();
     let member = || role(&[], Some(true));
     let other = || role(&[], Some(false));
@@ -115,7 +115,7 @@ fn q4_a_user_counts_for_a_role_from_the_first_request_with_it_until_one_without(
 }
 
 #[test]
-fn q3_an_applications_file_counts_once_and_for_a_day() {
+fn q3_application_file_counts_once() {
     let mut site = Site::default();
     let file = |hash: &str| Edit::add_application_file("ann".into(), hash.into(), 6);
     assert_eq!(site.apply("ann", own(10), file("a")), Ok(()));
@@ -126,7 +126,7 @@ fn q3_an_applications_file_counts_once_and_for_a_day() {
 }
 
 #[test]
-fn q10_deleting_frees_room_for_one_more_quota_a_day() {
+fn q10_deletion_frees_limited_daily_room() {
     let mut site = Site::default();
     let mut cycle = |hash: &str, hour: u64| {
         site.now = Stamp(hour * 3_600_000);
@@ -147,7 +147,7 @@ fn q10_deleting_frees_room_for_one_more_quota_a_day() {
 }
 
 #[test]
-fn q10_content_that_is_uploaded_again_and_again_counts_once() {
+fn q10_repeated_upload_counts_once() {
     let mut site = Site::default();
     let file = |hash: u64, bytes| Edit::add_application_file("ann".into(), hash.to_string(), bytes);
     for number in 0..1_000 {
@@ -160,7 +160,7 @@ fn q10_content_that_is_uploaded_again_and_again_counts_once() {
 }
 
 #[test]
-fn q3_a_spare_counts_for_nobody() {
+fn q3_spare_counts_for_nobody() {
     let mut site = Site::default();
     let layout = Layout::new(&ClusterId::new("one"));
     let mut all = Transaction::new(TransactionId("t".into()));
@@ -245,7 +245,7 @@ impl Site {
 }
 
 #[test]
-fn q7_a_count_reads_only_its_users_jobs_until_an_earlier_release_admits_one() {
+fn q7_index_limits_reads_until_invalidated() {
     let mut site = Site::with_jobs_of_bob();
     let limit = (Resource::Jobs, 2);
     site.write(&new_job(0, "ann"));
@@ -261,7 +261,7 @@ fn q7_a_count_reads_only_its_users_jobs_until_an_earlier_release_admits_one() {
 }
 
 #[test]
-fn q7_ended_jobs_leave_the_index_and_a_use_beyond_its_size_is_exact() {
+fn q7_index_stays_small_and_exact() {
     let mut site = Site::with_jobs_of_bob();
     let limit = (Resource::Jobs, 300);
     for number in 0..400 {
@@ -277,7 +277,7 @@ fn q7_ended_jobs_leave_the_index_and_a_use_beyond_its_size_is_exact() {
 }
 
 #[test]
-fn q7_a_creation_is_followed_to_its_spare_also_after_its_outcome_is_deleted() {
+fn q7_creation_is_followed_to_spare() {
     let mut site = Site::default();
     (0..50).for_each(|number| site.write(&new_context(&number.to_string(), "bob")));
     let call = |key, progress| {
@@ -302,7 +302,7 @@ fn q7_a_creation_is_followed_to_its_spare_also_after_its_outcome_is_deleted() {
 }
 
 #[test]
-fn a_write_of_an_unknown_kind_of_record_is_never_admitted() {
+fn unknown_record_kind_is_refused() {
     let account = Account {
         user: "ann".into(),
         quotas: vec![Quota::of_user("ann", [(Resource::Jobs, 9)].into())],
@@ -317,7 +317,7 @@ fn a_write_of_an_unknown_kind_of_record_is_never_admitted() {
 }
 
 #[test]
-fn q3_an_upload_frees_the_version_that_it_evicts_and_none_of_another_binary() {
+fn q3_upload_frees_only_evicted_version() {
     let version = |number| BinaryVersion {
         hash: format!("{number}"),
         binary_type: BinaryType::Jar,
@@ -338,7 +338,7 @@ fn q3_an_upload_frees_the_version_that_it_evicts_and_none_of_another_binary() {
 }
 
 #[test]
-fn q9_a_refusal_says_whether_a_stopping_context_will_make_room() {
+fn q9_refusal_mentions_stopping_context() {
     let account = Account {
         user: "ann".into(),
         quotas: vec![Quota::of_user("ann", [(Resource::Contexts, 1)].into())],
@@ -362,7 +362,7 @@ fn q9_a_refusal_says_whether_a_stopping_context_will_make_room() {
 }
 
 #[test]
-fn q4_the_usage_of_a_role_includes_a_caller_who_is_not_recorded_yet() {
+fn q4_role_usage_includes_caller() {
     let mut site = Site::default();
     site.upload("ann", None, 5).unwrap();
     site.upload("bob", None, 2).unwrap();

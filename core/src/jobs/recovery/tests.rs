@@ -254,7 +254,7 @@ fn at_each_step(check: impl Fn(World, Server)) {
 }
 
 #[test]
-fn f12_a_loss_is_repaired_once() {
+fn f12_loss_is_repaired_once() {
     let mut world = World::after_loss();
     let began = world.now;
     world.until_admitted(&mut server());
@@ -266,7 +266,7 @@ fn f12_a_loss_is_repaired_once() {
 }
 
 #[test]
-fn f12_another_server_takes_over_at_each_step() {
+fn f12_take_over_at_each_step() {
     at_each_step(|mut world, mut paused| {
         world.until_admitted(&mut server());
         world.assert_repaired();
@@ -278,7 +278,7 @@ fn f12_another_server_takes_over_at_each_step() {
 }
 
 #[test]
-fn f12_a_lost_or_late_commit_at_each_step() {
+fn f12_unknown_commit_at_each_step() {
     let late = (1..8).map(Commit::Late);
     for fate in late.chain([Commit::Unanswered]) {
         at_each_step(|mut world, mut first| {
@@ -292,7 +292,7 @@ fn f12_a_lost_or_late_commit_at_each_step() {
 }
 
 #[test]
-fn f12_a_second_loss_at_each_step_reuses_no_id() {
+fn f12_second_loss_reuses_no_id() {
     at_each_step(|mut world, mut first| {
         let copy = world.store.clone();
         world.until_admitted(&mut first);
@@ -308,7 +308,7 @@ fn f12_a_second_loss_at_each_step_reuses_no_id() {
 }
 
 #[test]
-fn f12_a_standby_whose_clock_is_behind_hides_no_loss() {
+fn f12_slow_clock_hides_no_loss() {
     for has_record in [true, false] {
         let mut world = World::running();
         if !has_record {
@@ -325,7 +325,7 @@ fn f12_a_standby_whose_clock_is_behind_hides_no_loss() {
 }
 
 #[test]
-fn f12_an_upgrade_does_not_repair_a_loss_that_the_site_went_on_from() {
+fn f12_upgrade_ignores_old_loss() {
     let mut world = World::after_loss();
     world.put(history::history_key(), &json!(0));
     let mut at_once = world.clone();
@@ -338,7 +338,7 @@ fn f12_an_upgrade_does_not_repair_a_loss_that_the_site_went_on_from() {
 }
 
 #[test]
-fn f13_a_forgotten_site_is_repaired_after_its_leases() {
+fn f13_forgotten_site_repaired_after_leases() {
     for (age, members, waits) in [(0, 1, 177), (50, 2, 127), (3_600, 1, 0), (3_600, 3, 100)] {
         let mut world = World::running();
         world.set_members(members);
@@ -353,7 +353,7 @@ fn f13_a_forgotten_site_is_repaired_after_its_leases() {
 }
 
 #[test]
-fn f13_a_copy_from_the_first_moment_is_noticed() {
+fn f13_earliest_copy_is_noticed() {
     let mut admitted = World::default();
     admitted.evidence.history.lineage = on_timeline(1);
     admitted.until_admitted(&mut server());
@@ -371,7 +371,7 @@ fn f13_a_copy_from_the_first_moment_is_noticed() {
 }
 
 #[test]
-fn f12_a_repaired_copy_from_the_first_moment_is_not_repaired_again() {
+fn f12_repaired_copy_is_left_alone() {
     let mut world = World::default();
     world.until_admitted(&mut server());
     world.find_loss();
@@ -384,7 +384,7 @@ fn f12_a_repaired_copy_from_the_first_moment_is_not_repaired_again() {
 }
 
 #[test]
-fn f13_another_servers_repair_is_no_heartbeat() {
+fn f13_repair_is_no_heartbeat() {
     let mut forgotten = World::running();
     forgotten.evidence.is_remembered = false;
     for steps in (0..100).step_by(3) {
@@ -402,7 +402,7 @@ fn f13_another_servers_repair_is_no_heartbeat() {
 }
 
 #[test]
-fn f13_any_sign_of_the_true_history_admits() {
+fn f13_sign_of_true_history_admits() {
     let life = || old().life(&ContextId::new(CONTEXT));
     let before: [&dyn Fn(&mut World); 3] = [
         &|world| world.evidence.is_remembered = true,
@@ -430,7 +430,7 @@ fn f13_any_sign_of_the_true_history_admits() {
 }
 
 #[test]
-fn f13_only_a_failover_without_a_witness_is_in_doubt() {
+fn f13_unwitnessed_failover_is_in_doubt() {
     for (has_witness, members) in [(true, 2), (false, 0), (false, 2)] {
         let mut world = World::running();
         let mut witness = server();
@@ -460,7 +460,7 @@ fn f13_only_a_failover_without_a_witness_is_in_doubt() {
 }
 
 #[test]
-fn f13_an_emptied_store_is_in_doubt_for_those_who_knew_it() {
+fn f13_emptied_store_warns_if_remembered() {
     for is_remembered in [true, false] {
         let mut world = World::default();
         let mut starting = server();

@@ -35,14 +35,14 @@ fn clean_up(store: &mut StoreModel) -> usize {
 }
 
 #[test]
-fn one_cleanup_deletes_all_orphaned_reports_of_its_folder() {
+fn cleanup_deletes_all_orphans() {
     let mut store = StoreModel::new();
     assert_eq!(clean_up(&mut store), 2);
     assert_eq!(store.records().count(), 0);
 }
 
 #[test]
-fn f11_a_cleanup_deletes_nothing_once_a_repair_has_begun() {
+fn f11_repair_stops_cleanup() {
     let mut store = StoreModel::new();
     let marker = r#"{"restoring":"two"}"#;
     let repair = Transaction::new(TransactionId("repair".into()));
@@ -51,7 +51,7 @@ fn f11_a_cleanup_deletes_nothing_once_a_repair_has_begun() {
 }
 
 #[test]
-fn a_sweep_continues_after_its_last_round_unless_it_lost_the_singleton() {
+fn sweep_resumes_while_holder() {
     let policy = SweepPolicy {
         round_objects: 0,
         ..SweepPolicy::default()

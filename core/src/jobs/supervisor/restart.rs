@@ -245,7 +245,7 @@ mod tests {
     use crate::records::restart::RestartWhen;
 
     #[test]
-    fn only_restarts_without_a_stable_attempt_between_them_count_against_the_limit() {
+    fn only_consecutive_restarts_count() {
         let policy = RestartPolicy {
             max_restarts: Some(2),
             reset_after_ms: 1_000,

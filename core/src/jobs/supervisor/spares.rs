@@ -425,7 +425,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_back_off_doubles_to_its_limit_and_starts_over_after_a_spare_that_lived() {
+    fn back_off_doubles_and_resets() {
         let mut slot = Slot::default();
         let pauses = [(); 10].map(|()| {
             let now = slot.not_before;

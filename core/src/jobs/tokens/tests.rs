@@ -206,7 +206,7 @@ fn schedules() -> impl Iterator<Item = (Fault, usize, usize)> {
 }
 
 #[test]
-fn no_import_undoes_a_revocation_whatever_fails_when() {
+fn import_never_undoes_revocation() {
     let file = [token(1, "ann")];
     for schedule in schedules() {
         let mut site = Site::new();
@@ -218,7 +218,7 @@ fn no_import_undoes_a_revocation_whatever_fails_when() {
 }
 
 #[test]
-fn an_acknowledged_revocation_is_whole_and_loses_no_other_change() {
+fn acknowledged_revocation_is_complete() {
     let mut before = Site::new();
     for number in 0..20 {
         before.change(TokenEdit::Add(token(number, "ann"))).unwrap();
@@ -238,7 +238,7 @@ fn an_acknowledged_revocation_is_whole_and_loses_no_other_change() {
 }
 
 #[test]
-fn a_timeout_says_whether_a_commit_may_have_been_made() {
+fn timeout_reports_doubt() {
     let mut site = Site::new();
     let mut task = site.task(TokenEdit::Add(token(1, "ann")));
     let mut step = task.next(Time::ZERO, Reply::Resumed);
@@ -257,7 +257,7 @@ fn a_timeout_says_whether_a_commit_may_have_been_made() {
 }
 
 #[test]
-fn a_hash_keeps_its_user() {
+fn hash_keeps_its_user() {
     let mut site = Site::new();
     site.change(TokenEdit::Add(token(1, "ann"))).unwrap();
     let outcome = site.change(TokenEdit::Add(token(1, "bob")));
@@ -265,7 +265,7 @@ fn a_hash_keeps_its_user() {
 }
 
 #[test]
-fn the_first_tokens_enter_only_a_store_that_never_had_any() {
+fn first_tokens_need_unused_store() {
     let mut site = Site::new();
     let first = [token(1, "admin")];
     assert_eq!(site.valid(&first), first);
@@ -276,7 +276,7 @@ fn the_first_tokens_enter_only_a_store_that_never_had_any() {
 }
 
 #[test]
-fn a_revoked_token_of_a_file_is_kept_until_after_it_expires() {
+fn revoked_file_token_outlasts_expiry() {
     let mut site = Site::new();
     let file = [None, Some(Stamp(5))].map(|expires| TokenRecord {
         is_from_file: true,
@@ -291,7 +291,7 @@ fn a_revoked_token_of_a_file_is_kept_until_after_it_expires() {
 }
 
 #[test]
-fn limits_refuse_a_creation_and_no_revocation() {
+fn limits_refuse_only_creations() {
     let mut site = Site::new();
     for number in 0..TOKENS_MAX {
         let token = token(number, &(number / USER_TOKENS_MAX).to_string());
@@ -305,7 +305,7 @@ fn limits_refuse_a_creation_and_no_revocation() {
 }
 
 #[test]
-fn a_revocation_that_the_store_has_lost_holds_and_is_stored_again() {
+fn lost_revocation_is_stored_again() {
     let empty = Site::new();
     let first = [token(0, "ann")];
     let mut site = empty.clone();
@@ -331,7 +331,7 @@ fn a_revocation_that_the_store_has_lost_holds_and_is_stored_again() {
 }
 
 #[test]
-fn a_lost_revocation_is_stored_although_the_roster_changes_meanwhile() {
+fn lost_revocation_survives_roster_change() {
     let mut site = Site::new();
     site.change(TokenEdit::Add(token(1, "ann"))).unwrap();
     let mut backup = site.clone();
@@ -352,7 +352,7 @@ fn a_lost_revocation_is_stored_although_the_roster_changes_meanwhile() {
 }
 
 #[test]
-fn a_damaged_record_admits_nobody_and_hides_no_other() {
+fn damaged_record_admits_nobody() {
     let mut site = Site::new();
     let damaged = token(1, "ann").sha256;
     site.put(layout().tokens().child(&damaged), "{".into());
@@ -363,7 +363,7 @@ fn a_damaged_record_admits_nobody_and_hides_no_other() {
 }
 
 #[test]
-fn a_list_admits_while_it_is_fresh_and_for_a_limited_time_of_an_outage() {
+fn freshness_through_pause_and_outage() {
     let at = |seconds: u64| Time::from_millis(seconds * 1_000);
     let mut freshness = Freshness::new(Duration::from_secs(60));
     assert_eq!(freshness.standing(at(0)), Standing::Unchecked);
@@ -385,7 +385,7 @@ fn a_list_admits_while_it_is_fresh_and_for_a_limited_time_of_an_outage() {
 }
 
 #[test]
-fn only_the_files_of_current_members_are_compared() {
+fn only_members_files_are_compared() {
     let server =
         |port, incarnation| Identity::new(Address::new("h", port), Incarnation(incarnation));
     let mut site = Site::new();

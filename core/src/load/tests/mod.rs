@@ -69,7 +69,7 @@ impl Server {
 }
 
 #[test]
-fn a_burst_waits_and_is_served_although_its_requests_last_long() {
+fn burst_waits_and_is_served() {
     let (mut server, _) = Server::full();
     let burst = server.send(70, "flood", Class::Write);
     assert_eq!(server.count(&burst, None), 70);
@@ -80,7 +80,7 @@ fn a_burst_waits_and_is_served_although_its_requests_last_long() {
 }
 
 #[test]
-fn a_standing_queue_refuses_its_own_user_and_class_only() {
+fn standing_queue_refuses_only_its_flow() {
     let (mut server, _) = Server::full();
     let flood = server.send(500, "flood", Class::Write);
     server.run(10);
@@ -102,7 +102,7 @@ fn a_standing_queue_refuses_its_own_user_and_class_only() {
 }
 
 #[test]
-fn a_queue_waits_for_a_while_after_an_interruption() {
+fn interruption_defers_refusals() {
     let interruptions: [fn(&mut Server); 3] = [
         |server| server.admission.see_epoch(server.now, Epoch(2)),
         |server| {
@@ -127,7 +127,7 @@ fn a_queue_waits_for_a_while_after_an_interruption() {
 }
 
 #[test]
-fn a_free_seat_goes_to_the_user_with_the_fewest_and_kills_need_none() {
+fn fewest_seats_go_first() {
     let (mut server, seated) = Server::full();
     let flood = server.send(100, "flood", Class::Write);
     let other = server.send(10, "other", Class::Write);
@@ -142,7 +142,7 @@ fn a_free_seat_goes_to_the_user_with_the_fewest_and_kills_need_none() {
 }
 
 #[test]
-fn a_request_whose_client_has_gone_is_never_admitted() {
+fn abandoned_request_is_never_admitted() {
     let (mut server, _) = Server::full();
     let waiting = server.send(2, "flood", Class::Write);
     server.admission.leave(server.now, waiting[0]);
@@ -152,7 +152,7 @@ fn a_request_whose_client_has_gone_is_never_admitted() {
 }
 
 #[test]
-fn a_full_queue_drops_the_requests_of_the_user_who_has_the_most() {
+fn full_queue_drops_from_longest_flow() {
     let (mut server, _) = Server::full();
     let flood = server.send(WAITING_MAX + 1, "flood", Class::Write);
     let full = Some(Err(Refusal::QueueFull));
@@ -164,7 +164,7 @@ fn a_full_queue_drops_the_requests_of_the_user_who_has_the_most() {
 }
 
 #[test]
-fn writes_wait_through_an_outage_and_then_yield_to_new_ones() {
+fn deferred_writes_yield_to_new() {
     let (mut server, _) = Server::full();
     let mut old = server.send(100, "flood", Class::Write);
     server.pause_store(10);
@@ -183,7 +183,7 @@ fn writes_wait_through_an_outage_and_then_yield_to_new_ones() {
 }
 
 #[test]
-fn an_outage_seats_four_and_then_the_newest_of_impatient_clients() {
+fn outage_prefers_newest_impatient_request() {
     let (mut server, seated) = Server::full();
     server.pause_store(2);
     for id in seated {
@@ -198,7 +198,7 @@ fn an_outage_seats_four_and_then_the_newest_of_impatient_clients() {
 }
 
 #[test]
-fn the_wait_for_an_unavailable_store_ends_with_the_operation_timeout() {
+fn outage_wait_times_out() {
     let (mut server, _) = Server::full();
     let waiting = server.send(3, "flood", Class::Write);
     server.pause_store(29);
@@ -212,7 +212,7 @@ fn the_wait_for_an_unavailable_store_ends_with_the_operation_timeout() {
 }
 
 #[test]
-fn the_limit_follows_the_slower_kind_of_operation_while_it_is_in_use() {
+fn limit_follows_slower_operation() {
     let millis = Duration::from_millis;
     let mut limit = Limit::default();
     let mut now = Time::ZERO;
@@ -242,7 +242,7 @@ fn the_limit_follows_the_slower_kind_of_operation_while_it_is_in_use() {
 }
 
 #[test]
-fn a_modest_user_has_four_seats_at_the_smallest_limit() {
+fn modest_user_keeps_four_seats() {
     let (mut server, _) = Server::full();
     for _ in 0..200 {
         server.send(INITIAL, "flood", Class::Write);

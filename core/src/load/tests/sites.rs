@@ -27,7 +27,7 @@ fn check(phases: &[Phase], patience: u64, holds: impl Fn(Counts) -> bool) {
 }
 
 #[test]
-fn a_late_store_with_room_serves_all() {
+fn distant_store_serves_all() {
     for (rate, distance, jitter, flush) in [
         (90, 170, 20, 0),
         (20, 690, 0, 0),
@@ -63,7 +63,7 @@ fn a_stall_refuses_nothing() {
 }
 
 #[test]
-fn hang_ups_at_a_new_distance_refuse_nothing() {
+fn hang_ups_refuse_nothing() {
     for (rate, distance) in [(90, 170), (40, 400), (20, 690)] {
         let far = Phase {
             distance,
@@ -80,7 +80,7 @@ fn hang_ups_at_a_new_distance_refuse_nothing() {
 }
 
 #[test]
-fn a_pause_refuses_nothing_of_a_new_load() {
+fn pause_refuses_no_new_load() {
     for pause in [700, 1_500, 3_000] {
         let phases = [
             near(0, 150, 300),
@@ -93,7 +93,7 @@ fn a_pause_refuses_nothing_of_a_new_load() {
 }
 
 #[test]
-fn a_flood_is_forgotten_by_the_next_stall() {
+fn next_stall_forgets_flood() {
     let phases = [
         near(0, 600, 200),
         near(8_000, 100, 400),
@@ -110,7 +110,7 @@ fn a_flood_is_forgotten_by_the_next_stall() {
 }
 
 #[test]
-fn a_flood_is_served_or_refused_in_time() {
+fn flood_is_decided_in_time() {
     for (capacity, distance, patience) in [
         (60, 1, 2_000),
         (30, 1, 2_000),
@@ -131,7 +131,7 @@ fn a_flood_is_served_or_refused_in_time() {
 }
 
 #[test]
-fn a_store_that_stays_small_is_no_stall() {
+fn small_store_is_no_stall() {
     let phases = [near(0, 100, 400), near(15_000, 100, 30)];
     check(&phases, 5_000, |counts| {
         counts.timed_out <= counts.sent * 3 / 100
@@ -147,7 +147,7 @@ fn a_store_that_stays_small_is_no_stall() {
 }
 
 #[test]
-fn a_load_beyond_all_seats_is_no_stall() {
+fn excess_load_is_no_stall() {
     let far = Phase {
         distance: 400,
         ..near(10_000, 180, 4_000)
@@ -157,7 +157,7 @@ fn a_load_beyond_all_seats_is_no_stall() {
 }
 
 #[test]
-fn seats_reopen_if_a_flooded_store_becomes_distant() {
+fn seats_reopen_for_distant_store() {
     let phases = [
         near(0, 300, 60),
         Phase {

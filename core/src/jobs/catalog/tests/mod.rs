@@ -73,7 +73,7 @@ fn data_files(store: &StoreModel) -> Vec<(Key, String)> {
 }
 
 #[test]
-fn an_upload_in_doubt_does_not_replace_a_later_one() {
+fn doubtful_upload_keeps_later_one() {
     let mut store = StoreModel::new();
     let overtaken: Doubt<'_> = &|store, first| {
         store.commit(first, Stamp(1));
@@ -91,7 +91,7 @@ fn an_upload_in_doubt_does_not_replace_a_later_one() {
 }
 
 #[test]
-fn a_late_commit_without_a_login_does_not_hit_the_next_binary_of_its_name() {
+fn late_commit_spares_recreated_binary() {
     for edit in [upload("late"), Edit::delete_binary("b".into())] {
         let mut store = StoreModel::new();
         run(&mut store, upload("old"), None).unwrap();
@@ -106,7 +106,7 @@ fn a_late_commit_without_a_login_does_not_hit_the_next_binary_of_its_name() {
 }
 
 #[test]
-fn a_data_file_in_doubt_is_recorded_once_beside_another_upload() {
+fn doubtful_data_file_recorded_once() {
     for is_committed in [true, false] {
         let mut store = StoreModel::new();
         let beside: Doubt<'_> = &|store, first| {
@@ -121,7 +121,7 @@ fn a_data_file_in_doubt_is_recorded_once_beside_another_upload() {
 }
 
 #[test]
-fn a_data_file_in_doubt_that_was_deleted_is_not_recorded_again() {
+fn deleted_data_file_stays_deleted() {
     let mut store = StoreModel::new();
     let deleted: Doubt<'_> = &|store, first| {
         store.commit(first, Stamp(1));
@@ -137,7 +137,7 @@ fn a_data_file_in_doubt_that_was_deleted_is_not_recorded_again() {
 }
 
 #[test]
-fn only_the_deletion_that_may_have_removed_a_data_file_succeeds() {
+fn data_file_deletion_succeeds_once() {
     let mut store = StoreModel::new();
     run(&mut store, add("own"), None).unwrap();
     let (key, object) = data_files(&store).remove(0);
@@ -151,7 +151,7 @@ fn only_the_deletion_that_may_have_removed_a_data_file_succeeds() {
 }
 
 #[test]
-fn a_deletion_in_doubt_leaves_the_next_upload() {
+fn doubtful_deletion_keeps_next_upload() {
     let mut store = StoreModel::new();
     run(&mut store, upload("old"), None).unwrap();
     let uploaded_again: Doubt<'_> = &|store, first| {
@@ -171,7 +171,7 @@ fn a_deletion_in_doubt_leaves_the_next_upload() {
 }
 
 #[test]
-fn a_failed_read_is_repeated_until_the_timeout() {
+fn failed_read_retries_until_timeout() {
     let mut change = Change::new(
         layout(),
         upload("a"),
@@ -192,7 +192,7 @@ fn a_failed_read_is_repeated_until_the_timeout() {
 }
 
 #[test]
-fn only_the_deletion_that_may_have_removed_an_application_file_succeeds() {
+fn application_file_deletion_succeeds_once() {
     let mut store = StoreModel::new();
     let add = Edit::add_application_file("u".into(), "hash".into(), 1);
     run(&mut store, add, None).unwrap();

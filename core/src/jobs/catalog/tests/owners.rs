@@ -88,7 +88,7 @@ fn transaction() -> Transaction {
 }
 
 #[test]
-fn of_two_first_uploads_one_owns_and_the_other_is_refused() {
+fn first_of_two_uploads_owns() {
     let mut store = StoreModel::new();
     let overtaken: Doubt<'_> = &|store, late| {
         run(store, upload_as("bob", Protected), None).unwrap();
@@ -101,7 +101,7 @@ fn of_two_first_uploads_one_owns_and_the_other_is_refused() {
 }
 
 #[test]
-fn a_late_commit_never_reaches_a_new_binary_of_the_same_name() {
+fn late_commit_spares_recreated_binary() {
     for edit in [
         upload_as("alice", Private),
         delete_as("alice"),
@@ -122,7 +122,7 @@ fn a_late_commit_never_reaches_a_new_binary_of_the_same_name() {
 }
 
 #[test]
-fn a_binary_without_an_owner_gets_one_only_while_binaries_are_shared() {
+fn ownerless_binary_adopted_only_when_shared() {
     let mut store = StoreModel::new();
     run(&mut store, upload("released"), None).unwrap();
     let right = Private.right_to(&binary(&store), &User("bob"));
@@ -141,7 +141,7 @@ fn a_binary_without_an_owner_gets_one_only_while_binaries_are_shared() {
 }
 
 #[test]
-fn a_grant_outlives_a_version_and_a_revocation_in_doubt_succeeds() {
+fn grant_lasts_until_revoked() {
     let mut store = StoreModel::new();
     let bobs = |store: &StoreModel| Private.right_to(&binary(store), &User("bob"));
     run(&mut store, upload_as("alice", Private), None).unwrap();
@@ -158,7 +158,7 @@ fn a_grant_outlives_a_version_and_a_revocation_in_doubt_succeeds() {
 }
 
 #[test]
-fn sharing_a_context_deletes_the_grants_of_those_that_have_ended() {
+fn sharing_deletes_obsolete_grants() {
     let mut store = StoreModel::new();
     let share = |store: &mut StoreModel, id: &ContextId, user: String| {
         let context = Shareable::Context(id.clone());
@@ -191,7 +191,7 @@ fn sharing_a_context_deletes_the_grants_of_those_that_have_ended() {
 }
 
 #[test]
-fn the_uploads_of_a_user_fit_a_transaction_and_expire() {
+fn uploads_fit_transaction_and_expire() {
     let mut record = UploadsRecord::default();
     let now = Stamp(1_900_000_000_000);
     for number in 0..=UPLOADS_MAX {
@@ -208,7 +208,7 @@ fn hand_to_team(object: Shareable, user: &'static str) -> Edit {
 }
 
 #[test]
-fn a_hand_over_in_doubt_succeeds_although_it_took_the_right_away() {
+fn doubtful_transfer_succeeds() {
     let mut store = StoreModel::new();
     run(&mut store, upload_as("alice", Private), None).unwrap();
     let edit = || hand_to_team(Shareable::Binary("b".into()), "alice");
@@ -223,7 +223,7 @@ fn a_hand_over_in_doubt_succeeds_although_it_took_the_right_away() {
 }
 
 #[test]
-fn a_hand_over_in_doubt_is_not_denied_when_the_new_owner_has_deleted_the_object() {
+fn doubtful_transfer_of_deleted_object() {
     let mut store = StoreModel::new();
     run(&mut store, upload_as("alice", Private), None).unwrap();
     let deleted: Doubt<'_> = &|store, late| {
@@ -239,7 +239,7 @@ fn a_hand_over_in_doubt_is_not_denied_when_the_new_owner_has_deleted_the_object(
 }
 
 #[test]
-fn only_an_administrator_hands_over_a_binary_without_an_owner() {
+fn ownerless_transfer_needs_administrator() {
     let mut store = StoreModel::new();
     run(&mut store, upload("imported"), None).unwrap();
     let edit = |user| hand_to_team(Shareable::Binary("b".into()), user);
@@ -252,7 +252,7 @@ fn only_an_administrator_hands_over_a_binary_without_an_owner() {
 }
 
 #[test]
-fn the_owner_of_an_ended_context_is_kept_as_long_as_its_history() {
+fn owner_lasts_as_long_as_history() {
     let mut store = StoreModel::new();
     let [old, second, third] = ["a", "b", "c"].map(ContextId::new);
     let create_and_hand_over = |store: &mut StoreModel, id: &ContextId| {
@@ -275,7 +275,7 @@ fn the_owner_of_an_ended_context_is_kept_as_long_as_its_history() {
 }
 
 #[test]
-fn a_damaged_binary_is_deleted_only_by_a_user_who_may_delete_every_binary() {
+fn damaged_binary_deletion_needs_full_rights() {
     for (user, policy, may) in [
         ("bob", Shared, true),
         ("bob", Protected, false),
@@ -296,7 +296,7 @@ fn a_damaged_binary_is_deleted_only_by_a_user_who_may_delete_every_binary() {
 }
 
 #[test]
-fn a_data_file_is_deleted_only_by_its_owner_or_an_administrator() {
+fn data_file_deletion_needs_ownership() {
     for (user, refusal) in [
         ("u", None),
         ("admin", None),

@@ -32,7 +32,7 @@ fn heard(world: &mut World, port: u16, sequence: u64) {
 }
 
 #[test]
-fn every_connected_server_gets_a_beat_a_second() {
+fn heartbeat_every_second() {
     let mut world = World::ready(&context());
     world.link(1);
     world.link(2);
@@ -59,7 +59,7 @@ fn every_connected_server_gets_a_beat_a_second() {
 }
 
 #[test]
-fn a_server_hears_at_once_that_the_driver_owns_its_context() {
+fn ownership_is_announced_immediately() {
     let mut world = World::launched(&context());
     world.answers = Answers::Away;
     world.run();
@@ -75,7 +75,7 @@ fn a_server_hears_at_once_that_the_driver_owns_its_context() {
 }
 
 #[test]
-fn alone_for_four_fifths_it_kills_its_child() {
+fn isolation_stops_engine() {
     let mut world = World::ready(&context());
     world.answers = Answers::Away;
     world.pass(Duration::from_secs(239));
@@ -87,7 +87,7 @@ fn alone_for_four_fifths_it_kills_its_child() {
 }
 
 #[test]
-fn a_driver_whose_host_slept_asks_before_it_gives_up() {
+fn long_pause_gets_grace() {
     for (answers, kept) in [(Answers::AtOnce, true), (Answers::Away, false)] {
         let mut world = World::ready(&context());
         world.answers = answers;
@@ -101,7 +101,7 @@ fn a_driver_whose_host_slept_asks_before_it_gives_up() {
 }
 
 #[test]
-fn a_driver_that_is_lost_soon_asks_after_a_short_sleep_too() {
+fn short_timeout_gets_grace_too() {
     let mut config = Config::new(Vec::new());
     config.times.driver_lost_after = Duration::from_secs(12);
     config.times.driver_stamp = Duration::from_secs(2);
@@ -118,7 +118,7 @@ fn a_driver_that_is_lost_soon_asks_after_a_short_sleep_too() {
 }
 
 #[test]
-fn a_server_that_hears_it_keeps_it_alive_without_the_store() {
+fn server_confirmation_replaces_store() {
     let mut world = World::ready(&context());
     world.link(1);
     world.answers = Answers::Away;
@@ -141,7 +141,7 @@ fn a_server_that_hears_it_keeps_it_alive_without_the_store() {
 }
 
 #[test]
-fn a_stamp_counts_from_its_sending() {
+fn store_heartbeat_counts_from_sending() {
     let mut world = World::ready(&context());
     world.pass(Duration::from_secs(59));
     world.answers = Answers::Held;
@@ -156,7 +156,7 @@ fn a_stamp_counts_from_its_sending() {
 }
 
 #[test]
-fn the_store_alone_keeps_it_alive_and_reads_of_it_do_not() {
+fn only_store_writes_confirm() {
     let mut world = World::ready(&context());
     let before = world.life().count;
     world.pass(Duration::from_secs(600));
@@ -173,7 +173,7 @@ fn the_store_alone_keeps_it_alive_and_reads_of_it_do_not() {
 }
 
 #[test]
-fn no_server_left_is_no_reason_to_end() {
+fn survives_without_servers() {
     let mut world = World::ready(&context());
     world.link(1);
     world.tell(Input::Link(LinkEvent::Down { peer: server(1) }));
@@ -189,7 +189,7 @@ fn no_server_left_is_no_reason_to_end() {
 }
 
 #[test]
-fn it_dials_servers_that_came_after_it_started() {
+fn dials_new_servers() {
     let mut world = World::ready(&context());
     world.link(1);
     let before = world.dials.len();
@@ -225,7 +225,7 @@ fn dialled(world: &World) -> Vec<u16> {
 }
 
 #[test]
-fn e9_it_follows_a_failover_without_reading_the_store() {
+fn e9_failover_needs_no_read() {
     let mut world = World::ready(&context());
     for port in [1, 2] {
         world.link(port);
@@ -239,7 +239,7 @@ fn e9_it_follows_a_failover_without_reading_the_store() {
 }
 
 #[test]
-fn e9_it_reads_the_roster_when_its_last_connection_breaks_or_a_server_rejects_it() {
+fn e9_disconnect_or_rejection_rereads_roster() {
     let address = server(2).address;
     let reason = "wrong secret".to_owned();
     for event in [
@@ -256,7 +256,7 @@ fn e9_it_reads_the_roster_when_its_last_connection_breaks_or_a_server_rejects_it
 }
 
 #[test]
-fn its_view_shows_itself_and_whom_it_is_connected_with() {
+fn view_shows_connected_servers() {
     let mut world = World::launched(&context());
     let view = world.driver.view(world.now);
     assert_eq!(view.members.len(), 1);
@@ -287,7 +287,7 @@ fn its_view_shows_itself_and_whom_it_is_connected_with() {
 }
 
 #[test]
-fn e9_each_secret_of_its_cluster_is_handed_to_the_transport_once_and_none_of_another() {
+fn e9_only_own_secrets_reach_transport() {
     let mut world = World::ready(&context());
     world.change_cluster(|cluster| cluster.roster.listed.push(server(9)));
     world.pass(Duration::from_secs(10));
@@ -306,7 +306,7 @@ fn e9_each_secret_of_its_cluster_is_handed_to_the_transport_once_and_none_of_ano
 }
 
 #[test]
-fn a_server_gets_a_beat_as_soon_as_it_is_linked() {
+fn new_link_gets_heartbeat_immediately() {
     let mut world = World::ready(&context());
     for port in [1, 2, 2] {
         world.link(port);
@@ -316,7 +316,7 @@ fn a_server_gets_a_beat_as_soon_as_it_is_linked() {
 }
 
 #[test]
-fn a_refusal_by_a_dialled_server_is_said_once_until_it_changes_or_was_over() {
+fn rejection_is_logged_once() {
     let mut world = World::ready(&context());
     let rejects = |world: &mut World, port, reason: &str| {
         let address = server(port).address;
@@ -334,7 +334,7 @@ fn a_refusal_by_a_dialled_server_is_said_once_until_it_changes_or_was_over() {
 }
 
 #[test]
-fn a_driver_of_a_full_cluster_learns_of_a_replaced_member() {
+fn full_cluster_replacement_is_dialled() {
     let mut config = Config::new(Vec::new());
     config.limits.members_max = 2;
     let mut world = World::with(&context(), config);
@@ -378,7 +378,7 @@ fn e21_an_idle_minute() {
 }
 
 #[test]
-fn e21_a_job_ends_idleness_at_once() {
+fn e21_job_ends_idleness_immediately() {
     let mut world = idle();
     assert_eq!(heartbeats(&mut world, 2, &[1, 2]), 0);
     world.sent.clear();
@@ -388,7 +388,7 @@ fn e21_a_job_ends_idleness_at_once() {
 }
 
 #[test]
-fn e21_an_unannounced_job_is_found_in_ten_seconds() {
+fn e21_unannounced_job_is_found() {
     let mut world = idle();
     world.watched = false;
     world.submit(&job(1));
@@ -397,14 +397,14 @@ fn e21_an_unannounced_job_is_found_in_ten_seconds() {
 }
 
 #[test]
-fn e21_late_servers_get_no_more_heartbeats() {
+fn e21_late_servers_get_no_extra() {
     let mut world = idle();
     assert_eq!(heartbeats(&mut world, 12, &[1]), 3);
     assert_eq!(heartbeats(&mut world, 12, &[]), 3);
 }
 
 #[test]
-fn e21_a_lost_server_is_dialled_later() {
+fn e21_lost_server_is_dialled_later() {
     let causes: [fn(&mut World); 3] = [
         |world| assert_eq!(heartbeats(world, 4, &[1]), 1),
         |world| world.submit(&job(1)),
@@ -423,7 +423,7 @@ fn e21_a_lost_server_is_dialled_later() {
 }
 
 #[test]
-fn e21_a_starting_server_is_dialled_later() {
+fn e21_starting_server_is_dialled_later() {
     let mut world = idle();
     world.tell(Input::Link(LinkEvent::Down { peer: server(2) }));
     heartbeats(&mut world, 4, &[1]);
@@ -433,7 +433,7 @@ fn e21_a_starting_server_is_dialled_later() {
 }
 
 #[test]
-fn e21_a_spare_is_never_idle() {
+fn e21_spare_is_never_idle() {
     let mut spare = context();
     spare.set_spare(&Spare {
         pool: "p".into(),

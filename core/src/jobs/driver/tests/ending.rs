@@ -20,7 +20,7 @@ fn ended(orderly: bool, message: Option<&str>, phase: &DriverPhase) -> bool {
 }
 
 #[test]
-fn a_stop_ends_running_jobs_with_the_right_words() {
+fn stop_ends_running_jobs() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.submit(&job(2));
@@ -49,7 +49,7 @@ fn a_stop_ends_running_jobs_with_the_right_words() {
 }
 
 #[test]
-fn an_engine_that_dies_ends_its_jobs() {
+fn dead_engine_ends_its_jobs() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.running(1);
@@ -63,7 +63,7 @@ fn an_engine_that_dies_ends_its_jobs() {
 }
 
 #[test]
-fn an_engine_that_cannot_start_says_why() {
+fn failed_start_reports_cause() {
     let mut world = World::launched(&context());
     world.run();
     world.submit(&job(1));
@@ -75,7 +75,7 @@ fn an_engine_that_cannot_start_says_why() {
 }
 
 #[test]
-fn ends_wait_for_the_store_and_the_driver_exits_last() {
+fn exit_waits_for_store() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.running(1);
@@ -90,7 +90,7 @@ fn ends_wait_for_the_store_and_the_driver_exits_last() {
 }
 
 #[test]
-fn a_driver_whose_last_word_was_heard_but_not_answered_is_done() {
+fn lost_final_response_is_done() {
     let mut world = World::ready(&context());
     world.change_context(|one| one.state = ContextState::Stopping);
     world.answers = Answers::Lost;
@@ -101,7 +101,7 @@ fn a_driver_whose_last_word_was_heard_but_not_answered_is_done() {
 }
 
 #[test]
-fn a_driver_whose_attempt_is_ended_after_its_last_word_is_done_not_fenced() {
+fn cleared_owner_after_end_is_done() {
     let mut world = World::ready(&context());
     world.change_context(|one| one.state = ContextState::Stopping);
     world.answers = Answers::Held;
@@ -119,7 +119,7 @@ fn adhoc() -> ContextRecord {
 }
 
 #[test]
-fn an_adhoc_context_stops_after_its_job() {
+fn adhoc_stops_after_job() {
     let mut world = World::ready(&adhoc());
     world.submit(&job(1));
     world.running(1);
@@ -132,7 +132,7 @@ fn an_adhoc_context_stops_after_its_job() {
 }
 
 #[test]
-fn an_adhoc_context_stops_after_its_job_was_refused() {
+fn adhoc_stops_after_refusal() {
     let mut world = World::ready(&adhoc());
     world.submit(&job(1));
     let job = job_id(1);
@@ -142,7 +142,7 @@ fn an_adhoc_context_stops_after_its_job_was_refused() {
 }
 
 #[test]
-fn an_adhoc_context_starts_no_job_while_it_stores_a_refusal() {
+fn adhoc_refusal_blocks_next_job() {
     let mut world = World::ready(&adhoc());
     world.submit(&job(1));
     world.answers = Answers::Held;
@@ -159,7 +159,7 @@ fn an_adhoc_context_starts_no_job_while_it_stores_a_refusal() {
 }
 
 #[test]
-fn an_adhoc_context_that_gets_no_job_stops_after_its_idle_time() {
+fn adhoc_stops_when_idle() {
     let mut world = World::ready(&adhoc());
     world.pass(Duration::from_secs(59));
     assert_eq!(world.count(&Effect::StopEngine), 0);
@@ -176,7 +176,7 @@ fn an_adhoc_context_that_gets_no_job_stops_after_its_idle_time() {
 }
 
 #[test]
-fn a_connected_client_keeps_a_context_and_its_leave_restarts_the_idle_timeout() {
+fn connected_client_defers_expiry() {
     for (limit, idle_ms) in [("idle-timeout", 10_000), ("max-age", 1_000)] {
         let mut record = context();
         record.settings = format!(r#"{{"doyen.{limit}":"10s"}}"#);
@@ -198,7 +198,7 @@ fn stopping_on_error() -> World {
 }
 
 #[test]
-fn a_failed_validation_ends_the_context_that_says_so_and_stays_the_reason() {
+fn failed_validation_stops_on_error() {
     let mut world = stopping_on_error();
     world.submit(&job(1));
     let error = JobError::new("E", "no input");
@@ -213,7 +213,7 @@ fn a_failed_validation_ends_the_context_that_says_so_and_stays_the_reason() {
 }
 
 #[test]
-fn the_error_of_a_job_that_has_finished_ends_no_context() {
+fn finished_jobs_error_is_ignored() {
     let mut world = stopping_on_error();
     world.submit(&job(1));
     world.finish(1, "1");
@@ -224,7 +224,7 @@ fn the_error_of_a_job_that_has_finished_ends_no_context() {
 }
 
 #[test]
-fn a_job_error_ends_the_context_that_says_so() {
+fn job_error_stops_on_error() {
     let mut world = stopping_on_error();
     world.submit(&job(1));
     world.submit(&job(2));
@@ -248,7 +248,7 @@ fn a_job_error_ends_the_context_that_says_so() {
 }
 
 #[test]
-fn a_fenced_driver_ends_its_engine() {
+fn fenced_driver_stops_engine() {
     type Change = fn(&mut World);
     let cases: [(&str, Change); 4] = [
         ("ended by the holder", |world| {
@@ -285,7 +285,7 @@ fn a_fenced_driver_ends_its_engine() {
 }
 
 #[test]
-fn a_fenced_driver_waits_five_seconds_for_its_engine_at_most() {
+fn fenced_driver_waits_five_seconds() {
     let mut world = World::ready(&context());
     world.change_owner(|one| one.owner = None);
     world.pass(Duration::from_millis(4_999));
@@ -295,7 +295,7 @@ fn a_fenced_driver_waits_five_seconds_for_its_engine_at_most() {
 }
 
 #[test]
-fn a_fence_that_a_write_finds_lost_is_confirmed_by_a_read() {
+fn read_confirms_lost_fence() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.watched = false;
@@ -315,7 +315,7 @@ fn a_fence_that_a_write_finds_lost_is_confirmed_by_a_read() {
 }
 
 #[test]
-fn a_driver_that_is_told_to_leave_ends_its_context_as_killed() {
+fn termination_signal_is_a_failure() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.running(1);
@@ -332,7 +332,7 @@ fn a_driver_that_is_told_to_leave_ends_its_context_as_killed() {
 }
 
 #[test]
-fn an_engine_that_does_not_end_does_not_hold_the_context_for_ever() {
+fn hung_engine_times_out() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.running(1);
@@ -343,7 +343,7 @@ fn an_engine_that_does_not_end_does_not_hold_the_context_for_ever() {
 }
 
 #[test]
-fn a_job_in_an_engine_that_ignores_its_stop_fails_and_is_not_refused() {
+fn job_in_hung_engine_fails() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.change_context(|one| one.state = ContextState::Stopping);
@@ -352,7 +352,7 @@ fn a_job_in_an_engine_that_ignores_its_stop_fails_and_is_not_refused() {
 }
 
 #[test]
-fn the_bound_of_slots_is_the_contexts() {
+fn slot_limit_is_configured() {
     let mut config = Config::new(Vec::new());
     config.limits.jobs_per_context = 1;
     let mut world = World::with(&context(), config);
@@ -370,7 +370,7 @@ fn the_bound_of_slots_is_the_contexts() {
 /// J4, J5: the holder clears the owner once the driver status is `Ended`, and the store then
 /// accepts no end of a job.
 #[test]
-fn a_driver_says_that_it_has_ended_only_after_a_job_that_it_was_not_told_of() {
+fn unannounced_job_ends_before_status() {
     let mut world = World::ready(&context());
     world.watched = false;
     world.submit(&job(1));
@@ -383,7 +383,7 @@ fn a_driver_says_that_it_has_ended_only_after_a_job_that_it_was_not_told_of() {
 }
 
 #[test]
-fn a_second_report_of_the_engines_exit_does_not_delay_the_end() {
+fn second_exit_report_delays_nothing() {
     let [once, twice] = [1, 2].map(|reports| {
         let mut world = World::ready(&context());
         world.slow_reads = true;
@@ -396,7 +396,7 @@ fn a_second_report_of_the_engines_exit_does_not_delay_the_end() {
 }
 
 #[test]
-fn a_job_whose_engine_dies_during_its_validation_fails_and_is_not_refused() {
+fn engine_death_fails_validating_job() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.engine_ended(false);

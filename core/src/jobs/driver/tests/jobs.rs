@@ -14,7 +14,7 @@ use crate::wire::Message;
 use std::time::Duration;
 
 #[test]
-fn a_job_runs_and_its_result_is_stored_before_it_is_finished() {
+fn result_and_end_stored_atomically() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     assert_eq!(world.started(), [job_id(1)]);
@@ -36,7 +36,7 @@ fn a_job_runs_and_its_result_is_stored_before_it_is_finished() {
 
 /// The record is stored under the hour of its id; the index lets a scan of recent ends find it.
 #[test]
-fn a_job_that_ran_for_hours_is_named_in_the_hour_of_its_end() {
+fn long_job_is_indexed_by_end() {
     let made = hour_of(job_id(1).as_str()).unwrap();
     for (hours, is_named) in [(LIFE_HOURS, false), (LIFE_HOURS + 1, true)] {
         let mut world = World::launched(&context());
@@ -59,7 +59,7 @@ fn a_job_that_ran_for_hours_is_named_in_the_hour_of_its_end() {
 }
 
 #[test]
-fn jobs_start_in_the_order_of_their_ids_once_the_engine_is_ready() {
+fn start_in_id_order() {
     let mut world = World::launched(&context());
     world.run();
     world.submit(&job(2));
@@ -73,7 +73,7 @@ fn jobs_start_in_the_order_of_their_ids_once_the_engine_is_ready() {
 }
 
 #[test]
-fn the_ninth_job_is_refused() {
+fn ninth_job_is_refused() {
     let mut world = World::ready(&context());
     for number in 1..=9 {
         world.submit(&job(number));
@@ -98,7 +98,7 @@ fn the_ninth_job_is_refused() {
 }
 
 #[test]
-fn a_job_that_comes_while_an_end_is_being_stored_gets_the_slot_of_it() {
+fn newcomer_awaits_ending_jobs_slot() {
     let mut world = World::ready(&context());
     (1..=8).for_each(|number| world.submit(&job(number)));
     world.answers = Answers::Held;
@@ -114,7 +114,7 @@ fn a_job_that_comes_while_an_end_is_being_stored_gets_the_slot_of_it() {
 }
 
 #[test]
-fn a_job_that_its_validation_refuses_lists_nothing_and_frees_its_slot() {
+fn failed_validation_frees_slot() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     let refusal = JobRefusal::ValidationFailed {
@@ -133,7 +133,7 @@ fn a_job_that_its_validation_refuses_lists_nothing_and_frees_its_slot() {
 }
 
 #[test]
-fn a_job_that_ends_before_it_is_known_to_run_is_stored_all_the_same() {
+fn early_end_is_stored() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.answers = Answers::Held;
@@ -152,7 +152,7 @@ fn a_job_that_ends_before_it_is_known_to_run_is_stored_all_the_same() {
 }
 
 #[test]
-fn an_exit_code_is_stored_only_if_the_engine_reports_one() {
+fn exit_code_only_if_reported() {
     let mut world = World::ready(&context());
     let error = JobError::of_exit(7, None, String::new());
     (1..=2).for_each(|number| world.submit(&job(number)));
@@ -175,7 +175,7 @@ fn an_exit_code_is_stored_only_if_the_engine_reports_one() {
 /// J2: a job that was reported as running is acknowledged, whether or not that state was committed.
 /// Any other job is answered with its outcome.
 #[test]
-fn a_record_says_whether_its_job_ended_before_it_ran() {
+fn record_says_whether_it_ran() {
     let failed = |number| EffectReport::JobFailed {
         job: job_id(number),
         error: JobError::new("ValueError", "validate is broken"),
@@ -214,7 +214,7 @@ fn a_record_says_whether_its_job_ended_before_it_ran() {
 }
 
 #[test]
-fn a_kill_that_arrives_while_running() {
+fn kill_while_running() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.running(1);
@@ -237,7 +237,7 @@ fn a_kill_that_arrives_while_running() {
 }
 
 #[test]
-fn a_kill_that_arrives_between_a_decision_and_its_commit_is_kept() {
+fn kill_during_commit_is_kept() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.watched = false;
@@ -249,7 +249,7 @@ fn a_kill_that_arrives_between_a_decision_and_its_commit_is_kept() {
 }
 
 #[test]
-fn a_job_that_returns_before_its_kill_has_finished() {
+fn result_wins_against_kill() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.running(1);
@@ -263,7 +263,7 @@ fn a_job_that_returns_before_its_kill_has_finished() {
 }
 
 #[test]
-fn a_job_that_is_killed_before_it_has_a_slot_never_starts() {
+fn killed_waiting_job_never_starts() {
     let mut world = World::launched(&context());
     world.run();
     world.submit(&job(1));
@@ -277,7 +277,7 @@ fn a_job_that_is_killed_before_it_has_a_slot_never_starts() {
 }
 
 #[test]
-fn a_record_that_cannot_be_read_is_reported_once_and_passed_over() {
+fn unreadable_record_is_skipped() {
     let mut world = World::ready(&context());
     let key = world.layout.jobs(&context_id()).child("nonsense");
     world.other(|transaction| transaction.create(key, "{".into()));
@@ -288,7 +288,7 @@ fn a_record_that_cannot_be_read_is_reported_once_and_passed_over() {
 }
 
 #[test]
-fn a_job_whose_record_becomes_unreadable_goes_on_and_its_end_mends_it() {
+fn end_repairs_unreadable_record() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     let key = world.layout.job(&context_id(), &job_id(1));
@@ -299,7 +299,7 @@ fn a_job_whose_record_becomes_unreadable_goes_on_and_its_end_mends_it() {
 }
 
 #[test]
-fn a_result_that_does_not_fit_is_replaced_by_a_note() {
+fn oversized_result_is_replaced() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.running(1);
@@ -310,7 +310,7 @@ fn a_result_that_does_not_fit_is_replaced_by_a_note() {
 }
 
 #[test]
-fn the_index_of_a_job_may_be_missing() {
+fn index_may_be_missing() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     let key = world.layout.job_context(&job_id(1));
@@ -320,7 +320,7 @@ fn the_index_of_a_job_may_be_missing() {
 }
 
 #[test]
-fn the_index_of_a_job_that_was_written_again_stays() {
+fn rewritten_job_keeps_index() {
     for rewritten in [false, true] {
         let mut world = World::ready(&context());
         let mut record = job(1);
@@ -334,7 +334,7 @@ fn the_index_of_a_job_that_was_written_again_stays() {
 }
 
 #[test]
-fn a_job_that_an_earlier_attempt_left_running_ends_with_that_attempt() {
+fn inherited_running_job_fails() {
     let mut world = World::launched(&context());
     let mut left = job(1);
     left.state = JobState::Running;
@@ -348,7 +348,7 @@ fn a_job_that_an_earlier_attempt_left_running_ends_with_that_attempt() {
 }
 
 #[test]
-fn a_record_that_is_removed_under_a_running_job_kills_the_job_and_frees_its_slot() {
+fn removed_record_kills_job() {
     let mut world = World::ready(&context());
     (1..=8).for_each(|number| world.submit(&job(number)));
     let key = world.layout.job(&context_id(), &job_id(1));
@@ -365,7 +365,7 @@ fn a_record_that_is_removed_under_a_running_job_kills_the_job_and_frees_its_slot
 }
 
 #[test]
-fn more_jobs_than_are_kept_in_memory_are_all_answered() {
+fn overflow_is_answered() {
     let mut world = World::launched(&context());
     world.run();
     (1..=200).for_each(|number| world.submit(&job(number)));
@@ -395,7 +395,7 @@ fn hint(world: &mut World, number: u16) {
 }
 
 #[test]
-fn b1_a_short_job_is_read_once() {
+fn b1_short_job_is_read_once() {
     let mut world = World::ready(&context());
     let before = world.reads;
     world.submit(&job(1));
@@ -430,7 +430,7 @@ fn b1_late_echoes_cause_no_read() {
 }
 
 #[test]
-fn b1_a_kill_that_is_taken_for_an_echo_is_a_second_late() {
+fn b1_kill_mistaken_for_echo() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.watched = false;
@@ -442,7 +442,7 @@ fn b1_a_kill_that_is_taken_for_an_echo_is_a_second_late() {
 }
 
 #[test]
-fn a_running_job_beyond_the_first_page_is_not_taken_for_missing() {
+fn job_beyond_first_page_stays() {
     let [one_page, two_pages] = [0, 130].map(|refused| {
         let mut world = World::ready(&context());
         world.submit(&job(500));
@@ -461,7 +461,7 @@ fn a_running_job_beyond_the_first_page_is_not_taken_for_missing() {
 }
 
 #[test]
-fn one_read_adds_no_more_waiting_jobs_than_the_limit() {
+fn read_respects_waiting_limit() {
     let mut world = World::launched(&context());
     world.watched = false;
     (0..100).for_each(|number| world.submit(&job(number)));
@@ -473,7 +473,7 @@ fn one_read_adds_no_more_waiting_jobs_than_the_limit() {
 }
 
 #[test]
-fn a_long_stack_keeps_its_tail() {
+fn long_stack_keeps_tail() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     let mut error = JobError::new("E", "failed");
@@ -488,7 +488,7 @@ fn a_long_stack_keeps_its_tail() {
 }
 
 #[test]
-fn a_spare_gives_its_engine_the_settings_of_its_owner_once() {
+fn spare_adopts_settings_once() {
     let mut spare = context();
     spare.set_spare(&Spare {
         pool: "p".into(),

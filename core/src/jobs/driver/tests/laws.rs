@@ -413,7 +413,7 @@ proptest! {
     })]
 
     #[test]
-    fn whatever_a_driver_is_told_its_laws_hold(
+    fn hold_for_any_input(
         steps in prop::collection::vec(step(), 1..80),
         adhoc in prop::bool::weighted(0.2),
         stop_on_error in prop::bool::weighted(0.2),

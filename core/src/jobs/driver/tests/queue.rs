@@ -25,7 +25,7 @@ fn world(queue: u32) -> World {
 }
 
 #[test]
-fn jobs_queue_in_order_and_the_one_beyond_the_bound_is_refused() {
+fn keeps_order_and_limit() {
     let mut world = world(2);
     (1..=4).for_each(|number| world.submit(&job(number)));
     let queued = |world: &World, number| world.open(number).is_some_and(|one| one.queued);
@@ -47,7 +47,7 @@ fn jobs_queue_in_order_and_the_one_beyond_the_bound_is_refused() {
 
 /// Servers kept accepting jobs while the driver received no events.
 #[test]
-fn b1_a_driver_that_was_away_finds_more_jobs_than_one_answer_holds() {
+fn b1_backlog_exceeds_one_response() {
     for queue in [0, 5_000] {
         let mut world = world(queue);
         world.watched = false;
@@ -67,7 +67,7 @@ fn b1_a_driver_that_was_away_finds_more_jobs_than_one_answer_holds() {
 
 /// J3: the job was acknowledged to its client, so it must not vanish.
 #[test]
-fn a_queued_job_that_its_validation_refuses_ends_with_the_error() {
+fn failed_validation_ends_queued_job() {
     let mut world = world(1);
     world.submit(&job(1));
     world.submit(&job(2));
@@ -85,7 +85,7 @@ fn a_queued_job_that_its_validation_refuses_ends_with_the_error() {
 }
 
 #[test]
-fn a_queued_job_ends_with_its_context_and_can_be_killed() {
+fn kill_and_stop_end_queued_jobs() {
     let mut world = world(2);
     (1..=3).for_each(|number| world.submit(&job(number)));
     world.kill(3);
@@ -103,7 +103,7 @@ fn a_queued_job_ends_with_its_context_and_can_be_killed() {
 
 /// The slot becomes free before the store has confirmed that the job is queued.
 #[test]
-fn a_job_that_starts_while_it_is_being_queued_runs() {
+fn job_starts_while_being_queued() {
     let mut world = world(1);
     world.submit(&job(1));
     world.answers = Answers::Held;
@@ -123,7 +123,7 @@ fn room(world: &World) -> u32 {
 }
 
 #[test]
-fn a_context_that_a_jobs_error_ends_offers_no_room_while_its_engine_ends() {
+fn stop_on_error_revokes_credits() {
     let mut config = Config::new(Vec::new());
     config.limits.jobs_per_context = 1;
     config.limits.queued_per_context = 100;
@@ -153,7 +153,7 @@ fn submit_queued(world: &mut World, number: u16) {
 /// While jobs are queued, servers add to the queue by themselves. The offer is renewed when few
 /// credits are left, and revoked with a store heartbeat once no job waits.
 #[test]
-fn servers_get_room_while_jobs_queue() {
+fn credits_offered_while_jobs_wait() {
     let mut world = world(100);
     world.submit(&job(1));
     assert_eq!(room(&world), 0, "nothing waits");
@@ -172,7 +172,7 @@ fn servers_get_room_while_jobs_queue() {
 }
 
 #[test]
-fn a_server_that_comes_gets_its_share_of_the_room_and_no_more() {
+fn new_server_shares_credits() {
     let mut world = world(100);
     (1..=2).for_each(|number| world.submit(&job(number)));
     assert_eq!(room(&world), 49);
@@ -183,7 +183,7 @@ fn a_server_that_comes_gets_its_share_of_the_room_and_no_more() {
 /// Near the queue's limit the driver decides about each job, and keeps the jobs that servers added
 /// beyond the limit.
 #[test]
-fn a_full_queue_offers_nothing_and_loses_nothing() {
+fn full_queue_offers_no_credits() {
     let mut world = world(16);
     (1..=2).for_each(|number| world.submit(&job(number)));
     assert_eq!(room(&world), 7);
@@ -198,7 +198,7 @@ fn a_full_queue_offers_nothing_and_loses_nothing() {
 }
 
 #[test]
-fn a_context_that_ends_offers_no_room() {
+fn ending_context_offers_no_credits() {
     let mut world = world(100);
     (1..=2).for_each(|number| world.submit(&job(number)));
     assert_eq!(room(&world), 49);
@@ -212,7 +212,7 @@ fn a_context_that_ends_offers_no_room() {
 
 /// A host need not deliver the changes that a driver ignores.
 #[test]
-fn a_driver_heeds_only_its_own_context() {
+fn watch_filter_passes_own_context() {
     use crate::identity::ContextId;
     use crate::jobs::driver::Heeded;
     let world = world(1);
@@ -249,7 +249,7 @@ fn a_driver_heeds_only_its_own_context() {
 
 /// Otherwise jobs that servers queued with these credits would be acknowledged, and never run.
 #[test]
-fn an_offer_that_is_being_written_when_the_context_ends_is_taken_back() {
+fn offer_in_flight_is_revoked() {
     for answers in [Answers::Held, Answers::Lost] {
         let mut world = world(100);
         world.submit(&job(1));
@@ -264,7 +264,7 @@ fn an_offer_that_is_being_written_when_the_context_ends_is_taken_back() {
 }
 
 #[test]
-fn a_queue_holds_eight_mebibytes_of_configurations() {
+fn holds_eight_mebibytes() {
     let mut world = world(1_000);
     for number in 1..=130 {
         let mut large = job(number);
@@ -280,7 +280,7 @@ fn a_queue_holds_eight_mebibytes_of_configurations() {
 }
 
 #[test]
-fn the_place_of_a_job_that_starts_goes_to_one_that_came_meanwhile() {
+fn freed_place_goes_to_newcomer() {
     let mut world = world(1);
     (1..=2).for_each(|number| world.submit(&job(number)));
     world.answers = Answers::Held;
@@ -292,7 +292,7 @@ fn the_place_of_a_job_that_starts_goes_to_one_that_came_meanwhile() {
 }
 
 #[test]
-fn a_waiting_job_whose_record_is_removed_never_starts() {
+fn removed_waiting_job_never_starts() {
     let mut world = world(2);
     (1..=3).for_each(|number| world.submit(&job(number)));
     world.remove(2);
@@ -301,7 +301,7 @@ fn a_waiting_job_whose_record_is_removed_never_starts() {
 }
 
 #[test]
-fn a_job_whose_record_is_removed_frees_its_slot_when_the_engine_refuses_it() {
+fn removed_refused_job_frees_slot() {
     let mut world = world(1);
     (1..=2).for_each(|number| world.submit(&job(number)));
     world.remove(1);
@@ -313,7 +313,7 @@ fn a_job_whose_record_is_removed_frees_its_slot_when_the_engine_refuses_it() {
 }
 
 #[test]
-fn an_end_that_has_no_record_to_be_stored_in_frees_its_slot() {
+fn removed_finished_job_frees_slot() {
     let mut world = world(1);
     (1..=2).for_each(|number| world.submit(&job(number)));
     world.watched = false;
@@ -324,7 +324,7 @@ fn an_end_that_has_no_record_to_be_stored_in_frees_its_slot() {
 }
 
 #[test]
-fn q6_users_take_turns_and_each_users_jobs_keep_their_order() {
+fn q6_users_take_turns() {
     let mut world = world(10);
     let submit = |world: &mut World, number, user: &str| {
         let mut job = job(number);

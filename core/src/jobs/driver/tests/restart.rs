@@ -28,7 +28,7 @@ fn leases(world: &World) -> Vec<Time> {
 }
 
 #[test]
-fn the_keeper_knows_the_lease_before_the_engine_starts_and_after_each_renewal() {
+fn keeper_learns_every_lease() {
     let mut world = World::ready(&supervised(ContextState::Started));
     assert!(matches!(
         world.effects[..2],
@@ -45,7 +45,7 @@ fn the_keeper_knows_the_lease_before_the_engine_starts_and_after_each_renewal() 
 }
 
 #[test]
-fn a_restart_whose_engine_hangs_fails_in_time_and_leaves_its_jobs() {
+fn hung_start_times_out() {
     let mut world = World::launched(&supervised(ContextState::Restarting));
     world.submit(&JobRecord {
         state: JobState::Running,
@@ -66,7 +66,7 @@ fn a_restart_whose_engine_hangs_fails_in_time_and_leaves_its_jobs() {
 }
 
 #[test]
-fn a_driver_whose_engine_does_not_end_exits_without_saying_that_it_has() {
+fn hung_engine_reports_no_end() {
     let mut world = World::launched(&supervised(ContextState::Restarting));
     world.run();
     world.pass(Duration::from_secs(130));
@@ -75,7 +75,7 @@ fn a_driver_whose_engine_does_not_end_exits_without_saying_that_it_has() {
 }
 
 #[test]
-fn a_job_that_an_older_driver_ran_starts_as_its_second_attempt() {
+fn inherited_job_gets_second_attempt() {
     let mut world = World::ready(&supervised(ContextState::Running));
     for (number, sync) in [(1, false), (2, true)] {
         world.submit(&JobRecord {
@@ -90,7 +90,7 @@ fn a_job_that_an_older_driver_ran_starts_as_its_second_attempt() {
 }
 
 #[test]
-fn a_job_that_dies_with_its_engine_is_left_to_the_next_attempt_unless_it_is_synchronous() {
+fn only_async_jobs_resume() {
     for sync in [false, true] {
         let mut world = World::ready(&supervised(ContextState::Running));
         world.submit(&JobRecord { sync, ..job(1) });
@@ -110,7 +110,7 @@ fn a_job_that_dies_with_its_engine_is_left_to_the_next_attempt_unless_it_is_sync
 }
 
 #[test]
-fn an_attempt_ends_only_when_its_results_are_known_to_be_stored() {
+fn end_awaits_stored_results() {
     let mut world = World::ready(&supervised(ContextState::Running));
     world.submit(&job(1));
     world.answers = Answers::Held;
@@ -122,7 +122,7 @@ fn an_attempt_ends_only_when_its_results_are_known_to_be_stored() {
 }
 
 #[test]
-fn a_compilation_is_in_the_status_and_does_not_count_against_a_restart() {
+fn timeout_excludes_compilation() {
     let mut world = World::launched(&supervised(ContextState::Restarting));
     world.run();
     for (is_running, seconds) in [(true, 200), (false, 59)] {

@@ -10,7 +10,7 @@ use crate::store::transaction::{Change, CommitOutcome};
 use std::time::Duration;
 
 #[test]
-fn a_lost_answer_does_not_finish_a_job_twice() {
+fn lost_response_finishes_job_once() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.running(1);
@@ -28,7 +28,7 @@ fn a_lost_answer_does_not_finish_a_job_twice() {
 }
 
 #[test]
-fn a_lost_answer_to_running_and_to_ready_does_no_harm() {
+fn lost_progress_responses_are_harmless() {
     let mut world = World::launched(&context());
     world.run();
     world.submit(&job(1));
@@ -55,7 +55,7 @@ fn a_lost_answer_to_running_and_to_ready_does_no_harm() {
 }
 
 #[test]
-fn the_store_is_away_for_a_minute() {
+fn outage_of_a_minute() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.submit(&job(2));
@@ -98,7 +98,7 @@ fn the_store_is_away_for_a_minute() {
 }
 
 #[test]
-fn a_burst_of_events_makes_one_more_read() {
+fn event_burst_adds_one_read() {
     let mut world = World::ready(&context());
     let before = world.reads;
     let jobs = world.layout.jobs(&super::world::context_id());
@@ -114,7 +114,7 @@ fn a_burst_of_events_makes_one_more_read() {
 }
 
 #[test]
-fn a_job_whose_event_was_lost_is_found_within_ten_seconds() {
+fn lost_event_is_recovered() {
     let mut world = World::ready(&context());
     world.watched = false;
     world.submit(&job(1));
@@ -136,7 +136,7 @@ fn a_job_whose_event_was_lost_is_found_within_ten_seconds() {
 }
 
 #[test]
-fn an_old_listing_does_not_bring_a_finished_job_back() {
+fn stale_listing_revives_no_job() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.slow_reads = true;
@@ -149,7 +149,7 @@ fn an_old_listing_does_not_bring_a_finished_job_back() {
 }
 
 #[test]
-fn a_transaction_that_arrives_late_does_not_finish_a_job_twice() {
+fn late_transaction_finishes_job_once() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.running(1);
@@ -170,7 +170,7 @@ fn a_transaction_that_arrives_late_does_not_finish_a_job_twice() {
 }
 
 #[test]
-fn a_transaction_that_never_arrives_is_sent_again() {
+fn dropped_transaction_is_resent() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.answers = Answers::Dropped;
@@ -186,7 +186,7 @@ fn a_transaction_that_never_arrives_is_sent_again() {
 /// B1: all jobs are read at the start, after a lost session and every ten seconds. Otherwise only
 /// the jobs that events name are read.
 #[test]
-fn only_jobs_that_changed_are_read() {
+fn only_changed_jobs_are_read() {
     let mut world = World::ready(&context());
     let before = world.listings;
     (1..=5).for_each(|number| world.submit(&job(number)));
@@ -200,7 +200,7 @@ fn only_jobs_that_changed_are_read() {
 }
 
 #[test]
-fn w4_a_last_word_that_never_arrived_is_said_again_before_the_driver_exits() {
+fn w4_dropped_final_status_is_resent() {
     let mut world = World::ready(&context());
     world.answers = Answers::Dropped;
     world.engine_ended(false);
@@ -215,7 +215,7 @@ fn w4_a_last_word_that_never_arrived_is_said_again_before_the_driver_exits() {
 /// E8: a driver that reaches no server would give up after four minutes without a confirmed store
 /// heartbeat.
 #[test]
-fn w4_a_sign_of_life_whose_answer_was_lost_counts_once_it_is_read() {
+fn w4_read_confirms_lost_store_heartbeat() {
     let mut world = World::ready(&context());
     let before = world.life().count;
     world.answers = Answers::Lost;
@@ -225,7 +225,7 @@ fn w4_a_sign_of_life_whose_answer_was_lost_counts_once_it_is_read() {
 }
 
 #[test]
-fn a_record_that_names_another_job_than_its_key_is_reported_and_not_run() {
+fn mismatched_job_id_is_skipped() {
     let mut world = World::ready(&context());
     let key = world.layout.job(&context_id(), &job_id(1));
     let warning = format!("record `{key}` says that it is job {}", job_id(2));
@@ -235,7 +235,7 @@ fn a_record_that_names_another_job_than_its_key_is_reported_and_not_run() {
 }
 
 #[test]
-fn a_context_that_cannot_be_read_any_more_is_reported_and_goes_on() {
+fn unreadable_context_keeps_running() {
     let mut world = World::ready(&context());
     let key = world.layout.context(&context_id());
     world.other(|transaction| transaction.put_any(key, "{".into()));
@@ -245,7 +245,7 @@ fn a_context_that_cannot_be_read_any_more_is_reported_and_goes_on() {
 }
 
 #[test]
-fn f9_a_driver_whose_store_went_back_stops_before_it_starts_a_job() {
+fn f9_rollback_stops_driver() {
     let mut world = World::ready(&context());
     let mut copy = World::ready(&context());
     copy.submit(&job(1));

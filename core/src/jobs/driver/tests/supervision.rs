@@ -33,7 +33,7 @@ fn fail(world: &mut World) {
 }
 
 #[test]
-fn each_restart_waits_for_its_backoff_and_the_last_failure_ends_the_job() {
+fn restarts_back_off_until_limit() {
     let mut world = with_application(3);
     for (starts, backoff_ms) in [(1, 1_000), (2, 4_000), (3, 8_000)] {
         fail(&mut world);
@@ -48,7 +48,7 @@ fn each_restart_waits_for_its_backoff_and_the_last_failure_ends_the_job() {
 }
 
 #[test]
-fn a_restart_that_cannot_load_is_a_failed_attempt() {
+fn failed_load_counts_as_attempt() {
     let mut world = with_application(2);
     fail(&mut world);
     world.pass(Duration::from_secs(1));
@@ -62,7 +62,7 @@ fn a_restart_that_cannot_load_is_a_failed_attempt() {
 }
 
 #[test]
-fn a_stable_attempt_resets_the_count() {
+fn stable_attempt_resets_count() {
     let mut world = with_application(1);
     for _ in 0..3 {
         fail(&mut world);

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 #[test]
-fn a_driver_takes_its_context_and_then_starts_the_engine() {
+fn ownership_precedes_engine_start() {
     let mut world = World::launched(&context());
     world.run();
     let owner = world.owner().owner.unwrap();
@@ -43,7 +43,7 @@ fn a_driver_takes_its_context_and_then_starts_the_engine() {
 }
 
 #[test]
-fn a_driver_that_comes_too_late_stops() {
+fn late_driver_stops() {
     type Change = fn(&mut World);
     let cases: [(&str, Change); 4] = [
         ("final", |world| {
@@ -78,7 +78,7 @@ fn a_driver_that_comes_too_late_stops() {
 }
 
 #[test]
-fn a_taking_transaction_whose_answer_is_lost_is_found_by_reading() {
+fn read_confirms_lost_response() {
     let mut world = World::launched(&context());
     world.answers = Answers::Lost;
     world.run();
@@ -94,7 +94,7 @@ fn a_taking_transaction_whose_answer_is_lost_is_found_by_reading() {
 }
 
 #[test]
-fn a_context_that_changes_while_it_is_taken_is_read_again() {
+fn changed_context_is_read_again() {
     let mut world = World::launched(&context());
     world.watched = false;
     world.answers = Answers::Away;
@@ -109,7 +109,7 @@ fn a_context_that_changes_while_it_is_taken_is_read_again() {
 }
 
 #[test]
-fn without_the_store_it_waits_and_gives_up_after_driver_take() {
+fn times_out_without_store() {
     let mut world = World::launched(&context());
     world.answers = Answers::Away;
     world.run();
@@ -123,7 +123,7 @@ fn without_the_store_it_waits_and_gives_up_after_driver_take() {
 }
 
 #[test]
-fn a_context_that_is_told_to_stop_before_it_is_taken_ends_without_an_engine() {
+fn stopping_context_starts_no_engine() {
     let mut world = World::launched(&context());
     world.change_context(|one| one.state = ContextState::Stopping);
     world.run();
@@ -137,7 +137,7 @@ fn a_context_that_is_told_to_stop_before_it_is_taken_ends_without_an_engine() {
 }
 
 #[test]
-fn it_dials_the_launching_servers_first_and_the_roster_once_it_is_known() {
+fn dials_launch_servers_then_roster() {
     let mut world = World::launched(&context());
     world.run();
     let launching = BTreeSet::from([Address::new("10.0.0.1", 1)]);
@@ -146,7 +146,7 @@ fn it_dials_the_launching_servers_first_and_the_roster_once_it_is_known() {
 }
 
 #[test]
-fn a_read_from_before_it_took_its_context_does_not_fence_it() {
+fn stale_read_does_not_fence() {
     let mut world = World::launched(&context());
     world.slow_reads = true;
     world.run();
@@ -184,7 +184,7 @@ fn a_read_from_before_it_took_its_context_does_not_fence_it() {
 
 /// Rule W7: fields that a newer release added survive the driver's writes.
 #[test]
-fn unknown_fields_of_owner_life_and_job_are_kept() {
+fn unknown_fields_are_kept() {
     let newer = || [("newer".to_owned(), serde_json::json!([1]))].into();
     let mut world = World::launched(&context());
     world.change_owner(|owner| owner.rest = newer());

@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_far_pass_looks_back_sixty_days_beyond_what_is_past_and_a_near_one_a_few_hours() {
+    fn far_and_near_pass_ranges() {
         for (keep, far, newest, oldest, count) in [
             (72, false, 1, 78, 30 + 7),
             (72, true, 1, 72 + 60 * DAY, 72 + 60 * DAY),
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_never_read_has_no_hours() {
+    fn unread_clock_has_no_hours() {
         let rules = Rules {
             now: Stamp(0),
             ..rules(1)
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn final_records_are_read_of_hours_only_in_which_one_may_be_past() {
+    fn only_expired_hours_read_history() {
         let layout = Layout::new(&crate::identity::ClusterId::new("k"));
         let rules = rules(72);
         let hour = rules.now.hour();
