@@ -28,7 +28,7 @@ pub(crate) struct Contacts {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contact {
     /// When its last heartbeat arrived, here or at another server.
-    pub(crate) heard: Time,
+    pub(crate) last_heartbeat: Time,
     pub(crate) linked: bool,
     /// When it was last reported, and to which holder.
     reported: Option<(Time, Incarnation)>,
@@ -81,7 +81,7 @@ impl Contacts {
         if heartbeat.owns && linked {
             self.owners.insert(heartbeat.context.clone(), from.clone());
         }
-        let contact = self.heard(node, from.incarnation);
+        let contact = self.note_heartbeat(node, from.incarnation);
         let was_linked = std::mem::replace(&mut contact.linked, linked);
         contact.heartbeat = Some(heartbeat);
         if node.reaches_holder() {
@@ -95,7 +95,7 @@ impl Contacts {
     /// Another member received a heartbeat of this driver.
     pub(super) fn reported(&mut self, node: &NodeHandle<'_>, by: &Identity, driver: Incarnation) {
         if node.members().contains(by) {
-            self.heard(node, driver);
+            self.note_heartbeat(node, driver);
         }
     }
 
@@ -141,7 +141,7 @@ impl Contacts {
         self.drivers.len()
     }
 
-    fn heard(&mut self, node: &NodeHandle<'_>, driver: Incarnation) -> &mut Contact {
+    fn note_heartbeat(&mut self, node: &NodeHandle<'_>, driver: Incarnation) -> &mut Contact {
         let now = node.now();
         let max = DRIVERS_MAX.max(
             node.limits()
@@ -152,21 +152,22 @@ impl Contacts {
             // Drop lost drivers first. If that is not enough, also drop those that are connected
             // only to other servers.
             let lost_after = node.times().driver_lost_after;
-            self.drivers
-                .retain(|_, contact| contact.linked || now.since(contact.heard) < lost_after);
+            self.drivers.retain(|_, contact| {
+                contact.linked || now.since(contact.last_heartbeat) < lost_after
+            });
             if self.drivers.len() >= max {
                 self.drivers.retain(|_, contact| contact.linked);
             }
         }
         let contact = self.drivers.entry(driver).or_default();
-        contact.heard = now;
+        contact.last_heartbeat = now;
         contact
     }
 }
 
 impl Contact {
     /// Reports the driver to the holder, if a report is due. The holder's timeout runs from the
-    /// last heartbeat that any server reports. A driver gives up a fifth of `driver-lost-after`
+    /// last heartbeat that any server reports. A driver exits a fifth of `driver-lost-after`
     /// earlier than the holder, so the report interval stays well below that margin.
     fn report(&mut self, node: &mut NodeHandle<'_>, driver: Incarnation) {
         let now = node.now();

@@ -20,7 +20,7 @@ const REREAD_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckHost;
 
-/// The task of one server. It never ends, and writes nothing while the host stays well.
+/// The task of one server. It never ends, and writes nothing while the host stays healthy.
 pub type HostReport = Sequence<CheckHost, Option<HostFault>, Infallible>;
 
 impl HostReport {

@@ -316,7 +316,8 @@ impl Admission {
         may_wait && flow.refused.is_none()
     }
 
-    /// It does not explain a queue that stood before it: a flood may cause interruptions itself.
+    /// An interruption does not excuse a queue that existed before it: a flood may cause
+    /// interruptions.
     fn note_interruption(&mut self, now: Time) {
         let began = self.store.silent_since().unwrap_or(now);
         if self.status(began).delay < self.wait_max() / 2 {

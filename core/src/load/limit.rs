@@ -85,11 +85,11 @@ pub(super) struct Limit {
     reads: Baseline,
     commits: Baseline,
     round: Round,
-    cut: Option<Cut>,
-    /// Until when the store counts as congested, because a cut has shortened its responses.
+    decrease: Option<Decrease>,
+    /// Until when the store counts as congested, because a decrease has shortened its responses.
     congested_until: Time,
-    /// The cuts that have done so since the store became congested.
-    effective_cuts: u32,
+    /// The decreases that have done so since the store became congested.
+    effective_decreases: u32,
 }
 
 /// The time since the last adjustment.
@@ -106,7 +106,7 @@ struct Round {
 
 /// The decreases since the store became late.
 #[derive(Clone, Copy, Debug)]
-struct Cut {
+struct Decrease {
     limit_before: usize,
     took_max: Duration,
 }
@@ -126,9 +126,9 @@ impl Default for Limit {
             reads: Baseline::default(),
             commits: Baseline::default(),
             round: Round::default(),
-            cut: None,
+            decrease: None,
             congested_until: Time::ZERO,
-            effective_cuts: 0,
+            effective_decreases: 0,
         }
     }
 }
@@ -147,9 +147,10 @@ impl Limit {
         now < self.congested_until
     }
 
-    /// One cut may have met the end of a delay by chance; a second one confirms the congestion.
+    /// One decrease may have met the end of a delay by chance; a second one confirms the
+    /// congestion.
     pub(super) fn is_store_full(&self, now: Time) -> bool {
-        self.is_congested(now) && self.effective_cuts > 1
+        self.is_congested(now) && self.effective_decreases > 1
     }
 
     /// Notes that something waits for the limit. One that is never reached does not grow.
@@ -181,7 +182,7 @@ impl Limit {
             return;
         }
         let verdict = self.judge_round(now, target);
-        self.review_cut(now, verdict, target);
+        self.review_decrease(now, verdict, target);
         let value = self.value;
         let divisor = target.divisor() as usize;
         // With little in use, the delay has another cause. With more than the limit in use, the
@@ -206,7 +207,7 @@ impl Limit {
             Signal::Idle => value * 2,
         };
         if verdict.signal >= Signal::Late && is_cause {
-            self.cut.get_or_insert(Cut {
+            self.decrease.get_or_insert(Decrease {
                 limit_before: value,
                 took_max: verdict.took.min,
             });
@@ -259,22 +260,22 @@ impl Limit {
         verdict
     }
 
-    /// Once the store is no longer late, a cut has either shown congestion or is undone.
-    fn review_cut(&mut self, now: Time, verdict: Verdict, target: Target) {
-        let Some(mut cut) = self.cut.take() else {
+    /// Once the store is no longer late, a decrease has either shown congestion or is undone.
+    fn review_decrease(&mut self, now: Time, verdict: Verdict, target: Target) {
+        let Some(mut decrease) = self.decrease.take() else {
             return;
         };
         if verdict.signal >= Signal::Late {
-            cut.took_max = cut.took_max.max(verdict.took.min);
-            self.cut = Some(cut);
-        } else if verdict.took.max < cut.took_max / 8 * 7 {
-            self.effective_cuts = match self.is_congested(now) {
-                true => self.effective_cuts.saturating_add(1),
+            decrease.took_max = decrease.took_max.max(verdict.took.min);
+            self.decrease = Some(decrease);
+        } else if verdict.took.max < decrease.took_max / 8 * 7 {
+            self.effective_decreases = match self.is_congested(now) {
+                true => self.effective_decreases.saturating_add(1),
                 false => 1,
             };
             self.congested_until = now.after(self.round_time(target) * CONGESTED_ROUNDS);
         } else if verdict.has_baseline_risen {
-            self.value = cut.limit_before;
+            self.value = decrease.limit_before;
             self.congested_until = now;
         }
     }

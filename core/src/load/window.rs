@@ -1,4 +1,4 @@
-//! Bounds the store operations that one process has in flight (rule A6).
+//! Limits the store operations that one process has in flight (rule A6).
 
 use super::limit::{Access, Limit, Scope, Target};
 use crate::input::Ticket;
@@ -10,7 +10,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Priority {
-    /// It is sent at once, and takes no place in the window. Its sender bounds their number.
+    /// It is sent at once, and takes no place in the window. Its sender limits their number.
     Immediate,
     /// It stops work.
     Stop,

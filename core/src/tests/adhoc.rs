@@ -3,7 +3,7 @@
 use super::fixtures::{
     call_id, context_id, gateway, is_running, job_id, job_key, key, new_job, owner,
 };
-use super::world::{Say, World, layout, ms, secs};
+use super::world::{StoreResponse, World, layout, ms, secs};
 use crate::input::{Command, Input, NewAdhoc, NewJob, RequestId};
 use crate::output::Answer;
 use crate::records::call::CallOutcome;
@@ -57,12 +57,12 @@ impl World {
     /// Which idempotency keys are left: the creation's, and the job's.
     fn keys(&self) -> (bool, bool) {
         let left = self.keys_with("/key/");
-        let has = |end: &str| left.iter().any(|one| one.ends_with(end));
+        let has = |end: &str| left.iter().any(|key| key.ends_with(end));
         (has("/ab1-context"), has("/ab1"))
     }
 
     fn job_in(&self, context: u64, n: u64) -> Option<JobRecord> {
-        self.get(&job_in(context, n)).map(|one| one.value)
+        self.get(&job_in(context, n)).map(|record| record.value)
     }
 
     /// The numbers of the contexts that were ever made.
@@ -123,7 +123,7 @@ fn c5_later_request_writes_job_first() {
     assert_eq!(world.held().len(), 1, "the first one is about to write");
     world.repeats(2);
     assert!(world.job_in(1, 2).is_some());
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert_eq!((world.made(), world.job_in(1, 1)), (vec![1], None));
     world.job_becomes(2, JobState::Running);
     assert_eq!(acknowledged(&world, 1), Some(2));
@@ -140,7 +140,7 @@ fn c5_late_repeat_gets_same_job() {
     world.job_is_done(1, JobState::Finished);
     world.repeats(3);
     world.is_over(1);
-    assert_eq!(world.keys(), (false, true), "the job's key tells alone now");
+    assert_eq!(world.keys(), (false, true), "the job's key alone remains");
     world.repeats(4);
     for n in 1..=4 {
         assert_eq!(acknowledged(&world, n), Some(1), "request {n}");
@@ -153,7 +153,12 @@ fn c5_late_repeat_gets_same_job() {
 /// the creation's key is free again. The job's key prevents that write.
 #[test]
 fn c5_late_creation_is_not_written() {
-    for say in [Say::Commit, Say::Lost, Say::Unknown, Say::NotSent] {
+    for response in [
+        StoreResponse::Commit,
+        StoreResponse::Lost,
+        StoreResponse::Unknown,
+        StoreResponse::NotSent,
+    ] {
         let mut world = World::holder();
         world.hold(layout().call(&call_id(2)));
         world.repeats(2);
@@ -163,10 +168,10 @@ fn c5_late_creation_is_not_written() {
         world.job_becomes(1, JobState::Running);
         world.job_is_done(1, JobState::Finished);
         world.is_over(1);
-        world.let_go(say);
+        world.let_go(response);
         world.pass(secs(1));
-        assert_eq!(acknowledged(&world, 2), Some(1), "{say:?}");
-        assert_eq!(world.made(), [1], "{say:?}");
+        assert_eq!(acknowledged(&world, 2), Some(1), "{response:?}");
+        assert_eq!(world.made(), [1], "{response:?}");
     }
 }
 
@@ -178,7 +183,7 @@ fn c5_creator_follows_ended_job() {
     world.job_becomes(2, JobState::Running);
     world.job_is_done(2, JobState::Finished);
     world.is_over(1);
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     world.pass(secs(1));
     assert_eq!(acknowledged(&world, 1), Some(2));
     assert_eq!(world.made(), [1]);
@@ -193,10 +198,10 @@ fn c5_repeat_uses_existing_context() {
         if ready {
             world.hold(job_key(1));
             world.serves(1);
-            world.answer_held(Say::NotSent);
+            world.answer_held(StoreResponse::NotSent);
         }
         let request = RequestId(1);
-        world.tell(Input::Command(Command::Forget { request }));
+        world.handle(Input::Command(Command::Forget { request }));
         world.repeats(2);
         if !ready {
             world.serves(1);
@@ -211,9 +216,9 @@ fn c5_repeat_uses_existing_context() {
 #[test]
 fn c5_jobless_context_frees_key() {
     let mut world = World::about_to_write();
-    world.answer_held(Say::NotSent);
+    world.answer_held(StoreResponse::NotSent);
     let request = RequestId(1);
-    world.tell(Input::Command(Command::Forget { request }));
+    world.handle(Input::Command(Command::Forget { request }));
     world.is_over(1);
     assert_eq!(world.keys(), (false, false));
     world.repeats(2);
@@ -226,9 +231,9 @@ fn c5_jobless_context_frees_key() {
 #[test]
 fn c5_repeat_awaits_stopping_context() {
     let mut world = World::about_to_write();
-    world.answer_held(Say::NotSent);
+    world.answer_held(StoreResponse::NotSent);
     let request = RequestId(1);
-    world.tell(Input::Command(Command::Forget { request }));
+    world.handle(Input::Command(Command::Forget { request }));
     world.asks(7, super::fixtures::deletion("1-words.Count"));
     assert_eq!(world.context(1).unwrap().state, ContextState::Stopping);
     world.repeats(2);
@@ -268,7 +273,12 @@ fn c5_follower_of_removed_job_resubmits() {
     world.repeats(2);
     let place = layout().job_context(&job_id(1));
     let key = layout().idempotency("ab1");
-    world.other(|one| one.delete_any(job_key(1)).delete_any(place).delete_any(key));
+    world.other(|write| {
+        write
+            .delete_any(job_key(1))
+            .delete_any(place)
+            .delete_any(key)
+    });
     world.pass(ms(100));
     assert_eq!(world.answer_to(1), Some(&Answer::JobNotFound));
     assert!(world.job_in(1, 2).is_some());
@@ -280,11 +290,11 @@ fn c5_follower_of_removed_job_resubmits() {
 fn c5_creator_gets_job_not_found() {
     let mut world = World::about_to_write();
     world.repeats(2);
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     let job = job_in(1, 2);
     let place = layout().job_context(&job_id(2));
     let key = layout().idempotency("ab1");
-    world.other(|one| one.delete_any(job).delete_any(place).delete_any(key));
+    world.other(|write| write.delete_any(job).delete_any(place).delete_any(key));
     world.pass(secs(1));
     assert_eq!(world.answer_to(1), Some(&Answer::JobNotFound));
 }
@@ -295,12 +305,12 @@ fn w4_job_in_doubt_stays_unknown() {
     let mut world = World::about_to_write();
     let (_, late) = world.held.front().unwrap().clone();
     world.repeats(2);
-    world.let_go(Say::Unknown);
+    world.let_go(StoreResponse::Unknown);
     world.pass(ms(100));
     let job = job_in(1, 2);
     let place = layout().job_context(&job_id(2));
     let key = layout().idempotency("ab1");
-    world.other(|one| one.delete_any(job).delete_any(place).delete_any(key));
+    world.other(|write| write.delete_any(job).delete_any(place).delete_any(key));
     world.pass(secs(1));
     assert_eq!(world.answer_to(1), Some(&Answer::Unknown));
     world.comes_late(&late);
@@ -334,7 +344,7 @@ fn c5_withdrawn_job_is_written_again() {
     let mut world = World::about_to_write();
     world.repeats(2);
     // Request 1 follows job 2 from now on.
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     let refusal = JobRefusal::ContextStopping;
     world.job_becomes(2, JobState::Refused { refusal });
     world.is_over(1);
@@ -355,7 +365,7 @@ fn c5_failed_removal_reports_refusal() {
     world.hold(job_key(2));
     let refusal = JobRefusal::ContextStopping;
     world.job_becomes(2, refused(refusal.clone()));
-    world.let_go(Say::Unknown);
+    world.let_go(StoreResponse::Unknown);
     assert_eq!(world.answer_to(2), Some(&Answer::JobRefused(refusal)));
     world.is_over(1);
     assert_eq!(world.made(), [1]);
@@ -439,7 +449,7 @@ fn c5_corrected_request_awaits_context_end() {
 fn c5_idle_context_refuses_other_body() {
     let mut world = World::holder();
     world.repeats(1);
-    world.tell(Input::Command(Command::Forget {
+    world.handle(Input::Command(Command::Forget {
         request: RequestId(1),
     }));
     world.serves(1);
@@ -478,7 +488,7 @@ fn context_ends_before_job_write() {
     let record: OwnerRecord = world.get(&at).unwrap().value;
     assert_eq!(record.owner, Some(owner()));
     world.is_over(1);
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert_eq!(world.answer_to(1), Some(&Answer::ContextNotFound));
     assert_eq!(world.keys(), (false, false));
 }

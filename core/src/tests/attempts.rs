@@ -22,11 +22,11 @@ fn creation_with(settings: &Value) -> CallOperation {
     }
 }
 
-fn change_life(world: &mut World, change: impl FnOnce(&mut LifeRecord)) {
+fn change_status(world: &mut World, change: impl FnOnce(&mut LifeRecord)) {
     let key = layout().life(&context_id(1));
-    let mut life = world.get(&key).unwrap().value;
-    change(&mut life);
-    world.puts(key, &life);
+    let mut status = world.get(&key).unwrap().value;
+    change(&mut status);
+    world.puts(key, &status);
 }
 
 /// The holder of three members, and a context with a restart policy that this server has launched.
@@ -38,8 +38,8 @@ fn launched_by(server: &Identity) -> World {
     context.settings = json!({ RestartPolicy::SETTING: policy }).to_string();
     context.set_server(&server.address.to_string());
     world.puts(layout().context(&context.id), &context);
-    change_life(&mut world, |life| {
-        life.set_lease(&Lease::new(driver().incarnation, &policy));
+    change_status(&mut world, |status| {
+        status.set_lease(&Lease::new(driver().incarnation, &policy));
     });
     world
 }
@@ -107,7 +107,7 @@ fn e7_death_blames_only_expired_lease() {
         (20, "did not renew its lease of 20 s"),
     ] {
         let mut world = launched_by(&s(1));
-        world.store_away = true;
+        world.store_unavailable = true;
         world.pass(secs(dies_after));
         world.driver_is_gone();
         world.verified(1, Verdict::Dead);
@@ -130,7 +130,7 @@ fn e13_only_forced_deletion_skips_driver() {
             operation: deletion("etl"),
             wait: secs(30),
         };
-        world.tell(Input::Command(Command::Call {
+        world.handle(Input::Command(Command::Call {
             request: RequestId(2),
             call: call.into(),
         }));
@@ -158,7 +158,7 @@ fn with_starting_spare() -> World {
     });
     world.puts(layout().context(&spare.id), &spare);
     world.driver_takes(1);
-    change_life(&mut world, |life| life.set_unclaimed(true));
+    change_status(&mut world, |status| status.set_unclaimed(true));
     world.driver_is_linked(1);
     world
 }
@@ -173,7 +173,7 @@ fn p1_spare_start_timeout() {
         fit: "f".into(),
         settings: "{}".into(),
     }];
-    world.tell(Input::Command(Command::KeepPools { pools }));
+    world.handle(Input::Command(Command::KeepPools { pools }));
     for _ in 0..59 {
         world.driver_says(1, DriverPhase::Starting);
         world.pass(secs(10));

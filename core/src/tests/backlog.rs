@@ -1,7 +1,7 @@
 //! The holder under a backlog of context operations, and the records of refusals (rules C8, C9).
 
 use super::fixtures::{call_id, context_id, creation, deletion};
-use super::world::{Say, World, layout, ms, s, secs};
+use super::world::{StoreResponse, World, layout, ms, s, secs};
 use crate::output::Answer;
 use crate::records::Rest;
 use crate::records::call::{CallOutcome, CallRecord, CallState};
@@ -39,11 +39,11 @@ fn c8_batches_drain_beside_new_operations() {
     let mut world = World::member(2, &[1, 2], 1);
     leave(&mut world, 100..20_101, |_| ());
     world.hold(layout().settled(&call_id(19_000)));
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     let mut world = world.runs_context();
     assert!((18_000..20_000).contains(&left(&world)));
     world.watched = false;
-    world.let_go(Say::Lost);
+    world.let_go(StoreResponse::Lost);
     world.pass(secs(1));
     assert_eq!(left(&world), 0);
     assert_eq!(world.settled(100), Some(CallOutcome::Expired));
@@ -60,7 +60,7 @@ fn c8_pages_shrink_until_store_responds() {
     let mut world = World::member(2, &[1, 2], 1);
     leave(&mut world, 0..300, |_| ());
     world.page_max = 40;
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     world.pass(secs(3));
     assert_eq!(left(&world), 0);
 }
@@ -81,11 +81,11 @@ fn c8_accepted_creation_behind_backlog_settles() {
     let mut world = World::member(1, &[1, 2], 1);
     world.asks(1, creation("etl"));
     world.driver_takes(1);
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     world.driver_is_ready(1);
     leave(&mut world, 100..2_000, |_| ());
     world.hold(layout().settled(&call_id(1_800)));
-    world.takes_office(&s(1));
+    world.takes_singleton(&s(1));
     let context = context_id(1);
     assert_eq!(
         world.settled(1),
@@ -99,12 +99,12 @@ fn c8_decisions_in_flight_are_limited() {
     let mut world = World::member(2, &[1, 2], 1);
     leave(&mut world, 0..200, |call| call.deadline_ms = 30_000);
     (0..200).for_each(|n| world.hold(layout().settled(&call_id(n))));
-    world.takes_office(&s(2));
-    assert_eq!(world.held.len(), 32, "the window is the tighter bound");
+    world.takes_singleton(&s(2));
+    assert_eq!(world.held.len(), 32, "the window is the tighter limit");
     world.forget();
-    world.store_away = true;
-    world.let_go(Say::Unknown);
-    world.store_away = false;
+    world.store_unavailable = true;
+    world.let_go(StoreResponse::Unknown);
+    world.store_unavailable = false;
     let failed = layout().call(&call_id(0));
     let reads = |world: &World| super::echoes::reads(world, &failed);
     assert_eq!(reads(&world), 0, "the read has failed before the window");
@@ -138,7 +138,7 @@ fn c9_refusal_kept_fifteen_minutes() {
     world.hold(layout().settled(&call_id(2)));
     world.pass(secs(60));
     world.forget();
-    world.let_go(Say::Unknown);
+    world.let_go(StoreResponse::Unknown);
     world.pass(secs(1));
     let kept = [1, 3].map(|n| layout().settled(&call_id(n)).to_string());
     assert_eq!(world.keys_with("/settled/"), kept);
@@ -191,9 +191,9 @@ fn c8_backlog_makes_creation_read_directly() {
 #[test]
 fn c8_running_contexts_creation_is_unread() {
     let mut world = World::member(1, &[1, 2], 1).runs_context();
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     leave_stuck_backlog(&mut world);
-    world.takes_office(&s(1));
+    world.takes_singleton(&s(1));
     assert!(world.has_held());
     assert!(!has_read(&world, &layout().call(&call_id(1))));
 }

@@ -38,7 +38,7 @@ fn launch_fails(world: &mut World, n: u64) {
         1 => {
             let error =
                 Some(HostFault::DiskFull.mark(JobError::new("doyen.LaunchFailed", "no space")));
-            world.tell(Input::EffectReport(EffectReport::Launched {
+            world.handle(Input::EffectReport(EffectReport::Launched {
                 context,
                 intent,
                 error,
@@ -120,7 +120,7 @@ fn e10_late_server_gets_more_time() {
     create(&mut world, 1, "process");
     // The second report is a late one about the same launch.
     for _ in 0..2 {
-        world.tell(Input::EffectReport(EffectReport::Verified {
+        world.handle(Input::EffectReport(EffectReport::Verified {
             context: context_id(1),
             driver: None,
             verdict: Verdict::Dead,
@@ -193,7 +193,7 @@ fn e10_driver_output_marks_no_host() {
     let mut world = World::member(1, &[1, 2], 1);
     create(&mut world, 1, "process");
     starts(&mut world, 1);
-    world.tell(Input::EffectReport(EffectReport::Verified {
+    world.handle(Input::EffectReport(EffectReport::Verified {
         context: context_id(1),
         driver: world.owner(1).owner.map(|owner| owner.driver),
         verdict: Verdict::Dead,

@@ -2,7 +2,7 @@
 //! `deadlines.rs`).
 
 use super::fixtures::{call_id, context_id, creation, deletion, gateway, key};
-use super::world::{Say, World, config, layout, ms, s, secs};
+use super::world::{StoreResponse, World, config, layout, ms, s, secs};
 use crate::input::{Command, Input, RequestId};
 use crate::output::Answer;
 use crate::records::call::{CallOutcome, CallState, KeyRecord};
@@ -13,7 +13,7 @@ use crate::wire::Message;
 const ID: &str = "018e2b1c-5f00-7000-8000-000000000001";
 
 fn ops(list: &[&str]) -> Vec<String> {
-    list.iter().map(|one| one.replace('#', ID)).collect()
+    list.iter().map(|op| op.replace('#', ID)).collect()
 }
 
 fn hour() -> String {
@@ -22,7 +22,7 @@ fn hour() -> String {
 }
 
 fn settles(list: &[&str]) -> Vec<String> {
-    let text = |one: &&str| one.replace('#', ID).replace("HOUR", &hour());
+    let text = |op: &&str| op.replace('#', ID).replace("HOUR", &hour());
     list.iter().map(text).collect()
 }
 
@@ -143,10 +143,10 @@ fn w3_outdated_refusal_is_void() {
         },
     );
     world.watched = true;
-    let life = layout().life(&context_id(1));
-    world.tell(Input::StoreChanged(Change::Record(life)));
+    let status = layout().life(&context_id(1));
+    world.handle(Input::StoreChanged(Change::Record(status)));
     assert_eq!(world.ended(1).unwrap().state, ContextState::Finished);
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     world.pass(ms(500));
     assert!(
         matches!(world.call(2), Some(CallState::Accepted { .. })),
@@ -166,8 +166,8 @@ fn w3_new_name_voids_refused_deletion() {
         rest: Default::default(),
     };
     let key = layout().context_name("etl");
-    world.other(|one| one.create(key, crate::store::encode(&name)));
-    world.let_go(Say::Commit);
+    world.other(|write| write.create(key, crate::store::encode(&name)));
+    world.let_go(StoreResponse::Commit);
     assert_eq!(
         (world.call(1), world.settled(1)),
         (Some(CallState::Open), None)
@@ -195,7 +195,7 @@ fn c2_name_change_delays_later_calls() {
     world.others_call(3, creation("other"));
     assert_eq!(world.held().len(), 1);
     assert!(matches!(world.call(3), Some(CallState::Accepted { .. })));
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert!(matches!(world.call(1), Some(CallState::Accepted { .. })));
     assert_eq!(world.settled(2), Some(CallOutcome::ContextExists));
 }
@@ -214,20 +214,20 @@ fn c2_new_holder_resumes_accepted() {
         .map(|(key, stored)| (key.clone(), stored.value.clone()))
         .collect();
     let call = layout().call(&call_id(1));
-    world.other(|mut one| {
+    world.other(|mut write| {
         for (key, value) in accepted {
-            one = if key == call {
-                one.put_any(key, value)
+            write = if key == call {
+                write.put_any(key, value)
             } else {
-                one.create(key, value)
+                write.create(key, value)
             };
         }
-        one
+        write
     });
     world.driver_takes(1);
     world.driver_is_ready(1);
     assert_eq!(world.answer_to(1), None);
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     let outcome = CallOutcome::ContextCreated {
         context: context_id(1),
     };
@@ -290,7 +290,9 @@ fn c2_second_deletion_reports_progress() {
 }
 
 fn key_of(world: &World) -> Option<KeyRecord> {
-    world.get(&layout().idempotency("ab1")).map(|one| one.value)
+    world
+        .get(&layout().idempotency("ab1"))
+        .map(|record| record.value)
 }
 
 #[test]
@@ -342,8 +344,8 @@ fn c5_settles_despite_missing_key() {
     world.hold(layout().context_name("etl"));
     world.hold(layout().settled(&call_id(1)));
     world.asks_with(1, deletion("etl"), key("ab1", "body"), secs(30));
-    world.other(|one| one.delete_any(layout().idempotency("ab1")));
-    world.let_go(Say::Commit);
+    world.other(|write| write.delete_any(layout().idempotency("ab1")));
+    world.let_go(StoreResponse::Commit);
     world.pass(ms(500));
     assert_eq!(world.settled(1), Some(CallOutcome::ContextNotFound));
 }
@@ -379,7 +381,7 @@ fn c6_full_gateway_refuses_without_writing() {
     assert_eq!(world.answer_to(3), Some(&Answer::TooMany { limit }));
     assert_eq!(world.commits, []);
     let request = RequestId(1);
-    world.tell(Input::Command(Command::Forget { request }));
+    world.handle(Input::Command(Command::Forget { request }));
     // The abandoned call is still open, which keeps out creations only.
     world.asks(5, creation("e"));
     assert!(matches!(world.answer_to(5), Some(Answer::TooMany { .. })));
@@ -416,7 +418,7 @@ fn c1_new_holder_refuses_only_excess() {
     for n in 1..=3 {
         world.others_call(n, creation(&format!("etl-{n}")));
     }
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     world.pass(ms(100));
     let refused =
         (1..=3).filter(|n| matches!(world.settled(*n), Some(CallOutcome::TooMany { .. })));

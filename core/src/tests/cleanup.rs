@@ -1,7 +1,7 @@
 //! The holder deletes expired records, and nothing else (C5, J3, W2, W4, W6).
 
 use super::fixtures::{context_id, job};
-use super::world::{Say, World, config, layout, ms, s, secs};
+use super::world::{StoreResponse, World, config, layout, ms, s, secs};
 use crate::config::Config;
 use crate::identity::{CallId, ContextId, JobId};
 use crate::output::Effect;
@@ -49,7 +49,7 @@ fn final_job(world: &mut World, n: u64, change: impl FnOnce(&mut JobRecord)) -> 
     let key = layout().done(&record.id);
     let owns = KeyObject::Job(record.id.clone());
     let digest = record.key.clone();
-    world.other(|one| one.create(key.clone(), encode(&record)));
+    world.other(|write| write.create(key.clone(), encode(&record)));
     if let Some(digest) = digest {
         has_key(world, &digest, owns);
     }
@@ -62,7 +62,7 @@ fn has_key(world: &mut World, digest: &str, object: KeyObject) {
         object,
         rest: Rest::new(),
     };
-    world.other(|one| one.create(layout().idempotency(digest), encode(&record)));
+    world.other(|write| write.create(layout().idempotency(digest), encode(&record)));
 }
 
 fn settled_call(world: &mut World, n: u64, digest: &str, outcome: CallOutcome) -> (Key, CallId) {
@@ -77,7 +77,7 @@ fn settled_call(world: &mut World, n: u64, digest: &str, outcome: CallOutcome) -
         rest: Rest::new(),
     };
     let key = layout().settled(&record.id);
-    world.other(|one| one.create(key.clone(), encode(&record)));
+    world.other(|write| write.create(key.clone(), encode(&record)));
     (key, record.id)
 }
 
@@ -102,7 +102,7 @@ fn final_context(world: &mut World, n: u64) -> (Key, ContextId) {
         rest: Rest::new(),
     };
     let key = layout().ended(&context);
-    world.other(|one| one.create(key.clone(), encode(&record)));
+    world.other(|write| write.create(key.clone(), encode(&record)));
     let last = NameRecord {
         context: context.clone(),
         rest: Rest::new(),
@@ -111,7 +111,7 @@ fn final_context(world: &mut World, n: u64) -> (Key, ContextId) {
     if is_there(world, &name) {
         world.puts(name, &last);
     } else {
-        world.other(|one| one.create(name, encode(&last)));
+        world.other(|write| write.create(name, encode(&last)));
     }
     (key, context)
 }
@@ -129,8 +129,9 @@ fn live_job(world: &mut World, n: u64, state: JobState, key: Option<&str>) -> [K
         layout().job(&context_id(1), &record.id),
         layout().job_context(&record.id),
     ];
-    world.other(|one| {
-        one.create(keys[0].clone(), encode(&record))
+    world.other(|write| {
+        write
+            .create(keys[0].clone(), encode(&record))
             .create(keys[1].clone(), encode(&place))
     });
     if let Some(digest) = key {
@@ -140,12 +141,12 @@ fn live_job(world: &mut World, n: u64, state: JobState, key: Option<&str>) -> [K
 }
 
 fn is_there(world: &World, key: &Key) -> bool {
-    world.store.records().any(|(one, _)| one == key)
+    world.store.records().any(|(other, _)| other == key)
 }
 
 /// Skips all but the last hour: a cleanup pass that looks far back ends within 50 minutes.
 fn later(world: &mut World, hours: u32) {
-    world.sleep(HOUR * (hours - 1));
+    world.pause(HOUR * (hours - 1));
     world.pass(HOUR);
 }
 
@@ -226,7 +227,7 @@ fn imported_job_expires_by_end() {
 fn long_lived_records_expire_by_end() {
     let mut world = holder().runs_context();
     world.puts_job(1, JobState::Running);
-    world.sleep(HOUR * 24 * 300);
+    world.pause(HOUR * 24 * 300);
     // Its driver sends no more heartbeats.
     world.pass(HOUR);
     assert!(world.ended(1).is_some() && world.done_job(1).is_some());
@@ -244,7 +245,7 @@ fn long_lived_records_expire_by_end() {
 fn last_name_of_successor_stays() {
     let mut world = holder();
     let (first, _) = final_context(&mut world, 1);
-    world.sleep(HOUR * 10);
+    world.pause(HOUR * 10);
     let (second, id) = final_context(&mut world, 2);
     later(&mut world, 64);
     assert!(!is_there(&world, &first) && is_there(&world, &second));
@@ -296,7 +297,7 @@ fn c5_keyed_job_loses_content_promptly() {
         })
     });
     let callback = layout().callback(&JobId::new(awaited.name()));
-    world.other(|one| one.create(callback.clone(), "{}".into()));
+    world.other(|write| write.create(callback.clone(), "{}".into()));
     later(&mut world, 3);
     let read = |key: &Key| {
         world
@@ -341,7 +342,7 @@ fn c9_inherited_refusals_last_a_day() {
 fn c5_reused_key_stays() {
     let mut world = holder();
     settled_call(&mut world, 1, "k", CallOutcome::ContextNotFound);
-    world.sleep(HOUR * 20);
+    world.pause(HOUR * 20);
     let context = context_id(9);
     let outcome = CallOutcome::ContextStopped { context };
     let (_, owner) = settled_call(&mut world, 2, "k", outcome);
@@ -374,7 +375,7 @@ fn live_jobs_stay_dangling_pointers_go() {
     let running = live_job(&mut world, 1, JobState::Running, Some("k1"));
     let waiting = live_job(&mut world, 2, JobState::Submitted, None);
     let [gone, orphan] = live_job(&mut world, 3, JobState::Running, None);
-    world.other(|one| one.delete_any(gone));
+    world.other(|write| write.delete_any(gone));
     later(&mut world, 3);
     later(&mut world, 100);
     assert!(
@@ -387,30 +388,30 @@ fn live_jobs_stay_dangling_pointers_go() {
     assert!(!is_there(&world, &orphan));
 }
 
-/// W2, W6: every transaction begins with the fence, and is bounded.
+/// W2, W6: every transaction begins with the fence, and is limited in size.
 #[test]
 fn w2_deletions_are_fenced_and_batched() {
     let mut world = holder();
     for n in 0..150 {
         final_job(&mut world, n, |job| job.key = Some(format!("k{n}")));
     }
-    world.sleep(HOUR * 73);
+    world.pause(HOUR * 73);
     world.forget();
     world.pass(secs(240));
     assert_eq!(world.keys_with("/done/"), [""; 0]);
     assert_eq!(world.keys_with("/key/"), [""; 0]);
-    let cleaning = world.commits.iter().map(|(one, _)| one);
+    let cleaning = world.commits.iter().map(|(transaction, _)| transaction);
     let cleaning: Vec<_> = cleaning
-        .filter(|one| {
-            super::store::text(one)
+        .filter(|transaction| {
+            super::store::text(transaction)
                 .iter()
                 .any(|op| op.contains("done/"))
         })
         .collect();
     assert_eq!(cleaning.len(), 4);
-    for one in cleaning {
-        assert!(super::store::text(one)[0].starts_with("check singleton@"));
-        assert!(one.operations.len() <= TRANSACTION_OPERATIONS_MAX);
+    for transaction in cleaning {
+        assert!(super::store::text(transaction)[0].starts_with("check singleton@"));
+        assert!(transaction.operations.len() <= TRANSACTION_OPERATIONS_MAX);
     }
     let folder = layout().hour("done", (world.stamp().0 / 3_600_000) - 73);
     let looks = world
@@ -430,8 +431,8 @@ fn large_hour_is_paged() {
     }
     // A record that stays does not keep the pages after it from being read.
     let first = world.keys_with("/done/")[0].clone();
-    world.other(|one| one.put_any(Key::new(first.as_str()), "{".into()));
-    world.sleep(HOUR * 73);
+    world.other(|write| write.put_any(Key::new(first.as_str()), "{".into()));
+    world.pause(HOUR * 73);
     world.forget();
     world.pass(secs(240));
     assert_eq!(world.keys_with("/done/"), [first]);
@@ -448,7 +449,7 @@ fn slow_store_gets_smaller_pages() {
         final_job(&mut world, n, |_| {});
     }
     world.page_max = 100;
-    world.sleep(HOUR * 73);
+    world.pause(HOUR * 73);
     world.pass(secs(600));
     assert_eq!(world.keys_with("/done/"), [""; 0]);
 }
@@ -476,12 +477,12 @@ fn first_pass_is_delayed_and_paced() {
 fn refused_batch_is_retried_singly() {
     let mut world = holder();
     let keys = [1, 2, 3].map(|n| final_job(&mut world, n, |_| {}));
-    world.sleep(HOUR * 73);
+    world.pause(HOUR * 73);
     world.hold(keys[0].clone());
     world.pass(secs(240));
     assert_eq!(world.held().len(), 1);
-    world.other(|one| one.put_any(keys[1].clone(), "{}".into()));
-    world.let_go(Say::Commit);
+    world.other(|write| write.put_any(keys[1].clone(), "{}".into()));
+    world.let_go(StoreResponse::Commit);
     world.pass(secs(5));
     let left = keys.map(|key| is_there(&world, &key));
     assert_eq!(left, [false, true, false]);
@@ -490,16 +491,16 @@ fn refused_batch_is_retried_singly() {
 /// W4: objects are deleted only when their records are known to be gone.
 #[test]
 fn w4_objects_await_confirmed_deletion() {
-    for (say, left) in [(Say::Lost, false), (Say::Unknown, true)] {
+    for (response, left) in [(StoreResponse::Lost, false), (StoreResponse::Unknown, true)] {
         let mut world = holder();
         let done = final_job(&mut world, 1, |job| {
             job.result = Some(Payload::Object("result-1".into()));
         });
-        world.sleep(HOUR * 73);
+        world.pause(HOUR * 73);
         world.hold(done.clone());
         world.pass(secs(240));
         assert_eq!(objects(&world), [""; 0]);
-        world.let_go(say);
+        world.let_go(response);
         world.pass(secs(5));
         assert_eq!(is_there(&world, &done), left);
         let expected: &[&str] = if left { &[] } else { &["result-1"] };
@@ -514,12 +515,12 @@ fn ended_tenure_deletes_nothing() {
     let done = final_job(&mut world, 1, |job| {
         job.result = Some(Payload::Object("result-1".into()));
     });
-    world.sleep(HOUR * 73);
+    world.pause(HOUR * 73);
     world.hold(done.clone());
     world.pass(secs(240));
     assert_eq!(world.held().len(), 1);
-    world.takes_office(&s(2));
-    world.let_go(Say::Commit);
+    world.takes_singleton(&s(2));
+    world.let_go(StoreResponse::Commit);
     world.pass(secs(600));
     assert!(is_there(&world, &done));
     assert_eq!(objects(&world), [""; 0]);
@@ -530,12 +531,12 @@ fn survives_outage_and_damaged_record() {
     let mut world = holder();
     let done = final_job(&mut world, 1, |_| {});
     let damaged = final_job(&mut world, 2, |_| {});
-    world.other(|one| one.put_any(damaged.clone(), "{".into()));
-    world.sleep(HOUR * 73);
-    world.store_away = true;
+    world.other(|write| write.put_any(damaged.clone(), "{".into()));
+    world.pause(HOUR * 73);
+    world.store_unavailable = true;
     world.pass(secs(240));
     assert!(is_there(&world, &done));
-    world.store_away = false;
+    world.store_unavailable = false;
     world.pass(ms(100));
     later(&mut world, 2);
     assert!(!is_there(&world, &done) && is_there(&world, &damaged));
@@ -562,10 +563,10 @@ fn far_pass_yields_to_due_pass() {
     world.now = world.now.after(HOUR * 1_000);
     let recent = final_job(&mut world, 2, |_| {});
     let left = |world: &World| [&recent, &old].map(|key| is_there(world, key));
-    world.sleep(HOUR * 71);
+    world.pause(HOUR * 71);
     world.pass(secs(400));
     assert_eq!(left(&world), [true, true]);
-    world.sleep(HOUR * 2);
+    world.pause(HOUR * 2);
     world.pass(secs(200));
     assert_eq!(left(&world), [false, true]);
     world.pass(secs(900));

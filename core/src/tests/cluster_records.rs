@@ -2,7 +2,7 @@
 
 use super::joining::asks_to_join;
 use super::races::warnings;
-use super::world::{Say, World, cluster, config, layout, ms, s, secs};
+use super::world::{StoreResponse, World, cluster, config, layout, ms, s, secs};
 use crate::input::Input;
 use crate::records::layout::cluster_key;
 use crate::records::singleton::ChallengeRecord;
@@ -16,9 +16,9 @@ fn f9_overtaken_read_is_no_damage() {
     world.meets(&s(2));
     world.watched = false;
     world.slow_reads = true;
-    world.tell(Input::StoreChanged(Change::Record(cluster_key())));
+    world.handle(Input::StoreChanged(Change::Record(cluster_key())));
     asks_to_join(&mut world, &s(2), 3);
-    assert_eq!(world.listed(), [s(1), s(2)]);
+    assert_eq!(world.members(), [s(1), s(2)]);
     world.forget();
     world.release_reads();
     assert_eq!(world.events, []);
@@ -35,7 +35,7 @@ fn f9_late_outcome_keeps_watermark() {
     world.puts(layout().challenge(), &ChallengeRecord::default());
     let before = world.server.watermark().clone();
     world.slow_reads = true;
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert_eq!(*world.server.watermark(), before);
 }
 
@@ -72,7 +72,7 @@ fn member_survives_unreadable_cluster() {
 #[test]
 fn unreadable_singleton_causes_no_writes() {
     let mut world = starting_member();
-    world.holder_pulses = false;
+    world.holder_writes_heartbeats = false;
     world.other(|write| write.put_any(layout().singleton(), "{".into()));
     world.pass(secs(22));
     assert_eq!(world.commits, []);

@@ -25,7 +25,7 @@ fn f1_starter_contacts_seeds_and_members() {
 fn f1_disconnect_forgets_answer() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     nack(&mut world, 2, NackReason::Storeless);
-    world.tell(Input::Link(LinkEvent::Down { peer: s(2) }));
+    world.handle(Input::Link(LinkEvent::Down { peer: s(2) }));
     ack(&mut world, 1);
     assert_eq!(joins(&world), [(1, 3)]);
 }
@@ -35,8 +35,8 @@ fn f1_read_only_member_needs_holder() {
     for (holder, peer_is_alive, accepts) in [(1, true, true), (2, true, true), (2, false, false)] {
         let mut world = World::member(1, &[1, 2], holder);
         world.read_only = true;
-        world.holder_pulses = false;
-        world.peer(&s(2)).beats = peer_is_alive;
+        world.holder_writes_heartbeats = false;
+        world.peer(&s(2)).sends_heartbeats = peer_is_alive;
         world.pass(secs(35));
         world.forget();
         world.says(&s(3), Message::Contact { seeds: digest() });
@@ -52,7 +52,7 @@ fn f1_read_only_member_needs_holder() {
 fn f2_refusal_after_admission_is_ignored() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     ack(&mut world, 1);
-    world.lists(&[1, 2, 3].map(s));
+    world.writes_roster(&[1, 2, 3].map(s));
     let generation = Generation(4);
     world.says(&s(2), Message::JoinRefused { generation });
     assert_eq!(world.stops, []);
@@ -63,7 +63,7 @@ fn f3_stopped_server_does_not_bootstrap() {
     let mut world = World::without_cluster(&s(1));
     world.pass(ms(4_999));
     world.now = world.now.after(ms(1));
-    world.tell(Input::Command(Command::Leave));
+    world.handle(Input::Command(Command::Leave));
     assert_eq!(world.commits, []);
 }
 
@@ -76,9 +76,9 @@ fn f4_turn_has_own_timer() {
     let mut world = World::start(&s(1), store, config);
     world.run();
     world.pass(ms(10_029));
-    assert_eq!(world.listed(), [s(2)]);
+    assert_eq!(world.members(), [s(2)]);
     world.pass(ms(1));
-    assert_eq!(world.listed(), [s(1)]);
+    assert_eq!(world.members(), [s(1)]);
 }
 
 #[test]
@@ -88,8 +88,8 @@ fn f7_undialled_rejection_is_forgotten() {
         address: s(2).address,
         reason: "another cluster".into(),
     });
-    world.tell(rejected.clone());
-    world.lists(&[s(1)]);
-    world.tell(rejected);
+    world.handle(rejected.clone());
+    world.writes_roster(&[s(1)]);
+    world.handle(rejected);
     assert_eq!(warnings(&world).len(), 2);
 }

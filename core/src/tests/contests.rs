@@ -2,7 +2,7 @@
 
 use super::splits::{DECIDES, side_announces, split_off};
 use super::survivors::{ALL, announced_without, assert_acts_after};
-use super::world::{Say, World, layout, ms, s, secs};
+use super::world::{StoreResponse, World, layout, ms, s, secs};
 use crate::input::Input;
 use crate::records::layout::cluster_key;
 use crate::store::transaction::Change;
@@ -22,8 +22,8 @@ fn announcing() -> World {
 
 /// This peer reports at once that it gets no heartbeats.
 fn disconnect(world: &mut World, peer: u16) {
-    world.peer(&s(peer)).hears.clear();
-    world.beat(&s(peer));
+    world.peer(&s(peer)).reaches.clear();
+    world.heartbeat(&s(peer));
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn r4_unknown_roster_outcome_announces_again() {
     let mut world = announced_without(&[1, 2, 3, 4]);
     world.hold(cluster_key());
     world.pass(secs(2));
-    world.let_go(Say::Unknown);
+    world.let_go(StoreResponse::Unknown);
     world.pass(ms(600));
     assert_eq!(announcements(&world), 2);
 }
@@ -51,7 +51,7 @@ fn r9_visible_answer_is_not_repeated() {
     world.hold(layout().split());
     side_announces(&mut world, &[2], 3);
     world.pass(ms(300));
-    world.let_go(Say::Lost);
+    world.let_go(StoreResponse::Lost);
     world.pass(secs(1));
     assert_eq!(announcements(&world), 2);
 }
@@ -60,7 +60,7 @@ fn r9_visible_answer_is_not_repeated() {
 fn r9_shrinking_side_skips_stable_after() {
     let mut world = announcing();
     disconnect(&mut world, 4);
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert_acts_after(&mut world, 3_500, &[5]);
 }
 
@@ -69,7 +69,7 @@ fn r9_answer_before_own_outcome_counts() {
     let mut world = announcing();
     world.carry_out_held();
     side_announces(&mut world, &[1, 2, 3], 3);
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert_acts_after(&mut world, 9_200, &[4, 5]);
 }
 
@@ -78,15 +78,15 @@ fn r9_side_change_allows_higher_rival() {
     let mut world = announced_without(&[1, 2]);
     side_announces(&mut world, &[2], 3);
     disconnect(&mut world, 3);
-    world.tell(Input::StoreChanged(Change::Everything));
+    world.handle(Input::StoreChanged(Change::Everything));
     assert_acts_after(&mut world, 7_000, &[4, 5]);
 }
 
 #[test]
 fn r9_newly_preferred_side_skips_wait() {
     let mut world = announced_without(&[1, 2, 3, 4]);
-    world.tell(Input::StoreChanged(Change::Everything));
-    world.hears(&s(1));
+    world.handle(Input::StoreChanged(Change::Everything));
+    world.reaches(&s(1));
     assert_acts_after(&mut world, 1_800, &[1, 5]);
 }
 
@@ -94,17 +94,17 @@ fn r9_newly_preferred_side_skips_wait() {
 fn r4_announcement_with_new_generation_counts() {
     let mut world = announced_without(&[1, 2, 3]);
     world.watched = false;
-    world.lists(&[2, 4, 5].map(s));
+    world.writes_roster(&[2, 4, 5].map(s));
     side_announces(&mut world, &[2], 4);
     world.pass(secs(2));
-    assert_eq!(world.listed(), [s(4), s(5)]);
+    assert_eq!(world.members(), [s(4), s(5)]);
 }
 
 #[test]
 fn s5_pause_restarts_stable_after() {
     let mut world = World::member(1, &ALL, 1);
     disconnect(&mut world, 5);
-    world.sleep(secs(10));
+    world.pause(secs(10));
     assert_acts_after(&mut world, 19_800, &[1, 2, 3, 4]);
 }
 
@@ -113,6 +113,6 @@ fn r5_roster_writer_takes_singleton() {
     let mut world = World::member(3, &[1, 2, 3], 2);
     disconnect(&mut world, 2);
     world.pass(secs(20));
-    assert_eq!(world.listed(), [s(1), s(3)]);
-    assert_eq!(world.office().holder, s(3));
+    assert_eq!(world.members(), [s(1), s(3)]);
+    assert_eq!(world.singleton().holder, s(3));
 }

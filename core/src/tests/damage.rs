@@ -1,7 +1,7 @@
 //! F9, F10: the store went back, or lost a record of the cluster.
 
 use super::joining::asks_to_join;
-use super::world::{Say, World, config, layout, reborn, s, secs};
+use super::world::{StoreResponse, World, config, layout, reincarnated, s, secs};
 use crate::identity::{ClusterId, ContextId};
 use crate::input::Input;
 use crate::output::{ClusterEvent, StopReason};
@@ -22,13 +22,13 @@ impl World {
     fn goes_back_to(&mut self, copy: StoreModel) {
         self.peers.clear();
         self.store = copy;
-        self.tell(Input::StoreChanged(Change::Everything));
+        self.handle(Input::StoreChanged(Change::Everything));
     }
 
     /// Another process writes this record, with the same content.
     fn rewrites(&mut self, key: &Key) {
         let found = self.store.read(&Query::keys([key.clone()]), self.stamp());
-        self.other(|one| one.put_any(key.clone(), found.records[key].value.clone()));
+        self.other(|write| write.put_any(key.clone(), found.records[key].value.clone()));
     }
 
     fn fences(&self) -> usize {
@@ -38,8 +38,8 @@ impl World {
 
     /// The next incarnation of the first server, a minute after its start on this store.
     fn restarted_on(&self, store: StoreModel) -> Self {
-        let mut next = Self::start(&reborn(1), store, config());
-        next.holder_pulses = false;
+        let mut next = Self::start(&reincarnated(1), store, config());
+        next.holder_writes_heartbeats = false;
         next.server.remember(self.server.watermark().clone());
         next.run();
         next.pass(secs(60));
@@ -67,10 +67,10 @@ impl World {
 /// A member that does not hold the singleton, and a copy of its store that lacks one write of `key`.
 fn ahead_of_copy(key: &Key) -> (World, StoreModel) {
     let mut world = World::member(1, &[1, 2], 2);
-    world.holder_pulses = false;
+    world.holder_writes_heartbeats = false;
     for number in 0..250 {
         let owner = layout().owner(&ContextId::new(number.to_string()));
-        world.other(|one| one.create(owner, "{}".into()));
+        world.other(|write| write.create(owner, "{}".into()));
     }
     let copy = world.store.clone();
     world.rewrites(key);
@@ -106,7 +106,7 @@ fn f10_stale_read_seals_nothing() {
     assert_eq!(world.held.len(), 1, "one seal at a time");
     world.store = current;
     let (ticket, seal) = world.held.pop_front().unwrap();
-    world.answer_commit(ticket, &seal, Say::Commit);
+    world.answer_commit(ticket, &seal, StoreResponse::Commit);
     world.run();
     world.pass(secs(1));
     assert_eq!(world.fences(), 251);
@@ -133,7 +133,7 @@ fn f10_next_incarnation_completes_failed_seal() {
 fn f10_interrupted_seal_is_completed() {
     let (world, copy) = ahead_of_copy(&layout().pulse());
     let mut half_sealed = World::start(&s(3), copy, config());
-    half_sealed.other(|one| one.delete_any(layout().singleton()));
+    half_sealed.other(|write| write.delete_any(layout().singleton()));
     assert_eq!(half_sealed.fences(), 250, "a missing record ends no driver");
     assert_eq!(world.restarted_on(half_sealed.store).fences(), 0);
 }
@@ -142,8 +142,8 @@ fn f10_interrupted_seal_is_completed() {
 fn f9_missing_record_is_named() {
     for key in five_records() {
         let mut world = World::member(1, &[1], 1);
-        world.holder_pulses = false;
-        world.other(|one| one.delete_any(key.clone()));
+        world.holder_writes_heartbeats = false;
+        world.other(|write| write.delete_any(key.clone()));
         world.pass(secs(1));
         world.assert_exits_with(&format!("`{key}`"));
         let next = world.restarted_on(world.store.clone());
@@ -157,8 +157,8 @@ fn f9_missing_record_is_named() {
 fn f9_outdated_watermark_detects_missing_cluster() {
     let world = World::member(1, &[1, 2], 2);
     let mut others = World::start(&s(3), world.store.clone(), config());
-    others.pulses();
-    others.other(|one| one.delete_any(cluster_key()));
+    others.store_heartbeat();
+    others.other(|write| write.delete_any(cluster_key()));
     let first = world.restarted_on(others.store.clone());
     let second = first.restarted_on(others.store);
     second.assert_waits_with("`cluster` is missing");
@@ -168,7 +168,7 @@ fn f9_outdated_watermark_detects_missing_cluster() {
 #[test]
 fn f9_intact_or_empty_store_passes() {
     let world = World::member(1, &[1], 1);
-    let mut empty = World::start(&reborn(1), StoreModel::new(), config());
+    let mut empty = World::start(&reincarnated(1), StoreModel::new(), config());
     // Every cluster of these tests has one id, which a real bootstrap never repeats.
     let seen = serde_json::to_string(world.server.watermark()).unwrap();
     let seen = serde_json::from_str(&seen.replace("one", "former")).unwrap();
@@ -223,7 +223,7 @@ fn f11_repair_restarts_waiting_server() {
 fn f11_starting_server_awaits_repair() {
     let mut world = World::member(1, &[1], 1);
     let whole: ClusterRecord = world.get(&cluster_key()).unwrap().value;
-    world.other(|one| one.put_any(cluster_key(), r#"{"restoring":"two"}"#.into()));
+    world.other(|write| write.put_any(cluster_key(), r#"{"restoring":"two"}"#.into()));
     let mut next = world.restarted_on(world.store.clone());
     next.assert_waits_with("`cluster` cannot be read");
     assert_eq!(next.commits, []);
@@ -251,7 +251,7 @@ fn f9_late_server_spares_advanced_cluster() {
         .restarted_on(copy.clone())
         .assert_waits_with(WENT_BACK);
     let mut others = World::start(&s(3), copy, config());
-    others.pulses();
+    others.store_heartbeat();
     let late = world.restarted_on(others.store);
     assert!(late.server.view(late.now).ready);
 }

@@ -1,7 +1,7 @@
-//! Deadlines of calls, by the store's clock (rule C4; Terms: stamp).
+//! Deadlines of calls, by the store's clock (rule C4).
 
 use super::fixtures::{call_id, context_id, creation, deletion, gateway, is_running, key};
-use super::world::{Say, World, layout, ms, s, secs};
+use super::world::{StoreResponse, World, layout, ms, s, secs};
 use crate::input::Input;
 use crate::output::Answer;
 use crate::records::call::{CallOutcome, CallRecord, CallState, KeyObject, KeyRecord};
@@ -13,7 +13,7 @@ const ID: &str = "018e2b1c-5f00-7000-8000-000000000001";
 
 fn settles(list: &[&str]) -> Vec<String> {
     let hour = format!("{:08}", crate::identity::hour_of(ID).unwrap());
-    let text = |one: &&str| one.replace('#', ID).replace("HOUR", &hour);
+    let text = |op: &&str| op.replace('#', ID).replace("HOUR", &hour);
     list.iter().map(text).collect()
 }
 
@@ -44,7 +44,7 @@ fn c4_last_moment_acceptance_wins() {
     assert_eq!(world.held().len(), 1);
     world.watched = false;
     accepts(&mut world);
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     let context = context_id(1);
     assert_eq!(
         world.answer_to(1),
@@ -85,12 +85,12 @@ fn c4_accepted_call_stays_in_progress() {
 fn c4_store_outage_answers_unknown() {
     let mut world = gateway();
     world.asks(1, creation("etl"));
-    world.store_away = true;
+    world.store_unavailable = true;
     world.pass(secs(32));
     assert_eq!(world.answer_to(1), Some(&Answer::Unknown));
     assert_eq!(world.call(1), Some(CallState::Open));
     let mut never = gateway();
-    never.store_away = true;
+    never.store_unavailable = true;
     never.asks(1, creation("etl"));
     never.pass(secs(32));
     assert_eq!(
@@ -106,7 +106,7 @@ fn c4_unknown_expiry_answers_unknown() {
     world.hold(layout().settled(&call_id(1)));
     world.asks(1, creation("etl"));
     world.pass(ms(30_010));
-    world.let_go(Say::Unknown);
+    world.let_go(StoreResponse::Unknown);
     assert_eq!(world.answer_to(1), Some(&Answer::Unknown));
 }
 
@@ -114,10 +114,10 @@ fn c4_unknown_expiry_answers_unknown() {
 #[test]
 fn c4_late_write_gets_remaining_time() {
     let mut world = gateway();
-    world.store_away = true;
+    world.store_unavailable = true;
     world.asks(1, creation("etl"));
     world.pass(secs(20));
-    world.store_away = false;
+    world.store_unavailable = false;
     world.pass(secs(1));
     let record = world
         .get::<CallRecord>(&layout().call(&call_id(1)))
@@ -172,7 +172,7 @@ fn c4_only_store_clock_expires() {
 fn c4_expires_despite_missing_key() {
     let mut world = gateway();
     world.asks_with(1, creation("etl"), key("ab1", "body"), secs(30));
-    world.other(|one| one.delete_any(layout().idempotency("ab1")));
+    world.other(|write| write.delete_any(layout().idempotency("ab1")));
     world.pass(secs(31));
     assert_eq!(world.settled(1), Some(CallOutcome::Expired));
 }
@@ -186,8 +186,9 @@ fn undecided(n: u64) -> World {
         .unwrap()
         .value;
     record.key = Some("ab1".into());
-    world.other(|one| {
-        one.delete_any(layout().call(&call_id(n)))
+    world.other(|write| {
+        write
+            .delete_any(layout().call(&call_id(n)))
             .create(layout().call(&call_id(n)), encode(&record))
             .create(
                 layout().idempotency("ab1"),
@@ -208,7 +209,7 @@ fn c4_holder_expires_orphaned_calls() {
     let mut world = undecided(1);
     world.pass(secs(31));
     assert_eq!(world.call(1), Some(CallState::Open));
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     let expire = settles(&[
         "check singleton@1",
         "delete call/#@0",
@@ -225,7 +226,7 @@ fn c4_holder_expires_orphaned_calls() {
 fn c4_holder_accepts_call_in_time() {
     let mut world = undecided(1);
     world.pass(secs(29));
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     assert!(matches!(world.call(1), Some(CallState::Accepted { .. })));
 }
 
@@ -243,7 +244,7 @@ fn c4_holder_expires_undecided_call() {
         (Some(CallState::Open), None)
     );
     world.pass(ms(200));
-    world.let_go(Say::NotSent);
+    world.let_go(StoreResponse::NotSent);
     world.pass(secs(3));
     for n in [2, 3] {
         assert_eq!(world.settled(n), Some(CallOutcome::Expired), "call {n}");
@@ -257,16 +258,16 @@ fn c4_changed_call_voids_expiry() {
     let mut world = undecided(1);
     world.pass(secs(31));
     world.hold(layout().settled(&call_id(1)));
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     world.watched = false;
     accepts(&mut world);
     // Its context is missing, so the holder goes on to settle it as failed: that stays held.
-    world.answer_held(Say::Commit);
+    world.answer_held(StoreResponse::Commit);
     assert!(matches!(world.call(1), Some(CallState::Accepted { .. })));
     assert_eq!(world.settled(1), None);
 }
 
-/// Terms: a step back of the store's clock delays deadlines, also of earlier records, but expires
+/// A step back of the store's clock delays deadlines, also of earlier records, but expires
 /// nothing.
 #[test]
 fn c4_store_clock_steps_back() {
@@ -279,17 +280,17 @@ fn c4_store_clock_steps_back() {
     let mut world = undecided(2);
     world.store_clock -= 20_000;
     world.pass(secs(40));
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     assert!(matches!(world.call(2), Some(CallState::Accepted { .. })));
 }
 
-/// Terms: a leap of the store's clock is accepted only after a second response confirms it.
+/// A leap of the store's clock is accepted only after a second response confirms it.
 #[test]
 fn c4_single_clock_leap_expires_nothing() {
     let mut world = undecided(1);
     world.slow_reads = true;
-    world.takes_office(&s(2));
-    // The read that shows the singleton has a stamp that is an hour ahead; later ones do not.
+    world.takes_singleton(&s(2));
+    // The read that shows the singleton has a time that is an hour ahead; later ones do not.
     let leaps = world.slow.len() - 1;
     let Input::Read {
         outcome: ReadOutcome::Snapshot(found),
@@ -316,9 +317,9 @@ fn starts() -> World {
 fn e1_start_survives_store_outage() {
     let mut world = starts();
     world.pass(secs(10));
-    world.store_away = true;
+    world.store_unavailable = true;
     world.pass(secs(60));
-    world.store_away = false;
+    world.store_unavailable = false;
     world.pass(secs(1));
     world.driver_is_ready(1);
     assert!(is_running(&world, 1));
@@ -329,9 +330,9 @@ fn e1_brief_outages_cannot_prevent_timeout() {
     let mut world = starts();
     for _ in 0..4 {
         world.pass(secs(30));
-        world.store_away = true;
+        world.store_unavailable = true;
         world.pass(ms(900));
-        world.store_away = false;
+        world.store_unavailable = false;
     }
     assert_eq!(world.context(1).unwrap().state, ContextState::Stopping);
 }

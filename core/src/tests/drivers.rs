@@ -19,9 +19,9 @@ fn reports(world: &World) -> Vec<Identity> {
 }
 
 /// The driver sends a heartbeat every second for this long.
-fn beats(world: &mut World, seconds: u64) {
+fn sends_heartbeats(world: &mut World, seconds: u64) {
     for sequence in 0..seconds {
-        world.driver_beats(1, sequence);
+        world.driver_heartbeat(1, sequence);
         world.pass(secs(1));
     }
 }
@@ -34,7 +34,7 @@ fn says_seen(world: &mut World, from: &Identity) {
 #[test]
 fn e8_reported_every_ten_seconds() {
     let mut world = World::member(2, &[1, 2, 3], 1);
-    beats(&mut world, 40);
+    sends_heartbeats(&mut world, 40);
     assert_eq!(reports(&world), vec![s(1); 4]);
 }
 
@@ -42,20 +42,20 @@ fn e8_reported_every_ten_seconds() {
 #[test]
 fn e8_new_holder_gets_immediate_report() {
     let mut world = World::member(2, &[1, 2, 3], 1);
-    beats(&mut world, 3);
-    world.takes_office(&s(3));
-    beats(&mut world, 3);
+    sends_heartbeats(&mut world, 3);
+    world.takes_singleton(&s(3));
+    sends_heartbeats(&mut world, 3);
     assert_eq!(reports(&world), [s(1), s(3)]);
 }
 
 #[test]
 fn e8_report_needs_connected_remote_holder() {
     let mut holder = World::member(1, &[1, 2], 1);
-    beats(&mut holder, 30);
+    sends_heartbeats(&mut holder, 30);
     assert_eq!(reports(&holder), []);
     let mut apart = World::member(2, &[1, 2], 1);
-    apart.tell(Input::Link(LinkEvent::Down { peer: s(1) }));
-    beats(&mut apart, 30);
+    apart.handle(Input::Link(LinkEvent::Down { peer: s(1) }));
+    sends_heartbeats(&mut apart, 30);
     assert_eq!(reports(&apart), []);
 }
 
@@ -120,7 +120,7 @@ fn confirmed(world: &World) -> Vec<u64> {
 #[test]
 fn e8_confirmation_names_members() {
     let mut world = World::member(2, &[1, 2, 3], 1);
-    world.driver_beats(1, 7);
+    world.driver_heartbeat(1, 7);
     let servers = vec![s(1), s(2), s(3)];
     let message = Message::DriverHeard {
         sequence: 7,
@@ -133,55 +133,67 @@ fn e8_confirmation_names_members() {
 #[test]
 fn e8_storeless_confirmation_needs_holder() {
     let mut world = World::member(2, &[1, 2, 3], 1);
-    world.store_away = true;
+    world.store_unavailable = true;
     world.pass(secs(2));
-    world.driver_beats(1, 1);
+    world.driver_heartbeat(1, 1);
     assert_eq!(confirmed(&world), [1]);
-    world.peer(&s(1)).hears.remove(&s(2));
+    world.peer(&s(1)).reaches.remove(&s(2));
     world.pass(ms(200));
-    world.driver_beats(1, 2);
-    assert_eq!(confirmed(&world), [1], "the holder does not hear it");
-    world.peer(&s(1)).hears.insert(s(2));
+    world.driver_heartbeat(1, 2);
+    assert_eq!(confirmed(&world), [1], "it is unreachable for the holder");
+    world.peer(&s(1)).reaches.insert(s(2));
     world.silence(&s(1));
     world.pass(secs(6));
-    world.driver_beats(1, 3);
-    assert_eq!(confirmed(&world), [1], "the holder is not heard");
+    world.driver_heartbeat(1, 3);
+    assert_eq!(confirmed(&world), [1], "the holder is unreachable");
 }
 
 /// E8: a holder that has no store either may be a former one, on our side of a partition.
 #[test]
 fn e8_holder_needs_store_or_majority() {
-    const AWAY: u64 = 60_000;
+    const OUTAGE_MS: u64 = 60_000;
     for (what, me, holders_age, missing, confirms) in [
         ("the holder has the store", 2, 0, &[3, 4][..], true),
         (
             "the holder has none, half are missing",
             2,
-            AWAY,
+            OUTAGE_MS,
             &[3, 4],
             false,
         ),
-        ("the holder has none, one is missing", 2, AWAY, &[4], true),
-        ("the holder is missing", 2, AWAY, &[1], false),
+        (
+            "the holder has none, one is missing",
+            2,
+            OUTAGE_MS,
+            &[4],
+            true,
+        ),
+        ("the holder is missing", 2, OUTAGE_MS, &[1], false),
         (
             "the holder itself, half are missing",
             1,
-            AWAY,
+            OUTAGE_MS,
             &[3, 4],
             false,
         ),
-        ("the holder itself, one is missing", 1, AWAY, &[4], true),
+        (
+            "the holder itself, one is missing",
+            1,
+            OUTAGE_MS,
+            &[4],
+            true,
+        ),
     ] {
         let mut world = World::member(me, &[1, 2, 3, 4], 1);
-        world.store_away = true;
-        for other in (1..=4).filter(|one| *one != me) {
-            world.peer(&s(other)).store_age_ms = if other == 1 { holders_age } else { AWAY };
+        world.store_unavailable = true;
+        for other in (1..=4).filter(|n| *n != me) {
+            world.peer(&s(other)).store_age_ms = if other == 1 { holders_age } else { OUTAGE_MS };
         }
-        for one in missing {
-            world.silence(&s(*one));
+        for n in missing {
+            world.silence(&s(*n));
         }
         world.pass(secs(7));
-        world.driver_beats(1, 1);
+        world.driver_heartbeat(1, 1);
         assert_eq!(confirmed(&world).len(), usize::from(confirms), "{what}");
     }
 }
@@ -189,7 +201,7 @@ fn e8_holder_needs_store_or_majority() {
 #[test]
 fn e8_non_member_confirms_nothing() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
-    world.driver_beats(1, 1);
+    world.driver_heartbeat(1, 1);
     assert_eq!(confirmed(&world), [0; 0]);
 }
 

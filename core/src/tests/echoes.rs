@@ -1,7 +1,7 @@
 //! B1: a server does not read its own writes back, and misses no change for that.
 
 use super::fixtures::{call_id, deletion, job_key};
-use super::world::{Say, World, layout, ms, s};
+use super::world::{StoreResponse, World, layout, ms, s};
 use crate::input::{Input, NewJob};
 use crate::output::Answer;
 use crate::records::call::CallOutcome;
@@ -41,7 +41,7 @@ fn one_read_per_driver_write() {
 fn echo_precedes_response() {
     let mut world = writing();
     world.carry_out_held();
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert_eq!(reads(&world, &job_key(2)), 0);
     world.job_becomes(2, JobState::Running);
     assert!(is_accepted(&world));
@@ -52,7 +52,7 @@ fn change_precedes_response() {
     let mut world = writing();
     world.carry_out_held();
     world.job_becomes(2, JobState::Running);
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert!(is_accepted(&world));
 }
 
@@ -60,7 +60,7 @@ fn change_precedes_response() {
 fn mistaken_echo_is_read_soon() {
     let mut world = writing();
     world.watched = false;
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     world.watched = true;
     world.job_becomes(2, JobState::Running);
     world.pass(ms(400));
@@ -71,9 +71,9 @@ fn mistaken_echo_is_read_soon() {
 fn lost_watch_expects_no_echo() {
     let mut world = writing();
     world.watched = false;
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     world.watched = true;
-    world.tell(Input::StoreChanged(Change::Everything));
+    world.handle(Input::StoreChanged(Change::Everything));
     world.job_becomes(2, JobState::Running);
     assert!(is_accepted(&world));
 }
@@ -110,7 +110,7 @@ fn call_removed_during_settling() {
     world.hold(settled.clone());
     world.others_call(2, deletion("absent"));
     world.other(|removal| removal.delete_any(layout().call(&call_id(2))));
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     world.pass(ms(500));
     assert_eq!(world.written(&settled).len(), 1);
 }

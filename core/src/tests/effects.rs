@@ -1,7 +1,7 @@
 //! Launches, proofs of death, kills and lost drivers (rules E1 to E3, E5, E6, E8, E9).
 
 use super::fixtures::{context_id, creation, deletion, driver, is_running, key, owner};
-use super::world::{Say, World, layout, ms, s, secs};
+use super::world::{StoreResponse, World, layout, ms, s, secs};
 use crate::identity::Role;
 use crate::input::{EffectReport, Input, Verdict};
 use crate::output::{Answer, ClusterEvent, Effect};
@@ -13,7 +13,7 @@ use crate::store::encode;
 const CONTEXT: &str = "018e2b1c-5f00-7000-8000-000000000001";
 
 fn ops(list: &[&str]) -> Vec<String> {
-    list.iter().map(|one| one.replace("CTX", CONTEXT)).collect()
+    list.iter().map(|op| op.replace("CTX", CONTEXT)).collect()
 }
 
 fn owner_writes(world: &World) -> Vec<Vec<String>> {
@@ -25,7 +25,11 @@ fn verifications(world: &World) -> usize {
         context: context_id(1),
         owner: Some(owner()),
     };
-    world.effects.iter().filter(|one| **one == wanted).count()
+    world
+        .effects
+        .iter()
+        .filter(|effect| **effect == wanted)
+        .count()
 }
 
 /// Server 2 of three; the holder, 1, accepted context 1 and launches it.
@@ -35,12 +39,12 @@ fn launched_by_another() -> World {
     let mut world = World::member(2, &[1, 2, 3], 1);
     let parts = ["context/", "context-name/", "owner/", "life/", "call/"];
     let found = donor.store.records();
-    let parts = found.filter(|(key, _)| parts.iter().any(|one| key.as_str().contains(one)));
-    world.other(|mut one| {
+    let parts = found.filter(|(key, _)| parts.iter().any(|part| key.as_str().contains(part)));
+    world.other(|mut write| {
         for (key, stored) in parts {
-            one = one.create(key.clone(), stored.value.clone());
+            write = write.create(key.clone(), stored.value.clone());
         }
-        one
+        write
     });
     world.forget();
     world
@@ -49,9 +53,9 @@ fn launched_by_another() -> World {
 /// The old holder is dead, and its connection is gone too.
 fn holder_dies(world: &mut World) {
     world.silence(&s(1));
-    world.tell(Input::Link(crate::input::LinkEvent::Down { peer: s(1) }));
+    world.handle(Input::Link(crate::input::LinkEvent::Down { peer: s(1) }));
     let address = s(1).address;
-    world.tell(Input::Link(crate::input::LinkEvent::Refused { address }));
+    world.handle(Input::Link(crate::input::LinkEvent::Refused { address }));
 }
 
 #[test]
@@ -66,7 +70,7 @@ fn launch_fails(world: &mut World) {
     let context = context_id(1);
     let intent = IntentNumber(1);
     let error = Some(error("no process"));
-    world.tell(Input::EffectReport(EffectReport::Launched {
+    world.handle(Input::EffectReport(EffectReport::Launched {
         context,
         intent,
         error,
@@ -79,7 +83,7 @@ fn launch_fails(world: &mut World) {
 fn e1_context_ends_despite_missing_key() {
     let mut world = World::holder();
     world.asks_with(1, creation("etl"), key("ab1", "body"), secs(30));
-    world.other(|one| one.delete_any(layout().idempotency("ab1")));
+    world.other(|write| write.delete_any(layout().idempotency("ab1")));
     launch_fails(&mut world);
     world.pass(secs(1));
     assert!(world.ended(1).is_some());
@@ -97,7 +101,7 @@ fn e1_overtaken_response_launches_nothing() {
     assert_eq!(world.launches(), [1]);
     launch_fails(&mut world);
     assert!(world.ended(1).is_some());
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     world.pass(ms(100));
     assert_eq!(world.launches(), [1]);
 }
@@ -120,7 +124,7 @@ fn e2_early_driver_voids_superseding() {
     holder_dies(&mut world);
     world.driver_takes(1);
     world.driver_is_ready(1);
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     world.pass(ms(500));
     assert_eq!(world.launches(), [0; 0]);
     assert!(is_running(&world, 1));
@@ -131,7 +135,7 @@ fn e2_early_driver_voids_superseding() {
 #[test]
 fn e2_former_holders_intent_times_out() {
     let mut world = launched_by_another();
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     world.pass(secs(4));
     assert_eq!(world.launches(), [0; 0], "its server may still launch it");
     world.pass(secs(2));
@@ -163,7 +167,7 @@ fn e2_untaken_launch_ends_context() {
 fn e2_launch_timeout_names_its_cause() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
-    world.tell(Input::EffectReport(EffectReport::LaunchWaiting {
+    world.handle(Input::EffectReport(EffectReport::LaunchWaiting {
         context: context_id(1),
         cause: "free cores".to_owned(),
     }));
@@ -178,7 +182,7 @@ fn e1_failed_launch_ends_context_immediately() {
     for (number, ended) in [(2, false), (1, true)] {
         let mut world = World::holder();
         world.asks(1, creation("etl"));
-        world.tell(Input::EffectReport(EffectReport::Launched {
+        world.handle(Input::EffectReport(EffectReport::Launched {
             context: context_id(1),
             intent: crate::records::context::IntentNumber(number),
             error: Some(error("no such program")),
@@ -213,7 +217,7 @@ fn e6_disconnect_is_no_proof() {
             }
         }
         assert!(is_running(&world, 1), "{verdict:?}");
-        assert!(verifications(&world) > 40, "it is looked at now and then");
+        assert!(verifications(&world) > 40, "it is checked periodically");
     }
 }
 
@@ -222,7 +226,7 @@ fn e6_disconnect_is_no_proof() {
 fn e3_other_drivers_death_is_ignored() {
     let mut world = World::with_context();
     for other in [None, Some(crate::identity::Incarnation(76))] {
-        world.tell(Input::EffectReport(EffectReport::Verified {
+        world.handle(Input::EffectReport(EffectReport::Verified {
             context: context_id(1),
             driver: other,
             verdict: Verdict::Dead,
@@ -241,7 +245,7 @@ fn e5_overdue_stop_kills_driver() {
     world.pass(ms(14_900));
     let kills = |world: &World| {
         let all = world.effects.iter();
-        all.filter(|one| matches!(one, Effect::Kill { .. }))
+        all.filter(|effect| matches!(effect, Effect::Kill { .. }))
             .cloned()
             .collect::<Vec<_>>()
     };
@@ -299,12 +303,12 @@ fn e1_start_timeout_stops_engine() {
     ));
 }
 
-/// E8: counted on the holder's own clock, from the last heartbeat; guarded by that version of `life`.
+/// E8: counted on the holder's own clock, from the last heartbeat; guarded by the status's version.
 #[test]
 fn e8_silent_driver_is_declared_lost() {
     let mut world = World::with_context();
     world.pass(secs(100));
-    world.driver_beats(1, 2);
+    world.driver_heartbeat(1, 2);
     world.driver_is_gone();
     world.pass(ms(299_800));
     assert!(is_running(&world, 1));
@@ -324,15 +328,15 @@ fn e8_silent_driver_is_declared_lost() {
 fn attempt_end_is_logged_once() {
     let mut world = World::with_context();
     let said = |world: &World| {
-        let is_end = |one: &&ClusterEvent| matches!(one, ClusterEvent::AttemptEnded { .. });
+        let is_end = |event: &&ClusterEvent| matches!(event, ClusterEvent::AttemptEnded { .. });
         world.events.iter().filter(is_end).count()
     };
-    world.store_away = true;
+    world.store_unavailable = true;
     world.driver_is_gone();
     world.verified(1, Verdict::Dead);
     world.pass(secs(10));
     assert_eq!(said(&world), 0);
-    world.store_away = false;
+    world.store_unavailable = false;
     world.pass(secs(1));
     assert_eq!(said(&world), 1);
 }
@@ -343,7 +347,7 @@ fn e8_holder_pause_restarts_driver_timeout() {
     let mut world = World::with_context();
     world.driver_is_gone();
     world.now = world.now.after(secs(8 * 3600));
-    world.tell(Input::Timeout);
+    world.handle(Input::Timeout);
     world.pass(secs(299));
     assert!(is_running(&world, 1));
     world.pass(secs(2));
@@ -360,13 +364,13 @@ fn e8_store_heartbeat_voids_loss() {
     assert_eq!(world.held().len(), 1);
     world.watched = false;
     world.driver_is_ready(1);
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     world.pass(secs(1));
     assert!(is_running(&world, 1));
     assert_eq!(world.owner(1).owner, Some(owner()));
 }
 
-/// E8: the holder counts from when it saw `life` change, too.
+/// E8: the holder counts from when it saw the driver status change, too.
 #[test]
 fn e8_store_heartbeats_keep_driver_alive() {
     let mut world = World::with_context();
@@ -389,7 +393,7 @@ fn e8_timeout_counts_from_take_over() {
     world.driver_takes(1);
     world.driver_is_ready(1);
     world.pass(secs(290));
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     world.pass(secs(299));
     assert!(world.ended(1).is_none());
     world.pass(secs(2));
@@ -402,7 +406,7 @@ fn e8_connection_alone_keeps_no_driver() {
     let mut world = World::with_context();
     for sequence in 2..50 {
         world.pass(secs(60));
-        world.driver_beats(1, sequence);
+        world.driver_heartbeat(1, sequence);
     }
     assert!(is_running(&world, 1));
     assert_eq!(world.effects, []);
@@ -437,12 +441,13 @@ fn e8_new_holder_kills_lost_driver() {
     record.given_up = record.owner.take().map(|owner| GivenUp { intent, owner });
     record.intent = IntentNumber(2);
     (context.ending, context.intent) = (Some(ContextState::Killed), None);
-    world.other(|one| {
-        one.put_any(layout().owner(&context_id(1)), encode(&record))
+    world.other(|write| {
+        write
+            .put_any(layout().owner(&context_id(1)), encode(&record))
             .put_any(layout().context(&context_id(1)), encode(&context))
     });
     assert_eq!(world.effects, []);
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     world.pass(secs(5));
     let kill = Effect::Kill {
         context: context_id(1),
@@ -459,7 +464,7 @@ fn e6_failed_launch_spares_other_driver() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     world.driver_takes(1);
-    world.tell(Input::EffectReport(EffectReport::Launched {
+    world.handle(Input::EffectReport(EffectReport::Launched {
         context: context_id(1),
         intent: IntentNumber(1),
         error: Some(JobError::new(
@@ -480,7 +485,7 @@ fn e9_drivers_are_non_voting_members() {
     let shown: Vec<_> = view
         .members
         .iter()
-        .filter(|one| one.role == Role::Driver)
+        .filter(|member| member.role == Role::Driver)
         .collect();
     assert_eq!(shown.len(), 1);
     assert_eq!((&shown[0].identity, shown[0].age), (&driver(), None));
@@ -488,8 +493,12 @@ fn e9_drivers_are_non_voting_members() {
     assert!(world.plan.targets.is_empty());
     world.driver_is_gone();
     let view = world.server.view(world.now);
-    assert!(view.members.iter().all(|one| one.role == Role::Server));
-    assert_eq!(world.listed(), [s(1)]);
+    assert!(
+        view.members
+            .iter()
+            .all(|member| member.role == Role::Server)
+    );
+    assert_eq!(world.members(), [s(1)]);
 }
 
 /// A listing that is older than our own commit does not make us forget the context, nor its
@@ -501,7 +510,7 @@ fn e4_stale_listing_launches_nothing() {
     world.asks(1, creation("etl"));
     world.slow_reads = true;
     world.pass(secs(2));
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     world.release_reads();
     world.pass(ms(100));
     assert_eq!(world.launches(), [1]);

@@ -1,4 +1,4 @@
-//! Inputs without news take the fast path; inputs with news do not.
+//! Inputs that change nothing take the fast path; others do not.
 
 use super::world::World;
 use crate::cluster::Service;
@@ -10,7 +10,7 @@ use crate::store::transaction::{Change, ReadOutcome};
 #[test]
 fn non_holder_skips_driver_heartbeat() {
     let mut world = World::member(2, &[1, 2, 3], 1);
-    world.driver_beats(1, 0);
+    world.driver_heartbeat(1, 0);
     assert!(!world.server.node.service().needs_step());
 }
 
@@ -20,15 +20,15 @@ fn b1_change_during_failed_read_rereads() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.slow_reads = true;
     let changed = || Input::StoreChanged(Change::Record(cluster_key()));
-    world.tell(changed());
+    world.handle(changed());
     for _ in 0..3 {
-        world.tell(changed());
+        world.handle(changed());
         let Some(Input::Read { ticket, .. }) = world.slow.pop_front() else {
             panic!("no read is under way");
         };
         let reason = "refused".to_owned();
         let outcome = ReadOutcome::Failed { reason };
-        world.tell(Input::Read { ticket, outcome });
+        world.handle(Input::Read { ticket, outcome });
         assert_eq!(world.slow.len(), 1);
     }
 }

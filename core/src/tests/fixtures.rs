@@ -112,7 +112,7 @@ impl World {
             wait,
         };
         let request = RequestId(n);
-        self.tell(Input::Command(Command::Call {
+        self.handle(Input::Command(Command::Call {
             request,
             call: call.into(),
         }));
@@ -124,7 +124,7 @@ impl World {
 
     pub(super) fn submits_job(&mut self, request: u64, job: NewJob) {
         let request = RequestId(request);
-        self.tell(Input::Command(Command::Submit {
+        self.handle(Input::Command(Command::Submit {
             request,
             job: job.into(),
         }));
@@ -148,7 +148,7 @@ impl World {
             rest: Rest::new(),
         };
         let key = layout().call(&call_id(n));
-        self.other(|one| one.create(key, crate::store::encode(&record)));
+        self.other(|write| write.create(key, crate::store::encode(&record)));
     }
 
     /// The driver of this context takes it: `owner` and `life` in one transaction, as drivers do
@@ -157,19 +157,20 @@ impl World {
         let key = layout().owner(&context_id(n));
         let mut record = self.get::<OwnerRecord>(&key).unwrap().value;
         record.owner = Some(owner());
-        let (life, said) = self.life_saying(n, DriverPhase::Starting);
-        self.other(|one| {
-            one.put_any(key, encode(&record))
-                .put_any(life, encode(&said))
+        let (status, said) = self.status_saying(n, DriverPhase::Starting);
+        self.other(|write| {
+            write
+                .put_any(key, encode(&record))
+                .put_any(status, encode(&said))
         });
     }
 
     pub(super) fn driver_says(&mut self, n: u64, phase: DriverPhase) {
-        let (key, record) = self.life_saying(n, phase);
+        let (key, record) = self.status_saying(n, phase);
         self.puts(key, &record);
     }
 
-    fn life_saying(&self, n: u64, phase: DriverPhase) -> (Key, LifeRecord) {
+    fn status_saying(&self, n: u64, phase: DriverPhase) -> (Key, LifeRecord) {
         let key = layout().life(&context_id(n));
         let mut record = self.get::<LifeRecord>(&key).unwrap().value;
         record.driver = Some(driver().incarnation);
@@ -190,11 +191,11 @@ impl World {
     }
 
     pub(super) fn driver_is_linked(&mut self, n: u64) {
-        self.tell(Input::Link(LinkEvent::Up { peer: driver() }));
-        self.driver_beats(n, 1);
+        self.handle(Input::Link(LinkEvent::Up { peer: driver() }));
+        self.driver_heartbeat(n, 1);
     }
 
-    pub(super) fn driver_beats(&mut self, n: u64, sequence: u64) {
+    pub(super) fn driver_heartbeat(&mut self, n: u64, sequence: u64) {
         self.says(
             &driver(),
             Message::DriverBeat {
@@ -208,12 +209,12 @@ impl World {
     }
 
     pub(super) fn driver_is_gone(&mut self) {
-        self.tell(Input::Link(LinkEvent::Down { peer: driver() }));
+        self.handle(Input::Link(LinkEvent::Down { peer: driver() }));
     }
 
     /// What the launcher found of the driver's processes.
     pub(super) fn verified(&mut self, n: u64, verdict: Verdict) {
-        self.tell(Input::EffectReport(EffectReport::Verified {
+        self.handle(Input::EffectReport(EffectReport::Verified {
             context: context_id(n),
             driver: Some(driver().incarnation),
             verdict,
@@ -241,26 +242,27 @@ impl World {
 
     pub(super) fn context(&self, n: u64) -> Option<ContextRecord> {
         self.get(&layout().context(&context_id(n)))
-            .map(|one| one.value)
+            .map(|record| record.value)
     }
 
     /// Replaces this context with a new, equally ready one of the same name.
-    pub(super) fn follows_itself(&mut self, n: u64, new: u64) {
+    pub(super) fn replaces_context(&mut self, n: u64, new: u64) {
         let old = context_id(n);
         let new = context_id(new);
         let mut context = self.context(n).unwrap();
         context.id = new.clone();
         let owner = encode(&self.owner(n));
-        let life = encode(&self.get::<LifeRecord>(&layout().life(&old)).unwrap().value);
+        let status = encode(&self.get::<LifeRecord>(&layout().life(&old)).unwrap().value);
         let name = NameRecord {
             context: new.clone(),
             rest: Rest::new(),
         };
-        self.other(|one| {
-            one.put_any(layout().context_name(&context.name), encode(&name))
+        self.other(|write| {
+            write
+                .put_any(layout().context_name(&context.name), encode(&name))
                 .create(layout().context(&new), encode(&context))
                 .create(layout().owner(&new), owner)
-                .create(layout().life(&new), life)
+                .create(layout().life(&new), status)
                 .delete_any(layout().context(&old))
                 .delete_any(layout().owner(&old))
                 .delete_any(layout().life(&old))
@@ -270,7 +272,7 @@ impl World {
     /// A context that has ended.
     pub(super) fn ended(&self, n: u64) -> Option<ContextRecord> {
         self.get(&layout().ended(&context_id(n)))
-            .map(|one| one.value)
+            .map(|record| record.value)
     }
 
     pub(super) fn owner(&self, n: u64) -> OwnerRecord {
@@ -279,7 +281,7 @@ impl World {
 
     pub(super) fn call(&self, n: u64) -> Option<CallState> {
         let found = self.get::<CallRecord>(&layout().call(&call_id(n)));
-        found.map(|one| one.value.progress)
+        found.map(|record| record.value.progress)
     }
 
     pub(super) fn settled(&self, n: u64) -> Option<CallOutcome> {
@@ -305,8 +307,9 @@ impl World {
             context: context_id(1),
         };
         let keys = (job_key(n), layout().job_context(&job_id(n)));
-        self.other(|one| {
-            one.create(keys.0, crate::store::encode(&record))
+        self.other(|write| {
+            write
+                .create(keys.0, crate::store::encode(&record))
                 .create(keys.1, crate::store::encode(&place))
         });
     }
@@ -322,7 +325,7 @@ impl World {
         self.puts(job_key(n), &record);
     }
 
-    /// The driver moves a job to its final record.
+    /// The driver moves a job to `done/`.
     pub(super) fn job_is_done(&mut self, n: u64, state: JobState) {
         let mut record = self.live_job(n).unwrap();
         record.state = state;
@@ -330,8 +333,8 @@ impl World {
         let live = job_key(n);
         let done = layout().done(&job_id(n));
         let place = (!record.rewritten).then(|| layout().job_context(&job_id(n)));
-        self.other(|one| {
-            let moved = place.into_iter().fold(one, Transaction::delete_any);
+        self.other(|write| {
+            let moved = place.into_iter().fold(write, Transaction::delete_any);
             moved
                 .delete_any(live)
                 .create(done, crate::store::encode(&record))
@@ -339,11 +342,12 @@ impl World {
     }
 
     pub(super) fn live_job(&self, n: u64) -> Option<JobRecord> {
-        self.get(&job_key(n)).map(|one| one.value)
+        self.get(&job_key(n)).map(|record| record.value)
     }
 
     pub(super) fn done_job(&self, n: u64) -> Option<JobRecord> {
-        self.get(&layout().done(&job_id(n))).map(|one| one.value)
+        self.get(&layout().done(&job_id(n)))
+            .map(|record| record.value)
     }
 
     /// Every record under the cluster's folder whose key holds this text.
@@ -379,5 +383,5 @@ pub(super) fn gateway() -> World {
 pub(super) fn is_running(world: &World, n: u64) -> bool {
     world
         .context(n)
-        .is_some_and(|one| one.state == ContextState::Running)
+        .is_some_and(|context| context.state == ContextState::Running)
 }

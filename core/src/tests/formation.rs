@@ -1,7 +1,7 @@
 //! Starting servers: contacts, bootstrap, joining (rules F1 to F3, F6 to F8).
 
 use super::races::warnings;
-use super::world::{Say, World, config, ms, s, secs};
+use super::world::{StoreResponse, World, config, ms, s, secs};
 use crate::config::seed_digest;
 use crate::input::{Command, Input, LinkEvent, NewCall, RequestId};
 use crate::output::{Answer, ClusterEvent, StopReason};
@@ -27,7 +27,7 @@ pub(super) fn digest() -> String {
 }
 
 pub(super) fn link(world: &mut World, n: u16) {
-    world.tell(Input::Link(LinkEvent::Up { peer: s(n) }));
+    world.handle(Input::Link(LinkEvent::Up { peer: s(n) }));
 }
 
 pub(super) fn joins(world: &World) -> Vec<(u16, u64)> {
@@ -45,7 +45,7 @@ pub(super) fn contacted(world: &World) -> BTreeSet<u16> {
         .collect()
 }
 
-const FOUNDING: [&str; 5] = [
+const BOOTSTRAP: [&str; 5] = [
     "create cluster",
     "create singleton",
     "create pulse",
@@ -56,7 +56,7 @@ const FOUNDING: [&str; 5] = [
 #[test]
 fn f1_dials_seeds_and_members() {
     let world = World::newcomer(&s(7), &[4, 5], 4);
-    let ports: Vec<_> = world.dials.iter().map(|one| one.port()).collect();
+    let ports: Vec<_> = world.dials.iter().map(|address| address.port()).collect();
     assert_eq!(ports, [1, 2, 3, 4, 5]);
     assert!(world.queries[0].keys.contains(&cluster_key()));
 }
@@ -131,7 +131,7 @@ fn f1_disconnected_member_gets_no_join() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     link(&mut world, 1);
     ack(&mut world, 1);
-    world.tell(Input::Link(LinkEvent::Down { peer: s(1) }));
+    world.handle(Input::Link(LinkEvent::Down { peer: s(1) }));
     world.forget();
     world.pass(secs(3));
     assert_eq!(joins(&world), []);
@@ -142,7 +142,7 @@ fn f2_changed_generation_reincarnates() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     link(&mut world, 1);
     ack(&mut world, 1);
-    world.lists(&[s(2)]);
+    world.writes_roster(&[s(2)]);
     assert_eq!(world.stops, [StopReason::Reincarnate]);
 }
 
@@ -189,7 +189,7 @@ fn f2_next_roster_admits_joiner() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     link(&mut world, 1);
     ack(&mut world, 1);
-    world.lists(&[s(1), s(2), s(3)]);
+    world.writes_roster(&[s(1), s(2), s(3)]);
     let generation = Generation(4);
     assert!(world.events.contains(&ClusterEvent::Listed { generation }));
     assert!(world.stops.is_empty() && world.server.view(world.now).ready);
@@ -202,11 +202,11 @@ fn f3_first_seed_bootstraps_immediately() {
     nack(&mut world, 2, NackReason::Uninitialised);
     assert_eq!(world.commits, []);
     nack(&mut world, 3, NackReason::Uninitialised);
-    assert_eq!(world.written(&cluster_key()), [FOUNDING]);
+    assert_eq!(world.written(&cluster_key()), [BOOTSTRAP]);
     let roster = world.roster().unwrap();
-    let office = world.office();
+    let singleton = world.singleton();
     assert_eq!((roster.generation.0, roster.listed), (1, vec![s(1)]));
-    assert_eq!((office.epoch.0, office.holder), (1, s(1)));
+    assert_eq!((singleton.epoch.0, singleton.holder), (1, s(1)));
     assert!(world.credentials.is_some() && world.server.view(world.now).ready);
 }
 
@@ -218,7 +218,7 @@ fn f3_silent_seeds_delay_bootstrap() {
     world.pass(ms(4_990));
     assert_eq!(world.commits, []);
     world.pass(ms(20));
-    assert_eq!(world.written(&cluster_key()), [FOUNDING]);
+    assert_eq!(world.written(&cluster_key()), [BOOTSTRAP]);
 }
 
 /// A joining server cannot know that there is no cluster.
@@ -232,7 +232,7 @@ fn f3_only_uninitialised_allows_early_bootstrap() {
         assert_eq!(world.commits, []);
         // A later `Uninitialised` from the same seed node counts.
         nack(&mut world, 3, NackReason::Uninitialised);
-        assert_eq!(world.written(&cluster_key()), [FOUNDING]);
+        assert_eq!(world.written(&cluster_key()), [BOOTSTRAP]);
     }
 }
 
@@ -240,7 +240,7 @@ fn f3_only_uninitialised_allows_early_bootstrap() {
 fn f3_disconnect_forgets_seeds_answer() {
     let mut world = World::without_cluster(&s(1));
     nack(&mut world, 2, NackReason::Uninitialised);
-    world.tell(Input::Link(LinkEvent::Down { peer: s(2) }));
+    world.handle(Input::Link(LinkEvent::Down { peer: s(2) }));
     nack(&mut world, 3, NackReason::Uninitialised);
     assert_eq!(world.commits, []);
 }
@@ -253,7 +253,7 @@ fn f3_later_seeds_wait_their_turn() {
         world.pass(ms(turn - 10));
         assert_eq!(world.commits, []);
         world.pass(ms(20));
-        assert_eq!(world.written(&cluster_key()), [FOUNDING]);
+        assert_eq!(world.written(&cluster_key()), [BOOTSTRAP]);
     }
     let mut world = World::without_cluster(&s(2));
     nack(&mut world, 1, NackReason::Uninitialised);
@@ -277,10 +277,10 @@ fn f3_second_bootstrapper_joins_first() {
     let mut world = World::without_cluster(&s(1));
     world.hold(cluster_key());
     world.pass(secs(6));
-    assert_eq!(world.held(), [FOUNDING]);
+    assert_eq!(world.held(), [BOOTSTRAP]);
     super::world::cluster(&mut world.store, 1, &[2], &s(2));
-    world.let_go(Say::Commit);
-    assert_eq!(world.listed(), [s(2)]);
+    world.let_go(StoreResponse::Commit);
+    assert_eq!(world.members(), [s(2)]);
     assert_eq!(
         (&world.stops[..], world.server.view(world.now).ready),
         (&[][..], false)
@@ -296,7 +296,7 @@ fn f3_read_confirms_lost_bootstrap_response() {
     let mut world = World::without_cluster(&s(1));
     world.hold(cluster_key());
     world.pass(secs(6));
-    world.let_go(Say::Lost);
+    world.let_go(StoreResponse::Lost);
     assert!(world.server.view(world.now).ready);
     assert_eq!(world.written(&cluster_key()).len(), 1);
 }
@@ -304,7 +304,7 @@ fn f3_read_confirms_lost_bootstrap_response() {
 #[test]
 fn f6_no_bootstrap_without_store() {
     let mut world = World::start(&s(1), Default::default(), config());
-    world.store_away = true;
+    world.store_unavailable = true;
     world.run();
     nack(&mut world, 2, NackReason::Uninitialised);
     nack(&mut world, 3, NackReason::Uninitialised);
@@ -312,7 +312,7 @@ fn f6_no_bootstrap_without_store() {
     assert_eq!(world.commits, []);
     let said = ClusterEvent::StoreReachable { reachable: false };
     assert_eq!(world.events, [said]);
-    world.store_away = false;
+    world.store_unavailable = false;
     world.pass(secs(1));
     assert_eq!(world.written(&cluster_key()).len(), 1);
 }
@@ -327,7 +327,7 @@ fn f1_storeless_member_declines_joiners() {
         world.sent.pop().unwrap().1
     };
     assert!(matches!(answer(&mut world), Message::ContactAck { .. }));
-    world.store_away = true;
+    world.store_unavailable = true;
     world.pass(secs(6));
     let reason = NackReason::Storeless;
     assert!(
@@ -358,7 +358,7 @@ fn f6_contact_reveals_other_seed_list() {
 fn f7_foreign_peer_is_logged_once() {
     let mut world = World::member(1, &[1, 2], 1);
     for _ in 0..3 {
-        world.tell(Input::Link(LinkEvent::Rejected {
+        world.handle(Input::Link(LinkEvent::Rejected {
             address: s(2).address,
             reason: "its cluster is two, ours is one".into(),
         }));
@@ -372,7 +372,7 @@ fn f7_foreign_peer_is_logged_once() {
 #[test]
 fn f7_vanished_cluster_stops_member() {
     let mut world = World::member(1, &[1, 2], 1);
-    world.other(|one| one.delete_any(cluster_key()));
+    world.other(|write| write.delete_any(cluster_key()));
     let what = "the `cluster` record is gone".to_owned();
     assert_eq!(world.stops, [StopReason::ClusterChanged { what }]);
 }
@@ -399,13 +399,13 @@ fn f7_changed_cluster_id_stops_server() {
 /// A proxy that still reaches it would keep sending it calls, which it can only hold.
 #[test]
 fn isolated_server_is_not_ready() {
-    for (is_heard, ready) in [(true, true), (false, false)] {
+    for (is_reachable, ready) in [(true, true), (false, false)] {
         let mut world = World::member(1, &[1, 2, 3], 1);
-        world.store_away = true;
+        world.store_unavailable = true;
         for peer in [s(2), s(3)] {
             // Either no peer has the store, or none is reachable.
             world.peer(&peer).store_age_ms = 60_000;
-            world.peer(&peer).beats = is_heard;
+            world.peer(&peer).sends_heartbeats = is_reachable;
         }
         world.pass(secs(8));
         let view = world.server.view(world.now);
@@ -425,7 +425,7 @@ fn f8_non_member_takes_no_calls() {
         wait: secs(30),
     };
     let request = RequestId(1);
-    world.tell(Input::Command(Command::Call {
+    world.handle(Input::Command(Command::Call {
         request,
         call: call.into(),
     }));
@@ -494,15 +494,15 @@ fn f1_holderless_read_only_member_declines() {
     };
     let mut world = World::member(2, &[1, 2], 1);
     world.read_only = true;
-    world.holder_pulses = false;
+    world.holder_writes_heartbeats = false;
     world.pass(secs(15));
-    assert!(!is_refused(&mut world), "the holder lives");
+    assert!(!is_refused(&mut world), "the holder is alive");
     world.silence(&s(1));
     world.pass(secs(6));
     assert!(is_refused(&mut world));
     world.read_only = false;
     world.pass(secs(2));
-    assert_eq!(world.office().holder, s(2));
+    assert_eq!(world.singleton().holder, s(2));
     assert!(!is_refused(&mut world));
 }
 
@@ -512,7 +512,7 @@ fn f1_holderless_writing_member_accepts() {
     world.hold(super::world::layout().singleton());
     world.silence(&s(1));
     world.pass(secs(6));
-    assert_eq!(world.office().holder, s(1));
+    assert_eq!(world.singleton().holder, s(1));
     let seeds = seed_digest(&config().seeds);
     world.says(&s(3), Message::Contact { seeds });
     assert!(matches!(
@@ -537,7 +537,7 @@ fn outage_is_logged_once() {
     let mut world = World::holder();
     for reachable in [false, true, false, true] {
         world.forget();
-        world.store_away = !reachable;
+        world.store_unavailable = !reachable;
         world.pass(secs(6));
         world
             .events

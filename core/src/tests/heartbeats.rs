@@ -19,7 +19,7 @@ fn r3_holder_and_joiners_send_fast() {
 #[test]
 fn r3_storeless_server_ignores_stranger() {
     let mut world = World::member(2, &[1, 2], 1);
-    world.hears(&s(9));
+    world.reaches(&s(9));
     world.outage(secs(2));
     assert!(world.plan.targets.keys().eq([&s(1).address]));
 }
@@ -34,7 +34,7 @@ fn s7_only_holder_reports_vacancy() {
 #[test]
 fn r3_removed_member_is_not_reachable() {
     let mut world = World::member(1, &[1, 2, 3], 1);
-    world.lists(&[s(1), s(2)]);
+    world.writes_roster(&[s(1), s(2)]);
     assert_eq!(*world.plan.beat.unwrap().hears, [s(2)].into());
 }
 
@@ -46,26 +46,26 @@ fn r3_heartbeat_reverses_unreachability() {
     world.now = world.now.after(ms(1));
     world.slow_reads = true;
     let address = s(2).address;
-    world.tell(Input::Link(LinkEvent::Silent { address }));
+    world.handle(Input::Link(LinkEvent::Silent { address }));
     assert_eq!(world.events, [Unreachable { member: s(2) }]);
-    world.beat(&s(2));
+    world.heartbeat(&s(2));
     assert_eq!(world.events[1..], [Reachable { member: s(2) }]);
 }
 
 #[test]
 fn s5_own_pause_makes_nobody_unreachable() {
     let mut world = World::member(1, &[1, 2], 1);
-    world.sleep(secs(8));
+    world.pause(secs(8));
     assert_eq!(world.events, []);
 }
 
 #[test]
 fn r3_new_neighbour_gets_detection_time() {
     let mut world = World::member(1, &[1, 2], 1);
-    world.lists(&[1, 2, 3].map(s));
+    world.writes_roster(&[1, 2, 3].map(s));
     side_announces(&mut world, &[3], 4);
     world.pass(ms(4_900));
-    assert_eq!(world.listed().len(), 3);
+    assert_eq!(world.members().len(), 3);
     world.pass(ms(200));
-    assert_eq!(world.listed().len(), 2);
+    assert_eq!(world.members().len(), 2);
 }

@@ -12,11 +12,11 @@ use crate::store::transaction::{Operation, Transaction};
 use std::collections::BTreeSet;
 
 /// The invariants of one transaction.
-pub(super) fn lawful(world: &World, one: &Transaction) {
-    let ops = text(one);
+pub(super) fn check_transaction(world: &World, transaction: &Transaction) {
+    let ops = text(transaction);
     let has = |prefix: &str| ops.iter().any(|op| op.starts_with(prefix));
-    let founds = has("create cluster");
-    let fenced = has("check singleton@") || has("put singleton@") || founds;
+    let bootstraps = has("create cluster");
+    let fenced = has("check singleton@") || has("put singleton@") || bootstraps;
     let decides = [
         "context/",
         "context-name/",
@@ -27,7 +27,7 @@ pub(super) fn lawful(world: &World, one: &Transaction) {
         "done/",
         "pulse",
     ];
-    for write in writes(one) {
+    for write in writes(transaction) {
         let key = write.key().as_str().replace("c/one/", "");
         let decided = decides.iter().any(|folder| key.starts_with(folder));
         // W2: every decision of the holder carries the fence on the singleton.
@@ -53,10 +53,10 @@ pub(super) fn lawful(world: &World, one: &Transaction) {
         assert!(has("check cluster@") || has("put cluster@"), "{ops:?}");
         assert!(has("put pulse"), "{ops:?}");
     }
-    keeps_unknown_fields(world, one, &ops);
-    expires_what_is_past(world, one, &ops);
-    assert!(one.encoded_bytes() <= crate::store::transaction::TRANSACTION_BYTES_MAX);
-    for write in writes(one) {
+    keeps_unknown_fields(world, transaction, &ops);
+    expires_what_is_past(world, transaction, &ops);
+    assert!(transaction.encoded_bytes() <= crate::store::transaction::TRANSACTION_BYTES_MAX);
+    for write in writes(transaction) {
         if let Operation::Put {
             key,
             value,
@@ -89,13 +89,13 @@ pub(super) fn lawful(world: &World, one: &Transaction) {
 
 /// W7: a record keeps all of its fields when its current version is replaced, and when it moves at
 /// its end.
-fn keeps_unknown_fields(world: &World, one: &Transaction, ops: &[String]) {
+fn keeps_unknown_fields(world: &World, transaction: &Transaction, ops: &[String]) {
     let moves = [
         ("call/", "settled/"),
         ("context/", "ended/"),
         ("job/", "done/"),
     ];
-    for write in writes(one) {
+    for write in writes(transaction) {
         let (Operation::Put { key, version, .. } | Operation::Delete { key, version }) = write
         else {
             continue;
@@ -111,7 +111,7 @@ fn keeps_unknown_fields(world: &World, one: &Transaction, ops: &[String]) {
         }
         let of = |folder: &str| key.as_str().starts_with(&format!("c/one/{folder}"));
         let moved = moves.iter().find(|(from, _)| of(from)).map(|(_, to)| to);
-        let next = writes(one).into_iter().find_map(|next| match next {
+        let next = writes(transaction).into_iter().find_map(|next| match next {
             Operation::Put { key: at, value, .. } if at == key => Some(value),
             Operation::Create { key: at, value } => (at.name() == key.name()
                 && moved.is_some_and(|to| at.as_str().contains(to)))
@@ -123,8 +123,8 @@ fn keeps_unknown_fields(world: &World, one: &Transaction, ops: &[String]) {
 }
 
 /// C4: only an open call is expired, and only when the store's clock is past its deadline.
-fn expires_what_is_past(world: &World, one: &Transaction, ops: &[String]) {
-    for write in writes(one) {
+fn expires_what_is_past(world: &World, transaction: &Transaction, ops: &[String]) {
+    for write in writes(transaction) {
         let Operation::Create { key, value } = write else {
             continue;
         };
@@ -133,7 +133,7 @@ fn expires_what_is_past(world: &World, one: &Transaction, ops: &[String]) {
             continue;
         }
         let call = layout().call(&CallId::new(key.name()));
-        let deleted = one.operations.iter().find_map(|other| match other {
+        let deleted = transaction.operations.iter().find_map(|other| match other {
             Operation::Delete { key, version } if *key == call => *version,
             _ => None,
         });
@@ -151,9 +151,9 @@ fn expires_what_is_past(world: &World, one: &Transaction, ops: &[String]) {
 /// the singleton.
 fn successor(old: &Roster, new: &Roster, ops: &[String]) {
     assert_eq!(new.generation, old.generation.next());
-    let once: BTreeSet<_> = new.listed.iter().map(|one| &one.address).collect();
+    let once: BTreeSet<_> = new.listed.iter().map(|member| &member.address).collect();
     assert_eq!(once.len(), new.listed.len(), "an address twice: {ops:?}");
-    if old.listed.iter().any(|one| !new.lists(one)) {
+    if old.listed.iter().any(|member| !new.lists(member)) {
         let guarded = ops.iter().any(|op| op.contains(" singleton@"));
         assert!(guarded, "R5: {ops:?}");
     }

@@ -2,7 +2,7 @@
 //! (rules J1 to J3, J5; C5).
 
 use super::fixtures::{context_id, deletion, driver, gateway, job, job_id, job_key, key, new_job};
-use super::world::{Say, World, layout, ms, secs};
+use super::world::{StoreResponse, World, layout, ms, secs};
 use crate::input::{Command, Input, RequestId};
 use crate::output::Answer;
 use crate::records::context::{ContextState, DriverPhase, OwnerRecord};
@@ -14,8 +14,8 @@ const CONTEXT: &str = "018e2b1c-5f00-7000-8000-000000000001";
 
 fn ops(list: &[&str]) -> Vec<String> {
     let hour = format!("{:08}", crate::identity::hour_of(JOB).unwrap());
-    let text = |one: &&str| {
-        one.replace("JOB", JOB)
+    let text = |op: &&str| {
+        op.replace("JOB", JOB)
             .replace("CTX", CONTEXT)
             .replace("HOUR", &hour)
     };
@@ -25,7 +25,7 @@ fn ops(list: &[&str]) -> Vec<String> {
 pub(super) fn kill(world: &mut World, request: u64, n: u64) {
     let request = RequestId(request);
     let job = job_id(n);
-    world.tell(Input::Command(Command::KillJob { request, job }));
+    world.handle(Input::Command(Command::KillJob { request, job }));
 }
 
 /// J1: guarded by the version of the owner record that was read, and by the job's absence.
@@ -55,7 +55,7 @@ fn j1_ended_attempt_gets_no_job() {
     record.owner = None;
     world.puts(key, &record);
     world.watched = true;
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert_eq!((world.live_job(1), world.answer_to(1)), (None, None));
 }
 
@@ -65,12 +65,13 @@ pub(super) fn gateway_with_context() -> World {
     let mut world = gateway();
     let parts = ["context/", "context-name/", "owner/", "life/"];
     let records = donor.store.records();
-    let of_context = records.filter(|(key, _)| parts.iter().any(|one| key.as_str().contains(one)));
-    world.other(|mut one| {
+    let of_context =
+        records.filter(|(key, _)| parts.iter().any(|part| key.as_str().contains(part)));
+    world.other(|mut write| {
         for (key, stored) in of_context {
-            one = one.create(key.clone(), stored.value.clone());
+            write = write.create(key.clone(), stored.value.clone());
         }
-        one
+        write
     });
     world.forget();
     world
@@ -183,7 +184,7 @@ fn j3_refusal_answered_despite_failed_removal() {
             },
         ),
     );
-    world.let_go(Say::Unknown);
+    world.let_go(StoreResponse::Unknown);
     assert_eq!(world.answer_to(1), Some(&Answer::JobRefused(refusal)));
 }
 
@@ -199,7 +200,7 @@ fn j1_missing_context_is_answered_immediately() {
 #[test]
 fn c4_failed_lookup_answers_unknown() {
     let mut world = gateway_with_context();
-    world.store_away = true;
+    world.store_unavailable = true;
     world.submits(1, true);
     world.pass(secs(60));
     assert_eq!(world.answer_to(1), Some(&Answer::Unknown));
@@ -218,7 +219,7 @@ fn c4_outage_during_start_answers_unknown() {
         let mut world = gateway_with_context();
         set(&mut world, ContextState::Started);
         world.submits(1, true);
-        world.store_away = silent;
+        world.store_unavailable = silent;
         world.pass(secs(60));
         let answer = [Answer::ContextNotFound, Answer::Unknown][usize::from(silent)].clone();
         assert_eq!(world.answer_to(1), Some(&answer));
@@ -316,23 +317,23 @@ fn b2_torn_read_is_repeated() {
 /// A read-only store fails every commit at once, however often it is tried.
 #[test]
 fn j3_unwritable_kill_retries_until_timeout() {
-    for say in [Say::NotSent, Say::Unknown] {
+    for response in [StoreResponse::NotSent, StoreResponse::Unknown] {
         let mut world = World::with_context();
         world.puts_job(1, JobState::Running);
         world.hold(job_key(1));
         world.forget();
         kill(&mut world, 5, 1);
         while world.has_held() {
-            world.answer_held(say);
+            world.answer_held(response);
         }
-        assert_eq!(world.written(&job_key(1)).len(), 1, "{say:?}");
+        assert_eq!(world.written(&job_key(1)).len(), 1, "{response:?}");
         for _ in 0..32 {
             world.pass(ms(100));
             while world.has_held() {
-                world.answer_held(say);
+                world.answer_held(response);
             }
         }
-        assert_eq!(world.answer_to(5), Some(&Answer::Unknown), "{say:?}");
+        assert_eq!(world.answer_to(5), Some(&Answer::Unknown), "{response:?}");
     }
 }
 
@@ -362,7 +363,7 @@ fn j5_owner_cleared_before_jobs_end() {
     let touching: Vec<_> = world
         .commits
         .iter()
-        .map(|(one, _)| super::store::text(one))
+        .map(|(transaction, _)| super::store::text(transaction))
         .collect();
     assert_eq!(touching[0], owner_clears);
     let ended = &touching[1];
@@ -378,7 +379,7 @@ fn j5_owner_cleared_before_jobs_end() {
         JobState::Refused { refusal }
     );
     assert_eq!(world.ended(1), None, "its jobs ended first");
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert_eq!(world.ended(1).unwrap().state, ContextState::Killed);
 }
 
@@ -431,7 +432,7 @@ fn j5_graceful_stop_names_itself() {
 fn j5_context_ends_despite_missing_index() {
     let mut world = World::with_context();
     world.puts_job(1, JobState::Running);
-    world.other(|one| one.delete_any(layout().job_context(&job_id(1))));
+    world.other(|write| write.delete_any(layout().job_context(&job_id(1))));
     ends(&mut world, false);
     world.pass(secs(1));
     assert_eq!(world.done_job(1).unwrap().state, JobState::Error);
@@ -463,15 +464,15 @@ fn s9_new_holder_finishes_ending() {
         world.hold(layout().done(&job_id(5)));
         ends(&mut world, false);
         for _ in 0..steps {
-            world.answer_held(Say::Commit);
+            world.answer_held(StoreResponse::Commit);
         }
-        world.takes_office(&super::world::s(2));
+        world.takes_singleton(&super::world::s(2));
         while !world.held().is_empty() {
-            world.let_go(Say::Commit);
+            world.let_go(StoreResponse::Commit);
         }
         world.pass(secs(1));
         assert_eq!(world.ended(1), None, "{steps} steps: the fence holds it");
-        world.takes_office(&super::world::s(1));
+        world.takes_singleton(&super::world::s(1));
         world.pass(secs(1));
         assert_eq!(
             world.ended(1).unwrap().state,

@@ -29,7 +29,7 @@ fn j3_written_kill_survives_outage() {
     let mut world = with_job(JobState::Running);
     world.watched = false;
     kill(&mut world, 5, 1);
-    world.store_away = true;
+    world.store_unavailable = true;
     world.pass(secs(3));
     let job = job_id(1);
     assert_eq!(world.answer_to(5), Some(&Answer::JobWaiting { job }));
@@ -58,7 +58,7 @@ fn b2_separate_misses_are_no_absence() {
 fn only_first_killer_is_recorded() {
     let mut world = with_job(JobState::Running);
     for (request, user) in [(5, "ann"), (6, "bob")] {
-        world.tell(Input::Command(Command::KillJobAs {
+        world.handle(Input::Command(Command::KillJobAs {
             request: RequestId(request),
             job: job_id(1),
             user: user.to_owned(),

@@ -2,7 +2,7 @@
 //! read, guarded by the cached versions, and acknowledged by that write while the queue has room.
 
 use super::fixtures::{context_id, deletion, is_running, job_key};
-use super::world::{Say, World, layout};
+use super::world::{StoreResponse, World, layout};
 use crate::output::Answer;
 use crate::records::context::{ContextState, LifeRecord};
 use crate::records::job::JobRefusal;
@@ -11,9 +11,9 @@ use crate::store::transaction::Operation;
 /// The driver advertises this much room in its queue.
 fn offers(world: &mut World, room: u32) {
     let key = layout().life(&context_id(1));
-    let mut life = world.get::<LifeRecord>(&key).unwrap().value;
-    (life.room, life.count) = (room, life.count + 1);
-    world.puts(key, &life);
+    let mut status = world.get::<LifeRecord>(&key).unwrap().value;
+    (status.room, status.count) = (room, status.count + 1);
+    world.puts(key, &status);
 }
 
 fn looks(world: &World) -> usize {
@@ -68,8 +68,9 @@ fn j2_credit_acknowledges_with_write() {
         assert_eq!(world.answer_to(number), Some(&answer));
     }
     let (guarded, _) = world.commits.last().unwrap();
-    let life = layout().life(&context_id(1));
-    let guards_room = |one: &Operation| matches!(one, Operation::Check { key, .. } if *key == life);
+    let status = layout().life(&context_id(1));
+    let guards_room =
+        |operation: &Operation| matches!(operation, Operation::Check { key, .. } if *key == status);
     assert!(guarded.operations.iter().any(guards_room));
     world.submits(4, false);
     assert!(!world.live_job(4).unwrap().queued, "its driver decides");
@@ -91,7 +92,7 @@ fn j2_read_settles_lost_queue_response() {
     world.hold(job_key(2));
     world.submits(2, false);
     assert_eq!(world.answer_to(2), None);
-    world.let_go(Say::Lost);
+    world.let_go(StoreResponse::Lost);
     let answer = Answer::JobAccepted(Box::new(world.live_job(2).unwrap()));
     assert_eq!(world.answer_to(2), Some(&answer));
 }

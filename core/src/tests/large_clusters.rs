@@ -14,8 +14,8 @@ use crate::wire::Message;
 const COUNT: u16 = 12;
 
 fn neighbours(holder: u16) -> Neighbours {
-    let listed: Vec<_> = (1..=COUNT).map(s).collect();
-    Neighbours::new(&listed[0], &listed, Some(&s(holder)), 9)
+    let members: Vec<_> = (1..=COUNT).map(s).collect();
+    Neighbours::new(&members[0], &members, Some(&s(holder)), 9)
 }
 
 /// The servers that exchange no heartbeats with this one.
@@ -31,23 +31,23 @@ fn pair(holder: u16) -> (u16, u16) {
     (1..=COUNT).rev().find_map(of).unwrap()
 }
 
-fn crowd(n: u16, holder: u16) -> World {
-    let listed: Vec<u16> = (1..=COUNT).collect();
-    let mut world = World::member(n, &listed, holder);
+fn large_cluster(n: u16, holder: u16) -> World {
+    let members: Vec<u16> = (1..=COUNT).collect();
+    let mut world = World::member(n, &members, holder);
     for far in far_from(n, holder) {
         world.silence(&s(far));
     }
-    world.holder_pulses = false;
-    lives(&mut world, 6);
+    world.holder_writes_heartbeats = false;
+    pass_with_holder(&mut world, 6);
     world.forget();
     world
 }
 
 /// Time passes, and the holder advances `pulse`, whether or not it sends this server heartbeats.
-fn lives(world: &mut World, seconds: u64) {
+fn pass_with_holder(world: &mut World, seconds: u64) {
     for _ in 0..seconds {
-        if world.office().holder != world.me {
-            world.pulses();
+        if world.singleton().holder != world.me {
+            world.store_heartbeat();
         }
         world.pass(secs(1));
     }
@@ -66,8 +66,8 @@ fn gossips(world: &mut World, observer: &Identity, lost: &Identity) {
 #[test]
 fn r3_non_neighbours_are_connected_indirectly() {
     for n in [1, pair(1).0, 12] {
-        let mut world = crowd(n, 1);
-        lives(&mut world, 30);
+        let mut world = large_cluster(n, 1);
+        pass_with_holder(&mut world, 30);
         assert_eq!(world.written(&cluster_key()), [[""; 0]; 0], "server {n}");
         assert_eq!(world.written(&layout().split()), [[""; 0]; 0], "server {n}");
     }
@@ -76,70 +76,70 @@ fn r3_non_neighbours_are_connected_indirectly() {
 #[test]
 fn r3_unreachable_for_all_observers_downed() {
     let (me, far) = pair(1);
-    let mut world = crowd(me, 1);
+    let mut world = large_cluster(me, 1);
     for observer in neighbours(1).of(&s(far)).cloned().collect::<Vec<_>>() {
         gossips(&mut world, &observer, &s(far));
     }
-    lives(&mut world, 19);
-    assert!(world.listed().contains(&s(far)));
-    lives(&mut world, 2);
+    pass_with_holder(&mut world, 19);
+    assert!(world.members().contains(&s(far)));
+    pass_with_holder(&mut world, 2);
     let rest: Vec<_> = (1..=COUNT).filter(|n| *n != far).map(s).collect();
-    assert_eq!(world.listed(), rest);
+    assert_eq!(world.members(), rest);
 }
 
 /// One broken link disconnects its two ends only from each other.
 #[test]
 fn r3_one_broken_link_downs_nobody() {
     let (me, far) = pair(1);
-    let mut world = crowd(me, 1);
+    let mut world = large_cluster(me, 1);
     let observer = neighbours(1).of(&s(far)).next().unwrap().clone();
     gossips(&mut world, &observer, &s(far));
-    lives(&mut world, 30);
+    pass_with_holder(&mut world, 30);
     assert_eq!(world.written(&cluster_key()), [[""; 0]; 0]);
 }
 
 #[test]
 fn r3_broken_ring_heartbeats_all_members() {
     let (me, far) = pair(1);
-    let mut world = crowd(me, 1);
+    let mut world = large_cluster(me, 1);
     let interval = |world: &World| world.plan.targets.get(&s(far).address).copied();
     let near = neighbours(1).of(&s(me)).last().unwrap().clone();
     assert_eq!(interval(&world), None);
     world.silence(&near);
-    lives(&mut world, 6);
+    pass_with_holder(&mut world, 6);
     assert_eq!(interval(&world), Some(secs(1)));
-    world.hears(&near);
-    lives(&mut world, 4);
+    world.reaches(&near);
+    pass_with_holder(&mut world, 4);
     assert_eq!(interval(&world), Some(secs(1)));
-    lives(&mut world, 2);
+    pass_with_holder(&mut world, 2);
     assert_eq!(interval(&world), None);
 }
 
 #[test]
 fn r3_side_keeps_directly_connected_member() {
     let (me, far) = pair(1);
-    let mut world = crowd(me, 1);
+    let mut world = large_cluster(me, 1);
     for near in neighbours(1).of(&s(me)) {
         world.silence(near);
     }
-    lives(&mut world, 6);
-    world.hears(&s(far));
-    world.peer(&s(far)).hears = [s(me)].into();
-    lives(&mut world, 30);
-    assert_eq!(world.listed(), [me.min(far), me.max(far)].map(s));
+    pass_with_holder(&mut world, 6);
+    world.reaches(&s(far));
+    world.peer(&s(far)).reaches = [s(me)].into();
+    pass_with_holder(&mut world, 30);
+    assert_eq!(world.members(), [me.min(far), me.max(far)].map(s));
 }
 
 /// A member's observers report it in gossip only after the detection time, if they are new.
 #[test]
 fn r3_neighbours_heartbeats_can_cut_paths() {
     let (me, far) = pair(1);
-    let mut world = crowd(me, 1);
+    let mut world = large_cluster(me, 1);
     for observer in neighbours(1).of(&s(far)) {
-        world.peer(observer).hears.remove(&s(far));
+        world.peer(observer).reaches.remove(&s(far));
     }
-    lives(&mut world, 22);
+    pass_with_holder(&mut world, 22);
     let rest: Vec<_> = (1..=COUNT).filter(|n| *n != far).map(s).collect();
-    assert_eq!(world.listed(), rest);
+    assert_eq!(world.members(), rest);
 }
 
 /// Otherwise a new holder downs a member that cannot read the new epoch, and so sends it no
@@ -147,15 +147,15 @@ fn r3_neighbours_heartbeats_can_cut_paths() {
 #[test]
 fn r3_later_epoch_gets_heartbeats_immediately() {
     let (me, far) = pair(1);
-    let mut world = crowd(me, 1);
+    let mut world = large_cluster(me, 1);
     let far = s(far);
-    world.store_away = true;
-    world.takes_office(&far);
+    world.store_unavailable = true;
+    world.takes_singleton(&far);
     assert!(!world.plan.targets.contains_key(&far.address));
-    world.beat(&far);
+    world.heartbeat(&far);
     assert!(world.plan.targets.contains_key(&far.address));
-    world.store_away = false;
-    lives(&mut world, 10);
+    world.store_unavailable = false;
+    pass_with_holder(&mut world, 10);
     let owed = neighbours(far.address.port()).contains(&s(me), &far);
     assert_eq!(world.plan.targets.contains_key(&far.address), owed);
 }
@@ -168,36 +168,39 @@ fn r4_side_awaits_new_neighbour() {
     let pairs = (3..=5).flat_map(|me| (7..=COUNT).map(move |far| (me, far)));
     let apart = |(me, far): &(u16, u16)| !neighbours(holder).contains(&s(*me), &s(*far));
     let (me, far) = pairs.into_iter().find(apart).unwrap();
-    let mut world = crowd(me, holder);
+    let mut world = large_cluster(me, holder);
     // The oldest is not alone on its side, so the rest is not preferred.
     for lost in [s(1), s(2)] {
         world.silence(&lost);
-        for observer in neighbours(holder).of(&lost).filter(|one| **one != s(me)) {
+        for observer in neighbours(holder)
+            .of(&lost)
+            .filter(|observer| **observer != s(me))
+        {
             gossips(&mut world, observer, &lost);
         }
     }
-    lives(&mut world, 26);
+    pass_with_holder(&mut world, 26);
     assert_eq!(world.written(&layout().split()).len(), 1);
     world.pass(ms(500));
-    world.takes_office(&s(far));
+    world.takes_singleton(&s(far));
     world.meets(&s(far));
     // Our own heartbeats reach it only once a second.
-    world.peer(&s(far)).hears.remove(&s(me));
+    world.peer(&s(far)).reaches.remove(&s(me));
     world.pass(ms(1_000));
-    world.peer(&s(far)).hears.insert(s(me));
-    lives(&mut world, 8);
+    world.peer(&s(far)).reaches.insert(s(me));
+    pass_with_holder(&mut world, 8);
     let rest: Vec<_> = (3..=COUNT).map(s).collect();
-    assert_eq!(world.listed(), rest);
+    assert_eq!(world.members(), rest);
 }
 
 /// R3: between neighbours only their own heartbeats decide, whatever others report.
 #[test]
 fn r3_neighbours_need_direct_connection() {
-    let mut world = crowd(12, 1);
+    let mut world = large_cluster(12, 1);
     let near = neighbours(1).of(&s(12)).last().unwrap().clone();
-    world.peer(&near).hears.remove(&s(12));
-    lives(&mut world, 24);
-    assert!(!world.listed().contains(&near) || !world.written(&layout().split()).is_empty());
+    world.peer(&near).reaches.remove(&s(12));
+    pass_with_holder(&mut world, 24);
+    assert!(!world.members().contains(&near) || !world.written(&layout().split()).is_empty());
 }
 
 #[test]
@@ -205,7 +208,7 @@ fn r2_leader_may_be_indirectly_reachable() {
     // The holder is not the oldest, so the oldest need not be every server's neighbour.
     let holder = 12;
     let me = far_from(1, holder)[0];
-    let mut world = crowd(me, holder);
+    let mut world = large_cluster(me, holder);
     assert_eq!(world.server.view(world.now).leader, Some(s(1)));
     for observer in neighbours(holder).of(&s(1)).cloned().collect::<Vec<_>>() {
         gossips(&mut world, &observer, &s(1));
@@ -220,10 +223,10 @@ fn r2_leader_may_be_indirectly_reachable() {
 fn f2_joiner_must_reach_leaders_peers() {
     let holder = 12;
     let far = far_from(1, holder)[0];
-    let mut world = crowd(1, holder);
+    let mut world = large_cluster(1, holder);
     world.meets(&s(20));
     world.silence(&s(far));
-    world.peer(&s(20)).hears.remove(&s(far));
+    world.peer(&s(20)).reaches.remove(&s(far));
     world.pass(ms(200));
     let join = || Message::Join {
         generation: Generation(3),
@@ -233,29 +236,29 @@ fn f2_joiner_must_reach_leaders_peers() {
     world.pass(secs(5));
     assert_eq!(world.written(&cluster_key()), [[""; 0]; 0]);
     world.says(&s(20), join());
-    world.peer(&s(20)).hears.insert(s(far));
+    world.peer(&s(20)).reaches.insert(s(far));
     world.pass(ms(200));
-    assert_eq!(world.listed().last(), Some(&s(20)));
+    assert_eq!(world.members().last(), Some(&s(20)));
 }
 
 /// The holder and its candidates exchange heartbeats wherever they are on the ring.
 #[test]
 fn s5_candidates_heartbeat_holder() {
-    let listed: Vec<_> = (1..=COUNT).map(s).collect();
-    let ring = Neighbours::new(&s(1), &listed, None, 9);
+    let members: Vec<_> = (1..=COUNT).map(s).collect();
+    let ring = Neighbours::new(&s(1), &members, None, 9);
     let apart = |holder: u16| (1..=5).find(|n| *n != holder && !ring.contains(&s(*n), &s(holder)));
-    let found = (6..=COUNT).find_map(|holder| apart(holder).map(|one| (holder, one)));
+    let found = (6..=COUNT).find_map(|holder| apart(holder).map(|candidate| (holder, candidate)));
     let (holder, candidate) = found.unwrap();
-    let mut world = crowd(candidate, holder);
+    let mut world = large_cluster(candidate, holder);
     world.pass(secs(1));
     assert_eq!(world.plan.targets[&s(holder).address], secs(1));
-    let mut world = crowd(holder, holder);
+    let mut world = large_cluster(holder, holder);
     world.pass(secs(1));
     assert_eq!(world.plan.targets[&s(candidate).address], ms(200));
     world.silence(&s(candidate));
     world.pass(secs(28));
     assert!(
-        !world.listed().contains(&s(candidate)),
+        !world.members().contains(&s(candidate)),
         "its silence is noticed"
     );
 }
@@ -265,14 +268,17 @@ fn s5_candidates_heartbeat_holder() {
 #[test]
 fn s4_refused_non_neighbour_stays_reachable() {
     let (me, far) = pair(1);
-    let mut world = crowd(me, 1);
+    let mut world = large_cluster(me, 1);
     let peer = s(far);
     let address = peer.address.clone();
-    world.tell(Input::Link(LinkEvent::Down { peer: peer.clone() }));
-    world.tell(Input::Link(LinkEvent::Refused { address }));
+    world.handle(Input::Link(LinkEvent::Down { peer: peer.clone() }));
+    world.handle(Input::Link(LinkEvent::Refused { address }));
     world.pass(ms(100));
     let members = world.server.view(world.now).members;
-    let there = members.iter().find(|one| one.identity == peer).unwrap();
+    let there = members
+        .iter()
+        .find(|member| member.identity == peer)
+        .unwrap();
     assert!(there.reachable);
 }
 
@@ -280,11 +286,11 @@ fn s4_refused_non_neighbour_stays_reachable() {
 #[test]
 fn s3_hand_over_to_next_oldest() {
     for holder in [1, 7, 12] {
-        let mut world = crowd(holder, holder);
-        world.tell(Input::Command(Command::Leave));
+        let mut world = large_cluster(holder, holder);
+        world.handle(Input::Command(Command::Leave));
         world.pass(ms(2_100));
         let next = if holder == 1 { 2 } else { 1 };
-        assert_eq!(world.office().holder, s(next));
+        assert_eq!(world.singleton().holder, s(next));
     }
 }
 
@@ -298,7 +304,7 @@ fn s8_older_candidates_go_first() {
         .find_map(|me| far(me).map(|far| (me, far)))
         .unwrap();
     for lost in [false, true] {
-        let mut world = crowd(me, holder);
+        let mut world = large_cluster(me, holder);
         if lost {
             for observer in neighbours(holder).of(&s(far)).cloned().collect::<Vec<_>>() {
                 gossips(&mut world, &observer, &s(far));
@@ -306,17 +312,17 @@ fn s8_older_candidates_go_first() {
         }
         let holder = s(holder);
         world.silence(&holder);
-        world.tell(Input::Link(LinkEvent::Down {
+        world.handle(Input::Link(LinkEvent::Down {
             peer: holder.clone(),
         }));
         let address = holder.address;
-        world.tell(Input::Link(LinkEvent::Refused { address }));
+        world.handle(Input::Link(LinkEvent::Refused { address }));
         let turn = u64::from(me) - 2 - u64::from(lost);
         if turn > 0 {
             world.pass(ms(turn * 150 - 10));
             assert_eq!(world.written(&layout().singleton()), [[""; 0]; 0]);
         }
         world.pass(ms(20));
-        assert_eq!(world.office().holder, s(me));
+        assert_eq!(world.singleton().holder, s(me));
     }
 }

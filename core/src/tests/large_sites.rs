@@ -21,8 +21,8 @@ fn site(count: u64, contexts_max: usize, settings: &str) -> World {
     let model = World::with_context();
     let mut context = model.context(1).unwrap();
     let owner = encode(&model.owner(1));
-    let life = model.get::<LifeRecord>(&layout().life(&context.id));
-    let life = encode(&life.unwrap().value);
+    let status = model.get::<LifeRecord>(&layout().life(&context.id));
+    let status = encode(&status.unwrap().value);
     let mut config = config();
     config.limits.contexts_max = contexts_max;
     let mut world = World::member_with(2, &[1, 2], 1, config);
@@ -38,7 +38,7 @@ fn site(count: u64, contexts_max: usize, settings: &str) -> World {
             .create(layout.context_name(&context.name), encode(&name))
             .create(layout.context(&context.id), encode(&context))
             .create(layout.owner(&context.id), owner.clone())
-            .create(layout.life(&context.id), life.clone());
+            .create(layout.life(&context.id), status.clone());
         world.store.commit(&write, world.stamp());
     }
     // All name the same driver, so that all are connected.
@@ -57,16 +57,16 @@ fn cost_of_first_decision(world: &mut World, n: u64, operation: CallOperation) -
     world.others_call(n, operation);
     world.forget();
     world.slow_reads = true;
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     let mut reads = 0;
     while world.call(n) == Some(CallState::Open) {
         let response = world.slow.pop_front().unwrap();
-        world.tell(response);
+        world.handle(response);
         reads += 1;
     }
     world.queries.truncate(reads);
     let cost = (reads + world.commits.len(), records_read(world));
-    world.takes_office(&s(1));
+    world.takes_singleton(&s(1));
     world.slow_reads = false;
     world.release_reads();
     cost
@@ -123,7 +123,7 @@ fn c1_higher_limit_admits_more_settings() {
         },
     );
     world.others_call(CALL + 1, creation("small"));
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     assert!(world.context(CALL).is_some());
     let limit = "8 MiB of settings in all live contexts".to_owned();
     assert_eq!(
@@ -135,7 +135,7 @@ fn c1_higher_limit_admits_more_settings() {
 /// The holder of 999 contexts, which gets no events.
 fn unwatched_holder() -> World {
     let mut world = site(999, 1_000, "{}");
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     world.pass(ms(100));
     world.watched = false;
     world
@@ -180,7 +180,7 @@ fn s10_lost_watch_rereads_without_pause() {
     // The pass that is under way has left one of them behind.
     world.driver_says(999, ENDED);
     world.driver_says(1, ENDED);
-    world.tell(Input::StoreChanged(Change::Everything));
+    world.handle(Input::StoreChanged(Change::Everything));
     assert!(world.ended(999).is_some() && world.ended(1).is_some());
 }
 
@@ -192,7 +192,7 @@ fn c8_event_flood_read_in_parts() {
         .map(context_id)
         .flat_map(|id| [layout().context(&id), layout().life(&id)]);
     world.watched = true;
-    world.tell_changes(keys.collect());
+    world.notify(keys.collect());
     world.run();
     assert!(world.ended(999).is_some());
     assert_eq!(
@@ -204,9 +204,9 @@ fn c8_event_flood_read_in_parts() {
 #[test]
 fn e3_driver_checks_are_spread() {
     let mut world = site(999, 1_000, "{}");
-    world.tell(Input::Link(LinkEvent::Down { peer: driver() }));
+    world.handle(Input::Link(LinkEvent::Down { peer: driver() }));
     world.forget();
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     let mut checked = BTreeSet::new();
     for _ in 0..40 {
         assert!(world.effects.len() <= 64, "{}", world.effects.len());
@@ -234,7 +234,7 @@ fn disconnect_removes_only_own_hints() {
     let mut world = World::holder();
     let [old, new] = [7, 8].map(|n| Identity::new(Address::new("host", 0), Incarnation(n)));
     for (peer, n) in [(&old, 1), (&old, 2), (&new, 2)] {
-        world.tell(Input::Link(LinkEvent::Up { peer: peer.clone() }));
+        world.handle(Input::Link(LinkEvent::Up { peer: peer.clone() }));
         let heartbeat = Message::DriverBeat {
             sequence: n,
             context: context_id(n),
@@ -244,7 +244,7 @@ fn disconnect_removes_only_own_hints() {
         };
         world.says(peer, heartbeat);
     }
-    world.tell(Input::Link(LinkEvent::Down { peer: old }));
+    world.handle(Input::Link(LinkEvent::Down { peer: old }));
     let drivers = &world.server.node.service().drivers;
     assert_eq!(
         [1, 2].map(|n| drivers.driver_of(&context_id(n))),

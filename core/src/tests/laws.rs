@@ -1,9 +1,9 @@
 //! Properties that hold for any inputs, in any order and at any time.
 
 use super::fixtures::{context_id, creation, deletion, job_id, job_key, key, new_job};
-use super::invariants::lawful;
+use super::invariants::check_transaction;
 use super::unknown_fields::is_newer;
-use super::world::{Say, World, config, layout, ms, reborn, s, secs};
+use super::world::{StoreResponse, World, config, layout, ms, reincarnated, s, secs};
 use crate::config::seed_digest;
 use crate::identity::{CallId, Identity};
 use crate::input::{Command, Input, LinkEvent, RequestId, Ticket, Verdict};
@@ -28,25 +28,25 @@ enum Start {
 #[derive(Clone, Debug)]
 enum Step {
     Pass(u64),
-    Sleep(u64),
+    Pause(u64),
     Meets(u16),
-    Reborn(u16),
+    Reincarnated(u16),
     Silence(u16),
-    Deaf(u16, u16),
+    Unreachable(u16, u16),
     Vacant(u16, bool),
     StoreAge(u16, u64),
     Link(u8, u16),
-    Away(bool),
+    Unavailable(bool),
     Watched(bool),
     SlowReads,
     ReleaseReads,
     Hold(u8),
     CarryOut,
-    LetGo(Say),
-    AnswerHeld(Say),
-    Lists(Vec<u16>),
+    LetGo(StoreResponse),
+    AnswerHeld(StoreResponse),
+    Roster(Vec<u16>),
     Takes(u16),
-    Pulse,
+    StoreHeartbeat,
     Challenge(u16, u64),
     Announce(u16, u64),
     Damage(u8),
@@ -64,13 +64,13 @@ enum Step {
     Leave,
 }
 
-fn say() -> impl Strategy<Value = Say> {
+fn response() -> impl Strategy<Value = StoreResponse> {
     prop_oneof![
-        3 => Just(Say::Commit),
-        1 => (0..3_usize).prop_map(Say::Refuse),
-        1 => Just(Say::Lost),
-        1 => Just(Say::Unknown),
-        1 => Just(Say::NotSent),
+        3 => Just(StoreResponse::Commit),
+        1 => (0..3_usize).prop_map(StoreResponse::Refuse),
+        1 => Just(StoreResponse::Lost),
+        1 => Just(StoreResponse::Unknown),
+        1 => Just(StoreResponse::NotSent),
     ]
 }
 
@@ -78,28 +78,28 @@ fn step() -> impl Strategy<Value = Step> {
     let n = || 1..=4_u16;
     let peers = prop_oneof![
         3 => n().prop_map(Step::Meets),
-        1 => n().prop_map(Step::Reborn),
+        1 => n().prop_map(Step::Reincarnated),
         3 => n().prop_map(Step::Silence),
-        2 => (n(), n()).prop_map(|(one, other)| Step::Deaf(one, other)),
-        1 => (n(), any::<bool>()).prop_map(|(one, vacant)| Step::Vacant(one, vacant)),
-        1 => (n(), 0..5_000_u64).prop_map(|(one, age)| Step::StoreAge(one, age)),
-        3 => (0..4_u8, n()).prop_map(|(what, one)| Step::Link(what, one)),
-        4 => (0..8_u8, n(), 0..8_u64).prop_map(|(what, one, g)| Step::Message(what, one, g)),
+        2 => (n(), n()).prop_map(|(n, other)| Step::Unreachable(n, other)),
+        1 => (n(), any::<bool>()).prop_map(|(n, vacant)| Step::Vacant(n, vacant)),
+        1 => (n(), 0..5_000_u64).prop_map(|(n, age)| Step::StoreAge(n, age)),
+        3 => (0..4_u8, n()).prop_map(|(what, n)| Step::Link(what, n)),
+        4 => (0..8_u8, n(), 0..8_u64).prop_map(|(what, n, g)| Step::Message(what, n, g)),
     ];
     let store = prop_oneof![
-        2 => any::<bool>().prop_map(Step::Away),
+        2 => any::<bool>().prop_map(Step::Unavailable),
         1 => any::<bool>().prop_map(Step::Watched),
         2 => Just(Step::SlowReads),
         2 => Just(Step::ReleaseReads),
         4 => (0..8_u8).prop_map(Step::Hold),
         1 => Just(Step::CarryOut),
-        3 => say().prop_map(Step::LetGo),
-        3 => say().prop_map(Step::AnswerHeld),
-        2 => prop::collection::vec(n(), 0..4).prop_map(Step::Lists),
+        3 => response().prop_map(Step::LetGo),
+        3 => response().prop_map(Step::AnswerHeld),
+        2 => prop::collection::vec(n(), 0..4).prop_map(Step::Roster),
         2 => n().prop_map(Step::Takes),
-        2 => Just(Step::Pulse),
-        1 => (n(), 4..8_u64).prop_map(|(one, epoch)| Step::Challenge(one, epoch)),
-        1 => (n(), 2..6_u64).prop_map(|(one, g)| Step::Announce(one, g)),
+        2 => Just(Step::StoreHeartbeat),
+        1 => (n(), 4..8_u64).prop_map(|(n, epoch)| Step::Challenge(n, epoch)),
+        1 => (n(), 2..6_u64).prop_map(|(n, g)| Step::Announce(n, g)),
         1 => (0..3_u8).prop_map(Step::Damage),
         2 => (0..12_u8).prop_map(Step::Newer),
         1 => Just(Step::Everything),
@@ -107,17 +107,17 @@ fn step() -> impl Strategy<Value = Step> {
     ];
     let id = || 1..=4_u64;
     let clients = prop_oneof![
-        4 => (id(), any::<bool>()).prop_map(|(one, keyed)| Step::Create(one, keyed)),
-        3 => (5..=8_u64, any::<bool>()).prop_map(|(one, keyed)| Step::Delete(one, keyed)),
-        3 => (11..=14_u64, any::<bool>()).prop_map(|(one, sync)| Step::Submit(one, sync)),
+        4 => (id(), any::<bool>()).prop_map(|(n, keyed)| Step::Create(n, keyed)),
+        3 => (5..=8_u64, any::<bool>()).prop_map(|(n, keyed)| Step::Delete(n, keyed)),
+        3 => (11..=14_u64, any::<bool>()).prop_map(|(n, sync)| Step::Submit(n, sync)),
         1 => (11..=14_u64).prop_map(Step::Kill),
         1 => (1..=14_u64).prop_map(Step::Forget),
-        2 => (21..=24_u64, any::<bool>()).prop_map(|(one, new)| Step::OthersCall(one, new)),
+        2 => (21..=24_u64, any::<bool>()).prop_map(|(n, new)| Step::OthersCall(n, new)),
         6 => (0..8_u8).prop_map(Step::Driver),
     ];
     prop_oneof![
         8 => prop_oneof![1..200_u64, 1..5_000_u64, 1..40_000_u64].prop_map(Step::Pass),
-        1 => (1..20_000_u64).prop_map(Step::Sleep),
+        1 => (1..20_000_u64).prop_map(Step::Pause),
         8 => peers,
         10 => store,
         8 => clients,
@@ -142,25 +142,25 @@ fn others(world: &World, n: u16) -> Option<Identity> {
 fn take(world: &mut World, step: Step) {
     match step {
         Step::Pass(millis) => world.pass(ms(millis)),
-        Step::Sleep(millis) => world.sleep(ms(millis)),
+        Step::Pause(millis) => world.pause(ms(millis)),
         Step::Meets(n) => {
             if let Some(peer) = others(world, n) {
                 world.meets(&peer);
             }
         }
-        Step::Reborn(n) => {
+        Step::Reincarnated(n) => {
             if others(world, n).is_some() {
-                world.meets(&reborn(n));
+                world.meets(&reincarnated(n));
             }
         }
         Step::Silence(n) => {
             if let Some(peer) = world.peers.get_mut(&s(n)) {
-                peer.beats = false;
+                peer.sends_heartbeats = false;
             }
         }
-        Step::Deaf(one, other) => {
-            if let Some(peer) = world.peers.get_mut(&s(one)) {
-                peer.hears.remove(&s(other));
+        Step::Unreachable(n, other) => {
+            if let Some(peer) = world.peers.get_mut(&s(n)) {
+                peer.reaches.remove(&s(other));
             }
         }
         Step::Vacant(n, vacant) => {
@@ -176,7 +176,7 @@ fn take(world: &mut World, step: Step) {
         Step::Link(what, n) => link(world, what, n),
         Step::Message(what, n, generation) => message(world, what, n, generation),
         Step::Driver(what) => drive(world, what),
-        Step::Leave => world.tell(Input::Command(Command::Leave)),
+        Step::Leave => world.handle(Input::Command(Command::Leave)),
         Step::Create(n, keyed) => {
             let key = keyed.then(|| key("ab1", "body")).flatten();
             world.asks_with(n, creation(&format!("etl{}", n % 2)), key, secs(30));
@@ -193,11 +193,11 @@ fn take(world: &mut World, step: Step) {
         Step::Kill(n) => {
             let request = RequestId(n + 100);
             let job = job_id(n);
-            world.tell(Input::Command(Command::KillJob { request, job }));
+            world.handle(Input::Command(Command::KillJob { request, job }));
         }
         Step::Forget(n) => {
             let request = RequestId(n);
-            world.tell(Input::Command(Command::Forget { request }));
+            world.handle(Input::Command(Command::Forget { request }));
         }
         other => store(world, other),
     }
@@ -206,20 +206,20 @@ fn take(world: &mut World, step: Step) {
 fn store(world: &mut World, step: Step) {
     let exists = world.roster().is_some();
     match step {
-        Step::Away(away) => world.store_away = away,
+        Step::Unavailable(unavailable) => world.store_unavailable = unavailable,
         Step::Watched(watched) => world.watched = watched,
         Step::SlowReads => world.slow_reads = true,
         Step::ReleaseReads => world.release_reads(),
         Step::Hold(what) => world.hold(holdable()[usize::from(what)].clone()),
         Step::CarryOut if world.has_held() => world.carry_out_held(),
-        Step::LetGo(say) if world.has_held() => world.let_go(say),
-        Step::AnswerHeld(say) if world.has_held() => world.answer_held(say),
-        Step::Lists(listed) if exists => {
-            let listed: BTreeSet<_> = listed.into_iter().map(s).collect();
-            world.lists(&listed.into_iter().collect::<Vec<_>>());
+        Step::LetGo(response) if world.has_held() => world.let_go(response),
+        Step::AnswerHeld(response) if world.has_held() => world.answer_held(response),
+        Step::Roster(members) if exists => {
+            let members: BTreeSet<_> = members.into_iter().map(s).collect();
+            world.writes_roster(&members.into_iter().collect::<Vec<_>>());
         }
-        Step::Takes(n) if exists => world.takes_office(&s(n)),
-        Step::Pulse if exists => world.pulses(),
+        Step::Takes(n) if exists => world.takes_singleton(&s(n)),
+        Step::StoreHeartbeat if exists => world.store_heartbeat(),
         Step::Challenge(n, epoch) if exists => {
             let record = ChallengeRecord {
                 epoch: Epoch(epoch),
@@ -242,7 +242,7 @@ fn store(world: &mut World, step: Step) {
             let all = [layout().challenge(), layout().split(), layout().call(&id)];
             let key = all[usize::from(what)].clone();
             if world.get_text(&key).is_some() {
-                world.other(|one| one.put_any(key, "{".into()));
+                world.other(|write| write.put_any(key, "{".into()));
             }
         }
         Step::Newer(what) => {
@@ -255,7 +255,7 @@ fn store(world: &mut World, step: Step) {
                 world.newer(key);
             }
         }
-        Step::Everything => world.tell(Input::StoreChanged(Change::Everything)),
+        Step::Everything => world.handle(Input::StoreChanged(Change::Everything)),
         Step::OthersCall(n, new) if exists && world.keys_with(&format!("{n:012x}")).is_empty() => {
             let operation = if new {
                 creation("etl1")
@@ -268,9 +268,9 @@ fn store(world: &mut World, step: Step) {
             // Tickets of store operations that were already answered, or never sent.
             let ticket = Ticket(if n < 50 { n + 1_000_000 } else { 1 });
             let outcome = ReadOutcome::Snapshot(Snapshot::default());
-            world.tell(Input::Read { ticket, outcome });
+            world.handle(Input::Read { ticket, outcome });
             let outcome = CommitOutcome::Unknown;
-            world.tell(Input::Committed { ticket, outcome });
+            world.handle(Input::Committed { ticket, outcome });
         }
         _ => {}
     }
@@ -294,7 +294,7 @@ fn link(world: &mut World, what: u8, n: u16) {
     let (Some(peer), address) = (others(world, n), s(n).address) else {
         return;
     };
-    world.tell(Input::Link(match what {
+    world.handle(Input::Link(match what {
         0 => LinkEvent::Up { peer },
         1 => LinkEvent::Down { peer },
         2 => LinkEvent::Refused { address },
@@ -351,7 +351,7 @@ fn drive(world: &mut World, what: u8) {
 
 fn run(start: Start, steps: &[Step]) -> World {
     let mut world = begin(start);
-    world.judge = Some(lawful);
+    world.check = Some(check_transaction);
     for step in steps {
         take(&mut world, step.clone());
         assert!(world.stops.len() <= 1, "{:?}", world.stops);
@@ -383,11 +383,11 @@ proptest! {
     fn equal_inputs_give_equal_outputs(
         steps in prop::collection::vec(step(), 1..25),
     ) {
-        let one = run(Start::Holder, &steps);
+        let first = run(Start::Holder, &steps);
         let other = run(Start::Holder, &steps);
-        prop_assert_eq!(one.commits, other.commits);
-        prop_assert_eq!(one.sent, other.sent);
-        prop_assert_eq!(one.events, other.events);
-        prop_assert_eq!(one.effects, other.effects);
+        prop_assert_eq!(first.commits, other.commits);
+        prop_assert_eq!(first.sent, other.sent);
+        prop_assert_eq!(first.events, other.events);
+        prop_assert_eq!(first.effects, other.effects);
     }
 }

@@ -3,7 +3,7 @@
 use super::fixtures::creation;
 use super::joining::asks_to_join;
 use super::propagation::gossips;
-use super::world::{Say, World, layout, ms, s, secs};
+use super::world::{StoreResponse, World, layout, ms, s, secs};
 use crate::gossip::Status;
 use crate::identity::Identity;
 use crate::input::{Command, Input};
@@ -15,14 +15,14 @@ use crate::store::transaction::CommitOutcome;
 use crate::wire::{Message, NackReason};
 
 fn leaves(world: &mut World) {
-    world.tell(Input::Command(Command::Leave));
+    world.handle(Input::Command(Command::Leave));
 }
 
 fn ready(world: &World) -> bool {
     world.server.view(world.now).ready
 }
 
-fn grants(world: &World) -> Vec<Vec<String>> {
+fn hand_overs(world: &World) -> Vec<Vec<String>> {
     world.written(&layout().singleton())
 }
 
@@ -33,7 +33,7 @@ fn s3_draining_holder_serves_unready() {
     leaves(&mut world);
     assert!(!ready(&world));
     world.pass(ms(1_900));
-    assert_eq!(grants(&world), [[""; 0]; 0]);
+    assert_eq!(hand_overs(&world), [[""; 0]; 0]);
     world.asks(1, creation("etl"));
     assert!(matches!(world.call(1), Some(CallState::Accepted { .. })));
 }
@@ -46,13 +46,16 @@ fn s3_hand_over_to_next_oldest() {
     world.forget();
     leaves(&mut world);
     world.pass(ms(2_050));
-    let grant = ["put singleton@0", "check cluster@0", "put pulse"];
-    assert_eq!(grants(&world), [grant]);
-    assert_eq!((world.office().epoch.0, world.office().holder), (6, s(2)));
+    let hand_over = ["put singleton@0", "check cluster@0", "put pulse"];
+    assert_eq!(hand_overs(&world), [hand_over]);
+    assert_eq!(
+        (world.singleton().epoch.0, world.singleton().holder),
+        (6, s(2))
+    );
     let change = ["put cluster@0", "check singleton@1"];
     assert_eq!(world.written(&cluster_key()), [change]);
     assert_eq!(
-        (world.listed(), &world.stops[..]),
+        (world.members(), &world.stops[..]),
         (vec![s(2), s(3)], &[StopReason::Left][..])
     );
 }
@@ -65,8 +68,8 @@ fn s3_unreachable_member_is_no_successor() {
     world.pass(secs(6));
     leaves(&mut world);
     world.pass(ms(2_050));
-    assert_eq!(world.office().holder, s(3));
-    assert_eq!(world.listed(), [s(2), s(3)]);
+    assert_eq!(world.singleton().holder, s(3));
+    assert_eq!(world.members(), [s(2), s(3)]);
 }
 
 /// Another server says in its gossip that it leaves.
@@ -77,14 +80,18 @@ pub(super) fn says_that_it_leaves(world: &mut World, n: u16) {
 /// S3: otherwise the singleton would move a second time.
 #[test]
 fn s3_staying_successor_is_preferred() {
-    for (leaving, heir) in [(vec![], 2), (vec![2], 3), (vec![3], 2), (vec![2, 3], 2)] {
+    for (leaving, successor) in [(vec![], 2), (vec![2], 3), (vec![3], 2), (vec![2, 3], 2)] {
         let mut world = World::member(1, &[1, 2, 3], 1);
         for n in &leaving {
             says_that_it_leaves(&mut world, *n);
         }
         leaves(&mut world);
         world.pass(ms(2_050));
-        assert_eq!(world.office().holder, s(heir), "while {leaving:?} leave");
+        assert_eq!(
+            world.singleton().holder,
+            s(successor),
+            "while {leaving:?} leave"
+        );
     }
 }
 
@@ -92,12 +99,15 @@ fn s3_staying_successor_is_preferred() {
 #[test]
 fn s3_leaving_successor_needs_one_transaction() {
     let mut world = World::member(1, &[1, 2], 1);
-    let epoch = world.office().epoch.0;
+    let epoch = world.singleton().epoch.0;
     says_that_it_leaves(&mut world, 2);
     leaves(&mut world);
     world.pass(ms(2_050));
-    assert_eq!((world.listed(), world.office().holder), (vec![s(2)], s(2)));
-    assert_eq!(world.office().epoch.0, epoch + 1);
+    assert_eq!(
+        (world.members(), world.singleton().holder),
+        (vec![s(2)], s(2))
+    );
+    assert_eq!(world.singleton().epoch.0, epoch + 1);
     let one_step = world.written(&cluster_key());
     assert_eq!(world.written(&layout().singleton()), one_step);
 }
@@ -107,10 +117,10 @@ fn s3_leaving_successor_needs_one_transaction() {
 fn s8_leaving_server_is_no_candidate() {
     let mut world = World::member(3, &[1, 2, 3], 1);
     says_that_it_leaves(&mut world, 2);
-    world.tell(Input::Link(crate::input::LinkEvent::Up {
-        peer: super::world::reborn(1),
+    world.handle(Input::Link(crate::input::LinkEvent::Up {
+        peer: super::world::reincarnated(1),
     }));
-    assert_eq!(world.office().holder, s(3), "at once");
+    assert_eq!(world.singleton().holder, s(3), "at once");
 }
 
 /// S8: it serves while it drains if no other member can; then it exits and leaves the singleton to
@@ -120,15 +130,18 @@ fn s8_leaver_takes_over_when_alone() {
     let mut world = World::member(2, &[1, 2], 1);
     leaves(&mut world);
     world.silence(&s(1));
-    world.tell(Input::Link(crate::input::LinkEvent::Up {
-        peer: super::world::reborn(1),
+    world.handle(Input::Link(crate::input::LinkEvent::Up {
+        peer: super::world::reincarnated(1),
     }));
-    assert_eq!(world.office().holder, s(2));
+    assert_eq!(world.singleton().holder, s(2));
     world.asks(1, creation("etl"));
     assert!(matches!(world.call(1), Some(CallState::Accepted { .. })));
     world.pass(ms(2_100));
-    assert_eq!((world.listed(), world.office().epoch.0), (vec![s(1)], 7));
-    assert_eq!(world.office().holder, s(1));
+    assert_eq!(
+        (world.members(), world.singleton().epoch.0),
+        (vec![s(1)], 7)
+    );
+    assert_eq!(world.singleton().holder, s(1));
     assert_eq!(world.stops, [StopReason::Left]);
 }
 
@@ -136,19 +149,22 @@ fn s8_leaver_takes_over_when_alone() {
 /// handed over to the same member again.
 #[test]
 fn s3_returned_singleton_skips_same_successor() {
-    for (listed, heirs) in [(&[1, 2][..], 0), (&[1, 2, 3], 1)] {
-        let mut world = World::member(1, listed, 1);
+    for (members, successors) in [(&[1, 2][..], 0), (&[1, 2, 3], 1)] {
+        let mut world = World::member(1, members, 1);
         world.hold(layout().singleton());
         world.hold(cluster_key());
         leaves(&mut world);
         world.pass(ms(2_050));
-        world.answer_held(Say::Commit);
-        assert_eq!((world.office().epoch.0, world.office().holder), (6, s(2)));
-        world.takes_office(&s(1));
+        world.answer_held(StoreResponse::Commit);
+        assert_eq!(
+            (world.singleton().epoch.0, world.singleton().holder),
+            (6, s(2))
+        );
+        world.takes_singleton(&s(1));
         world.pass(ms(500));
-        let again = |one: &Vec<String>| one.iter().any(|part| part == "put singleton@2");
-        let given = world.held().iter().filter(|one| again(one)).count();
-        assert_eq!(given, heirs, "among {listed:?}");
+        let again = |ops: &Vec<String>| ops.iter().any(|part| part == "put singleton@2");
+        let given = world.held().iter().filter(|ops| again(ops)).count();
+        assert_eq!(given, successors, "among {members:?}");
     }
 }
 
@@ -160,11 +176,14 @@ fn s3_changed_roster_repeats_hand_over() {
     leaves(&mut world);
     world.pass(ms(2_050));
     world.watched = false;
-    world.lists(&[s(1), s(3)]);
-    world.let_go(Say::Commit);
-    assert_eq!(world.office().holder, s(1));
+    world.writes_roster(&[s(1), s(3)]);
+    world.let_go(StoreResponse::Commit);
+    assert_eq!(world.singleton().holder, s(1));
     world.pass(secs(1));
-    assert_eq!((world.office().holder, world.listed()), (s(3), vec![s(3)]));
+    assert_eq!(
+        (world.singleton().holder, world.members()),
+        (s(3), vec![s(3)])
+    );
     assert_eq!(world.stops, [StopReason::Left]);
 }
 
@@ -174,9 +193,12 @@ fn s3_lost_response_repeats_nothing() {
     world.hold(layout().singleton());
     leaves(&mut world);
     world.pass(ms(2_050));
-    world.let_go(Say::Lost);
+    world.let_go(StoreResponse::Lost);
     world.pass(secs(1));
-    assert_eq!((grants(&world).len(), world.office().epoch.0), (1, 6));
+    assert_eq!(
+        (hand_overs(&world).len(), world.singleton().epoch.0),
+        (1, 6)
+    );
     assert_eq!(world.stops, [StopReason::Left]);
 }
 
@@ -186,7 +208,7 @@ fn s3_last_server_empties_roster() {
     let mut world = World::holder();
     leaves(&mut world);
     world.pass(ms(250));
-    assert_eq!((world.listed(), world.office().holder), (vec![], s(1)));
+    assert_eq!((world.members(), world.singleton().holder), (vec![], s(1)));
     assert_eq!(world.stops, [StopReason::Left]);
 }
 
@@ -208,7 +230,7 @@ fn s3_last_server_drains_requests() {
 fn s3_timeout_without_store_or_peers() {
     for n in [1, 2] {
         let mut world = World::member(n, &[1, 2, 3], 1);
-        world.store_away = true;
+        world.store_unavailable = true;
         for other in (1..=3).filter(|other| *other != n) {
             world.silence(&s(other));
         }
@@ -230,7 +252,7 @@ fn r1_leaver_removes_itself() {
     leaves(&mut world);
     world.pass(ms(2_050));
     assert_eq!(
-        (world.listed(), world.office().holder),
+        (world.members(), world.singleton().holder),
         (vec![s(1), s(3)], s(1))
     );
     assert_eq!(world.stops, [StopReason::Left]);
@@ -253,13 +275,16 @@ fn s3_removed_holder_is_fenced() {
     let off = ["put cluster@0", "put singleton@0", "put pulse"];
     assert_eq!(world.held().last().unwrap(), &off);
     let (ticket, transaction) = world.held.pop_back().unwrap();
-    world.answer_commit(ticket, &transaction, Say::Commit);
+    world.answer_commit(ticket, &transaction, StoreResponse::Commit);
     world.run();
-    assert_eq!(world.listed(), [s(2), s(3)]);
-    assert_eq!((world.office().epoch.0, world.office().holder), (6, s(2)));
+    assert_eq!(world.members(), [s(2), s(3)]);
+    assert_eq!(
+        (world.singleton().epoch.0, world.singleton().holder),
+        (6, s(2))
+    );
     assert_eq!(world.stops, [StopReason::Left]);
-    let (_, pulse) = world.held.pop_front().unwrap();
-    let (outcome, _) = world.store.commit(&pulse, world.stamp());
+    let (_, heartbeat) = world.held.pop_front().unwrap();
+    let (outcome, _) = world.store.commit(&heartbeat, world.stamp());
     assert_eq!(outcome, CommitOutcome::Refused { operation: 0 });
 }
 
@@ -286,8 +311,8 @@ fn s3_leaver_does_not_take_over() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     leaves(&mut world);
     world.silence(&s(1));
-    world.tell(Input::Link(crate::input::LinkEvent::Up {
-        peer: super::world::reborn(1),
+    world.handle(Input::Link(crate::input::LinkEvent::Up {
+        peer: super::world::reincarnated(1),
     }));
     world.pass(ms(1_900));
     assert_eq!(world.commits, []);
@@ -304,9 +329,9 @@ fn s3_leaver_admits_no_joiner() {
             seeds: String::new(),
         },
     );
-    let nack = |one: &(Identity, Message)| {
+    let nack = |sent: &(Identity, Message)| {
         let reason = NackReason::Leaving;
-        one.0 == s(3) && matches!(&one.1, Message::ContactNack { reason: r, .. } if *r == reason)
+        sent.0 == s(3) && matches!(&sent.1, Message::ContactNack { reason: r, .. } if *r == reason)
     };
     assert!(world.sent.iter().any(nack));
     let generation = Generation(3);
@@ -336,7 +361,7 @@ fn s3_leaver_gossips_its_status() {
     assert!(
         leaving
             .into_iter()
-            .any(|one| one == (&s(1), Status::Leaving))
+            .any(|sent| sent == (&s(1), Status::Leaving))
     );
 }
 
@@ -348,7 +373,7 @@ fn s3_second_request_changes_nothing() {
     leaves(&mut world);
     world.pass(ms(1_050));
     assert_eq!(world.stops, [StopReason::Left]);
-    assert_eq!(world.office().epoch.0, 6);
+    assert_eq!(world.singleton().epoch.0, 6);
 }
 
 /// A split that becomes due while the server leaves is not resolved, and no timer spins.
@@ -397,8 +422,8 @@ fn s8_exiting_member_is_no_successor() {
     says_that_it_exits(&mut world, 1);
     leaves(&mut world);
     world.pass(secs(2));
-    assert_eq!(world.office().holder, s(2));
-    assert_eq!(world.listed(), [1, 2, 4].map(s));
+    assert_eq!(world.singleton().holder, s(2));
+    assert_eq!(world.members(), [1, 2, 4].map(s));
 }
 
 #[test]
@@ -406,7 +431,7 @@ fn r1_refused_removal_is_retried() {
     let mut world = World::member(1, &[1, 2, 3], 2);
     world.hold(cluster_key());
     says_that_it_exits(&mut world, 3);
-    world.let_go(Say::Refuse(0));
+    world.let_go(StoreResponse::Refuse(0));
     world.pass(ms(500));
-    assert_eq!(world.listed(), [s(1), s(2)]);
+    assert_eq!(world.members(), [s(1), s(2)]);
 }

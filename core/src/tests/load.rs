@@ -2,7 +2,7 @@
 
 use super::fixtures::{call_id, deletion, gateway, job_key, key, new_job};
 use super::jobs::kill;
-use super::world::{Say, World, config, layout, ms, secs};
+use super::world::{StoreResponse, World, config, layout, ms, secs};
 use crate::input::{Command, Input, NewJob, RequestId, Ticket};
 use crate::load::{Access, Admission, Class, Refusal, Window, is_urgent_commit, is_urgent_read};
 use crate::output::Answer;
@@ -26,9 +26,9 @@ fn submit_as(world: &mut World, n: u64, user: &str) {
     );
 }
 
-fn answer_oldest_commit(world: &mut World, say: Say) {
+fn answer_oldest_commit(world: &mut World, response: StoreResponse) {
     let (ticket, transaction) = world.held.pop_front().unwrap();
-    world.answer_commit(ticket, &transaction, say);
+    world.answer_commit(ticket, &transaction, response);
     world.run();
 }
 
@@ -42,7 +42,7 @@ fn a6_heartbeats_and_kills_go_first() {
     }
     assert_eq!(world.held.len(), 32);
     kill(&mut world, 5, 1);
-    answer_oldest_commit(&mut world, Say::Commit);
+    answer_oldest_commit(&mut world, StoreResponse::Commit);
     assert!(world.live_job(1).unwrap().kill);
     assert_eq!(world.held.len(), 32);
     world.forget();
@@ -58,12 +58,12 @@ fn a6_dropped_writes_follow_outage() {
         world.asks(n, deletion("etl"));
     }
     world.holding.clear();
-    world.store_away = true;
+    world.store_unavailable = true;
     while !world.held.is_empty() {
-        answer_oldest_commit(&mut world, Say::Unknown);
+        answer_oldest_commit(&mut world, StoreResponse::Unknown);
     }
     assert_eq!(world.written(&layout().call(&call_id(100))).len(), 0);
-    world.store_away = false;
+    world.store_unavailable = false;
     world.pass(secs(1));
     assert!((1..=100).all(|n| world.call(n).is_some() && world.answer_to(n).is_none()));
 }
@@ -75,7 +75,7 @@ fn a7_requests_share_reads() {
     world.watched = false;
     (10..310).for_each(|n| world.job_is_done(n, JobState::Finished));
     world.queries.clear();
-    world.tell(Input::StoreChanged(Change::Everything));
+    world.handle(Input::StoreChanged(Change::Everything));
     assert!((10..310).all(|n| matches!(world.answer_to(n), Some(Answer::JobDone(_)))));
     assert!(world.queries.len() < 20, "{}", world.queries.len());
 }
@@ -163,7 +163,7 @@ fn a6_long_waiting_write_is_dropped() {
     }
     world.asks_with(33, deletion("etl"), None, secs(1));
     world.pass(secs(4));
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert_eq!(world.answer_to(33), Some(&Answer::Unknown));
     assert_eq!(world.call(33), None);
 }
@@ -227,9 +227,9 @@ fn shared_quota_submissions_take_turns() {
             request: RequestId(n),
             job: new_job(n, true).into(),
         };
-        world.tell(Input::Command(submit.charged(Some(account.clone()))));
+        world.handle(Input::Command(submit.charged(Some(account.clone()))));
     }
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert!((10..14).all(|n| world.live_job(n).is_some()));
     assert_eq!(world.commits.len(), 4);
 }

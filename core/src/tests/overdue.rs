@@ -2,7 +2,7 @@
 
 use super::fixtures::{context_id, driver, job_id, job_key, key, new_job};
 use super::jobs::gateway_with_context;
-use super::world::{Say, World, layout, ms, secs};
+use super::world::{StoreResponse, World, layout, ms, secs};
 use crate::output::Answer;
 use crate::records::context::{ContextState, LifeRecord};
 use crate::records::job::{JobRefusal, JobState};
@@ -18,9 +18,9 @@ fn silent_driver(has_lease: bool) -> World {
     world.puts(layout().context(&context_id(1)), &context);
     if has_lease {
         let key = layout().life(&context_id(1));
-        let mut life: LifeRecord = world.get(&key).unwrap().value;
-        life.set_lease(&Lease::new(driver().incarnation, &policy));
-        world.puts(key, &life);
+        let mut status: LifeRecord = world.get(&key).unwrap().value;
+        status.set_lease(&Lease::new(driver().incarnation, &policy));
+        world.puts(key, &status);
     }
     world
 }
@@ -110,7 +110,7 @@ fn driver_wins_against_withdrawal() {
         world.pass(secs(20));
         world.job_becomes(1, JobState::Running);
         assert_eq!(world.answer_to(1), None);
-        world.let_go(Say::Commit);
+        world.let_go(StoreResponse::Commit);
         world.pass(secs(1));
         let answer = match sync {
             true => Answer::JobWaiting { job: job_id(1) },
@@ -128,7 +128,7 @@ fn unknown_withdrawal_answers_unknown() {
     world.pass(secs(20));
     for _ in 0..100 {
         if world.has_held() {
-            world.answer_held(Say::Unknown);
+            world.answer_held(StoreResponse::Unknown);
         }
         world.pass(ms(100));
     }
@@ -147,7 +147,7 @@ fn refusal_overtakes_withdrawal() {
             refusal: JobRefusal::WrongType,
         },
     );
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     world.pass(secs(1));
     assert_eq!(
         world.answer_to(1),
@@ -157,13 +157,13 @@ fn refusal_overtakes_withdrawal() {
 
 #[test]
 fn read_confirms_lost_withdrawal_response() {
-    for submission in [Say::Commit, Say::Lost] {
+    for submission in [StoreResponse::Commit, StoreResponse::Lost] {
         let mut world = silent_driver(true);
         world.hold(job_key(1));
         world.submits(1, false);
         world.answer_held(submission);
         world.pass(secs(20));
-        world.let_go(Say::Lost);
+        world.let_go(StoreResponse::Lost);
         world.pass(secs(1));
         assert_eq!(world.answer_to(1), Some(&restarting()));
     }

@@ -2,7 +2,7 @@
 //! (rules B1, S9, W1, W4).
 
 use super::fixtures::{call_id, context_id, creation, deletion};
-use super::world::{Say, World, layout, ms, s, secs};
+use super::world::{StoreResponse, World, layout, ms, s, secs};
 use crate::input::Input;
 use crate::output::ClusterEvent;
 use crate::records::call::{CallOutcome, CallState};
@@ -11,7 +11,7 @@ use crate::store::transaction::Change;
 
 fn listings(world: &World) -> usize {
     let all = world.queries.iter();
-    all.filter(|one| one.pages.contains_key(&layout().contexts()))
+    all.filter(|query| query.pages.contains_key(&layout().contexts()))
         .count()
 }
 
@@ -21,7 +21,7 @@ fn b1_events_share_next_read() {
     world.forget();
     world.slow_reads = true;
     for _ in 0..5 {
-        world.tell(Input::StoreChanged(Change::Everything));
+        world.handle(Input::StoreChanged(Change::Everything));
     }
     assert_eq!(listings(&world), 1);
     world.release_reads();
@@ -31,10 +31,10 @@ fn b1_events_share_next_read() {
 #[test]
 fn b1_failed_read_is_retried_promptly() {
     let mut world = World::holder();
-    world.store_away = true;
+    world.store_unavailable = true;
     world.others_call(1, deletion("none"));
-    world.tell(Input::StoreChanged(Change::Everything));
-    world.store_away = false;
+    world.handle(Input::StoreChanged(Change::Everything));
+    world.store_unavailable = false;
     world.pass(ms(100));
     assert_eq!(world.settled(1), Some(CallOutcome::ContextNotFound));
 }
@@ -46,8 +46,8 @@ fn stale_read_keeps_own_write() {
     world.hold(call.clone());
     world.others_call(1, creation("etl"));
     world.slow_reads = true;
-    world.tell(Input::StoreChanged(Change::Everything));
-    world.let_go(Say::Commit);
+    world.handle(Input::StoreChanged(Change::Everything));
+    world.let_go(StoreResponse::Commit);
     world.release_reads();
     assert_eq!(world.written(&call).len(), 1, "it was decided once");
     assert_eq!(world.launches(), [1]);
@@ -63,7 +63,7 @@ fn late_response_keeps_later_changes() {
     world.holding.clear();
     world.driver_takes(1);
     world.driver_is_ready(1);
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     world.forget();
     world.others_call(2, deletion("etl"));
     assert!(world.call(2).is_some_and(|call| call != CallState::Open));
@@ -76,7 +76,7 @@ fn w4_unknown_decision_is_read_immediately() {
     world.hold(layout().context(&context_id(1)));
     world.others_call(1, creation("etl"));
     world.watched = false;
-    world.let_go(Say::Lost);
+    world.let_go(StoreResponse::Lost);
     assert_eq!(world.launches(), [1]);
 }
 
@@ -86,8 +86,8 @@ fn w1_refused_fence_ends_tenure() {
     world.hold(layout().context(&context_id(1)));
     world.others_call(1, creation("etl"));
     world.watched = false;
-    world.takes_office(&s(2));
-    world.let_go(Say::Commit);
+    world.takes_singleton(&s(2));
+    world.let_go(StoreResponse::Commit);
     let epoch = Epoch(6);
     assert!(world.events.contains(&ClusterEvent::SteppedDown { epoch }));
 }
@@ -99,11 +99,11 @@ fn s9_earlier_tenures_read_is_ignored() {
     world.others_call(1, deletion("none"));
     let old = world.slow.pop_back().unwrap();
     world.release_reads();
-    world.takes_office(&s(2));
-    world.takes_office(&s(1));
+    world.takes_singleton(&s(2));
+    world.takes_singleton(&s(1));
     assert_eq!(world.settled(1), Some(CallOutcome::ContextNotFound));
     world.forget();
-    world.tell(old);
+    world.handle(old);
     assert_eq!(world.commits, []);
 }
 
@@ -124,9 +124,9 @@ fn s5_unsent_challenge_is_retried_promptly() {
     world.hold(layout().challenge());
     world.silence(&s(1));
     world.pass(ms(700));
-    world.let_go(Say::NotSent);
+    world.let_go(StoreResponse::NotSent);
     world.pass(ms(100));
     let challenged = ClusterEvent::Challenged { member: s(1) };
-    let made = world.events.iter().filter(|one| **one == challenged);
+    let made = world.events.iter().filter(|event| **event == challenged);
     assert_eq!(made.count(), 2);
 }

@@ -1,7 +1,7 @@
 //! Proofs of death that are repeated, refuted or outdated (rule S4).
 
 use super::singleton::{broke, refused, taken_by};
-use super::world::{World, ms, reborn, s};
+use super::world::{World, ms, reincarnated, s};
 use crate::input::{Input, LinkEvent};
 use crate::output::ClusterEvent::{ProofOfDeath, Reachable, Unreachable};
 use crate::output::TakenBy;
@@ -23,7 +23,9 @@ fn copies(world: &World, value: &impl std::fmt::Debug) -> usize {
 fn s4_second_proof_is_not_reported() {
     let mut world = World::member(3, &[1, 2, 3], 1);
     dies(&mut world, 1);
-    world.tell(Input::Link(LinkEvent::Up { peer: reborn(1) }));
+    world.handle(Input::Link(LinkEvent::Up {
+        peer: reincarnated(1),
+    }));
     let proof = ProofOfDeath {
         member: s(1),
         how: "refused",
@@ -35,7 +37,7 @@ fn s4_second_proof_is_not_reported() {
 fn s4_one_disconnect_gives_one_proof() {
     let mut world = World::member(1, &[1, 2], 1);
     dies(&mut world, 2);
-    world.beat(&s(2));
+    world.heartbeat(&s(2));
     refused(&mut world, 2);
     assert_eq!(
         world.events,
@@ -46,7 +48,9 @@ fn s4_one_disconnect_gives_one_proof() {
 #[test]
 fn s4_never_against_itself() {
     let mut world = World::member(1, &[1, 2], 1);
-    world.tell(Input::Link(LinkEvent::Up { peer: reborn(1) }));
+    world.handle(Input::Link(LinkEvent::Up {
+        peer: reincarnated(1),
+    }));
     assert_eq!(world.events, []);
 }
 
@@ -54,8 +58,8 @@ fn s4_never_against_itself() {
 fn s4_successor_can_be_proved_dead() {
     let mut world = World::member(3, &[1, 2, 3], 1);
     dies(&mut world, 1);
-    world.takes_office(&s(2));
-    world.beat(&s(2));
+    world.takes_singleton(&s(2));
+    world.heartbeat(&s(2));
     dies(&mut world, 2);
     assert_eq!(taken_by(&world), [TakenBy::Proof]);
 }
@@ -65,15 +69,15 @@ fn s4_removed_members_evidence_is_dropped() {
     let remembered = |evidence: fn(&mut World)| {
         let mut world = World::member(4, &[1, 2, 3, 4], 1);
         evidence(&mut world);
-        world.takes_office(&s(2));
-        world.lists(&[2, 3, 4].map(s));
+        world.takes_singleton(&s(2));
+        world.writes_roster(&[2, 3, 4].map(s));
         broke(&mut world, &s(1));
         dies(&mut world, 2);
         copies(&world, &s(1))
     };
     let refuted = |world: &mut World| {
         dies(world, 1);
-        world.beat(&s(1));
+        world.heartbeat(&s(1));
     };
     let usual = remembered(|_| {});
     assert_eq!(remembered(|world| broke(world, &s(1))), usual);

@@ -21,13 +21,13 @@ fn at_rest() -> World {
 }
 
 /// The members that were sent gossip, each once.
-fn told(world: &World) -> Vec<Identity> {
+fn gossip_targets(world: &World) -> Vec<Identity> {
     let all = world.sent.iter();
-    let gossip = all.filter(|(_, one)| matches!(one, Message::Gossip { .. }));
-    let mut told: Vec<_> = gossip.map(|(to, _)| to.clone()).collect();
-    told.sort();
-    told.dedup();
-    told
+    let gossip = all.filter(|(_, message)| matches!(message, Message::Gossip { .. }));
+    let mut gossip_targets: Vec<_> = gossip.map(|(to, _)| to.clone()).collect();
+    gossip_targets.sort();
+    gossip_targets.dedup();
+    gossip_targets
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn idle_gossip_rotates_each_second() {
     let mut world = at_rest();
     world.pass(secs(2));
     assert_eq!(world.sent.len(), 2);
-    assert_eq!(told(&world), [s(1), s(3)]);
+    assert_eq!(gossip_targets(&world), [s(1), s(3)]);
 }
 
 #[test]
@@ -45,16 +45,16 @@ fn member_change_reaches_all_immediately() {
     for news in [leaves, joins] {
         let mut world = at_rest();
         news(&mut world);
-        assert_eq!(told(&world), [s(1), s(3)]);
+        assert_eq!(gossip_targets(&world), [s(1), s(3)]);
     }
 }
 
 #[test]
 fn reconnected_member_gets_gossip() {
     let mut world = at_rest();
-    world.tell(Input::Link(LinkEvent::Down { peer: s(3) }));
-    world.tell(Input::Link(LinkEvent::Up { peer: s(3) }));
-    assert_eq!(told(&world), [s(3)]);
+    world.handle(Input::Link(LinkEvent::Down { peer: s(3) }));
+    world.handle(Input::Link(LinkEvent::Up { peer: s(3) }));
+    assert_eq!(gossip_targets(&world), [s(3)]);
 }
 
 #[test]
@@ -62,25 +62,25 @@ fn roster_and_holder_announced_immediately() {
     let mut world = at_rest();
     let generation = Generation(4);
     let listed = vec![s(1), s(2), s(3), s(4)];
-    world.lists(&listed);
+    world.writes_roster(&listed);
     assert_eq!(world.plan.beat.as_ref().unwrap().generation, generation);
     let epoch = Epoch(6);
     let holder = s(3);
-    world.takes_office(&holder);
+    world.takes_singleton(&holder);
     assert_eq!(world.plan.beat.as_ref().unwrap().epoch, epoch);
     let roster = ClusterEvent::RosterChanged { generation, listed };
-    let office = ClusterEvent::SingletonMoved { epoch, holder };
-    assert_eq!(world.events, [roster, office]);
+    let moved = ClusterEvent::SingletonMoved { epoch, holder };
+    assert_eq!(world.events, [roster, moved]);
 }
 
 #[test]
 fn b1_peers_generation_replaces_lost_event() {
-    let beats: fn(&mut World) = |world| world.beat(&s(1));
+    let sends_heartbeats: fn(&mut World) = |world| world.heartbeat(&s(1));
     let joins: fn(&mut World) = |world| asks_to_join(world, &s(4), 4);
-    for knows in [beats, joins] {
+    for knows in [sends_heartbeats, joins] {
         let mut world = at_rest();
         world.watched = false;
-        world.lists(&[s(1), s(2)]);
+        world.writes_roster(&[s(1), s(2)]);
         knows(&mut world);
         assert_eq!(world.server.view(world.now).generation, Generation(4));
     }
@@ -94,7 +94,7 @@ fn b1_change_during_read_rereads_once() {
     world.slow_reads = true;
     let key = layout().call(&call_id(1));
     for _ in 0..5 {
-        world.tell_changes([key.clone()].into());
+        world.notify([key.clone()].into());
         world.run();
     }
     assert_eq!(world.queries.len(), 1);
@@ -119,15 +119,15 @@ fn rounds_are_20_ms_apart() {
     world.forget();
     asks_to_join(&mut world, &s(5), 3);
     world.pass(ms(19));
-    assert_eq!(told(&world), []);
+    assert_eq!(gossip_targets(&world), []);
     world.pass(ms(1));
-    assert_eq!(told(&world), [s(1), s(3)]);
+    assert_eq!(gossip_targets(&world), [s(1), s(3)]);
 }
 
 #[test]
 fn draining_server_gossips_once() {
     let mut world = at_rest();
-    world.tell(Input::Command(Command::Leave));
+    world.handle(Input::Command(Command::Leave));
     world.pass(ms(500));
     assert_eq!(world.sent.len(), 2);
 }
@@ -149,15 +149,15 @@ fn excess_replies_become_one_round() {
 fn only_members_get_gossip() {
     let mut world = at_rest();
     for peer in [s(2), s(9)] {
-        world.tell(Input::Link(LinkEvent::Up { peer }));
+        world.handle(Input::Link(LinkEvent::Up { peer }));
     }
-    assert_eq!(told(&world), []);
+    assert_eq!(gossip_targets(&world), []);
 }
 
 #[test]
 fn no_gossip_before_first_read() {
     let mut world = World::start(&s(2), at_rest().store, config());
-    world.store_away = true;
+    world.store_unavailable = true;
     gossips(&mut world, 1, |_| true);
-    assert_eq!(told(&world), []);
+    assert_eq!(gossip_targets(&world), []);
 }

@@ -2,10 +2,10 @@
 //!
 //! There is no Welcome message that could be lost or late (F2): the roster in the store admits a
 //! joiner, as one incarnation. So that case is tested with a roster that admits a joiner after it
-//! gave up.
+//! timed out.
 
 use super::joining::asks_to_join;
-use super::world::{World, cluster, config, ms, reborn, s, secs};
+use super::world::{World, cluster, config, ms, reincarnated, s, secs};
 use crate::config::seed_digest;
 use crate::gossip::Status;
 use crate::identity::{Identity, Incarnation};
@@ -18,7 +18,7 @@ use crate::wire::{Message, NackReason};
 fn answers(world: &mut World, member: &Identity) {
     let seeds = seed_digest(&config().seeds);
     let generation = world.roster().unwrap().generation;
-    world.tell(Input::Link(LinkEvent::Up {
+    world.handle(Input::Link(LinkEvent::Up {
         peer: member.clone(),
     }));
     world.says(member, Message::ContactAck { seeds, generation });
@@ -45,7 +45,7 @@ fn f3_seeds_await_slow_first_seed() {
         world.pass(secs(1));
         answers(&mut world, &s(1));
         assert_eq!(joins(&world), [(s(1), 1)]);
-        world.pulses();
+        world.store_heartbeat();
         world.pass(secs(6));
         assert_eq!(world.written(&cluster_key()), [[""; 0]; 0]);
     }
@@ -55,14 +55,14 @@ fn f3_seeds_await_slow_first_seed() {
 #[test]
 fn f4_full_restart_awaits_first_seed() {
     for me in [2, 3] {
-        let mut world = World::newcomer(&reborn(me), &[1, 2, 3], 1);
+        let mut world = World::newcomer(&reincarnated(me), &[1, 2, 3], 1);
         world.pass(secs(29));
         assert_eq!(world.commits, [], "it is the first seed's turn for so long");
-        world.lists(&[reborn(1)]);
-        world.takes_office(&reborn(1));
+        world.writes_roster(&[reincarnated(1)]);
+        world.takes_singleton(&reincarnated(1));
         world.pass(secs(2));
-        answers(&mut world, &reborn(1));
-        assert_eq!(joins(&world), [(reborn(1), 4)]);
+        answers(&mut world, &reincarnated(1));
+        assert_eq!(joins(&world), [(reincarnated(1), 4)]);
         world.pass(secs(7));
         assert_eq!(world.written(&cluster_key()), [[""; 0]; 0]);
     }
@@ -75,67 +75,75 @@ fn f5_joiner_retries_after_member_restart() {
     let mut world = World::newcomer(&s(2), &[1], 1);
     answers(&mut world, &s(1));
     assert_eq!(joins(&world), [(s(1), 3)]);
-    world.tell(Input::Link(LinkEvent::Down { peer: s(1) }));
+    world.handle(Input::Link(LinkEvent::Down { peer: s(1) }));
     let seeds = seed_digest(&config().seeds);
-    world.says(&reborn(1), Message::Contact { seeds });
+    world.says(&reincarnated(1), Message::Contact { seeds });
     let reason = NackReason::Joining;
-    let says_so = |one: &(Identity, Message)| {
-        let (to, message) = one;
-        *to == reborn(1)
+    let says_so = |sent: &(Identity, Message)| {
+        let (to, message) = sent;
+        *to == reincarnated(1)
             && matches!(message, Message::ContactNack { reason: said, .. } if *said == reason)
     };
     assert!(world.sent.iter().any(says_so));
-    world.lists(&[reborn(1)]);
+    world.writes_roster(&[reincarnated(1)]);
     assert_eq!(world.stops, [StopReason::Reincarnate]);
-    assert_eq!(world.commits, [], "it founded nothing");
-    let mut again = World::start(&reborn(2), world.store, config());
+    assert_eq!(world.commits, [], "it did not bootstrap");
+    let mut again = World::start(&reincarnated(2), world.store, config());
     again.run();
-    answers(&mut again, &reborn(1));
-    assert_eq!(joins(&again), [(reborn(1), 4)]);
+    answers(&mut again, &reincarnated(1));
+    assert_eq!(joins(&again), [(reincarnated(1), 4)]);
 }
 
 /// F5, from the other side: the Nack of a joining server is ignored.
 #[test]
 fn f5_restarted_member_bootstraps_despite_joiner() {
-    let mut world = World::newcomer(&reborn(1), &[1], 1);
-    assert_eq!(world.listed(), [reborn(1)]);
+    let mut world = World::newcomer(&reincarnated(1), &[1], 1);
+    assert_eq!(world.members(), [reincarnated(1)]);
     asks_to_join(&mut world, &s(2), 3);
     world.meets(&s(2));
     world.pass(secs(1));
-    assert_eq!(world.listed(), [reborn(1)], "it asked for the old roster");
-    asks_to_join(&mut world, &reborn(2), 4);
-    world.meets(&reborn(2));
+    assert_eq!(
+        world.members(),
+        [reincarnated(1)],
+        "it asked for the old roster"
+    );
+    asks_to_join(&mut world, &reincarnated(2), 4);
+    world.meets(&reincarnated(2));
     world.pass(ms(300));
-    assert_eq!(world.listed(), [reborn(1), reborn(2)]);
+    assert_eq!(world.members(), [reincarnated(1), reincarnated(2)]);
 }
 
-/// F2: a roster admits a joiner after it gave up. That does not admit its next incarnation, which
+/// F2: a roster admits a joiner after it timed out. That does not admit its next incarnation, which
 /// joins in the successor of that roster.
 #[test]
 fn f2_late_admission_skips_next_incarnation() {
-    let mut world = World::newcomer(&reborn(3), &[1, 2], 1);
-    world.lists(&[s(1), s(2), s(3)]);
-    let listed = |event: &ClusterEvent| matches!(event, ClusterEvent::Listed { .. });
-    assert!(!world.events.iter().any(listed) && !world.server.view(world.now).ready);
+    let mut world = World::newcomer(&reincarnated(3), &[1, 2], 1);
+    world.writes_roster(&[s(1), s(2), s(3)]);
+    let is_admission = |event: &ClusterEvent| matches!(event, ClusterEvent::Listed { .. });
+    assert!(!world.events.iter().any(is_admission) && !world.server.view(world.now).ready);
     answers(&mut world, &s(1));
     assert_eq!(joins(&world), [(s(1), 4)]);
-    world.lists(&[s(1), s(2), reborn(3)]);
-    assert!(world.events.iter().any(listed) && world.server.view(world.now).ready);
+    world.writes_roster(&[s(1), s(2), reincarnated(3)]);
+    assert!(world.events.iter().any(is_admission) && world.server.view(world.now).ready);
 }
 
 /// F2, when the next incarnation has already sent its Join: that Join is void, and another
 /// incarnation retries.
 #[test]
 fn f2_late_admission_voids_next_join() {
-    let mut world = World::newcomer(&reborn(3), &[1, 2], 1);
+    let mut world = World::newcomer(&reincarnated(3), &[1, 2], 1);
     answers(&mut world, &s(1));
-    world.lists(&[s(1), s(2), s(3)]);
+    world.writes_roster(&[s(1), s(2), s(3)]);
     assert_eq!(world.stops, [StopReason::Reincarnate]);
     let mut leader = World::member(1, &[1, 2, 3], 1);
-    leader.meets(&reborn(3));
-    asks_to_join(&mut leader, &reborn(3), 3);
+    leader.meets(&reincarnated(3));
+    asks_to_join(&mut leader, &reincarnated(3), 3);
     leader.pass(ms(300));
-    assert_eq!(leader.listed(), [s(1), s(2), reborn(3)], "in one write");
+    assert_eq!(
+        leader.members(),
+        [s(1), s(2), reincarnated(3)],
+        "in one write"
+    );
 }
 
 pub(super) fn warnings(world: &World) -> Vec<&str> {
@@ -151,19 +159,23 @@ pub(super) fn warnings(world: &World) -> Vec<&str> {
 #[test]
 fn f2_duplicate_address_admits_one() {
     let mut world = World::member(1, &[1, 2], 1);
-    for joiner in [s(3), reborn(3)] {
+    for joiner in [s(3), reincarnated(3)] {
         world.meets(&joiner);
         asks_to_join(&mut world, &joiner, 3);
     }
     for round in 0..6 {
         let generation = world.roster().unwrap().generation.0;
-        let joiner = if round % 2 == 0 { s(3) } else { reborn(3) };
+        let joiner = if round % 2 == 0 {
+            s(3)
+        } else {
+            reincarnated(3)
+        };
         asks_to_join(&mut world, &joiner, generation);
         world.pass(ms(500));
-        let at = |one: &&Identity| one.address == s(3).address;
-        assert!(world.listed().iter().filter(at).count() <= 1);
-        let up = |one: &&crate::view::MemberView| {
-            one.identity.address == s(3).address && one.status == Status::Up
+        let at = |member: &&Identity| member.address == s(3).address;
+        assert!(world.members().iter().filter(at).count() <= 1);
+        let up = |member: &&crate::view::MemberView| {
+            member.identity.address == s(3).address && member.status == Status::Up
         };
         let view = world.server.view(world.now);
         assert!(view.members.iter().filter(up).count() <= 1);
@@ -179,15 +191,15 @@ fn f2_duplicate_address_admits_one() {
 fn f2_restart_is_no_duplicate() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.silence(&s(3));
-    world.meets(&reborn(3));
-    asks_to_join(&mut world, &reborn(3), 3);
+    world.meets(&reincarnated(3));
+    asks_to_join(&mut world, &reincarnated(3), 3);
     world.pass(secs(3));
     let third = Identity::new(s(3).address, Incarnation(999));
-    world.silence(&reborn(3));
+    world.silence(&reincarnated(3));
     world.meets(&third);
     asks_to_join(&mut world, &third, 4);
     world.pass(secs(3));
-    assert_eq!(world.listed(), [s(1), s(2), third]);
+    assert_eq!(world.members(), [s(1), s(2), third]);
     assert_eq!(warnings(&world), [""; 0]);
 }
 
@@ -199,20 +211,20 @@ fn f2_next_leader_admits_joiner() {
     world.meets(&s(3));
     asks_to_join(&mut world, &s(3), 3);
     world.pass(ms(500));
-    assert_eq!(world.listed(), [s(1), s(2)], "1 leads, and leaves");
-    world.lists(&[s(2)]);
+    assert_eq!(world.members(), [s(1), s(2)], "1 leads, and leaves");
+    world.writes_roster(&[s(2)]);
     world.pass(ms(200));
-    assert_eq!(world.listed(), [s(2)], "it asked for the old roster");
+    assert_eq!(world.members(), [s(2)], "it asked for the old roster");
     asks_to_join(&mut world, &s(3), 3);
     let refused = Message::JoinRefused {
         generation: Generation(4),
     };
     assert!(world.sent.contains(&(s(3), refused)));
     world.silence(&s(3));
-    world.meets(&reborn(3));
-    asks_to_join(&mut world, &reborn(3), 4);
+    world.meets(&reincarnated(3));
+    asks_to_join(&mut world, &reincarnated(3), 4);
     world.pass(ms(300));
-    assert_eq!(world.listed(), [s(2), reborn(3)]);
+    assert_eq!(world.members(), [s(2), reincarnated(3)]);
 }
 
 /// F2, as the joiner sees it.
@@ -221,12 +233,12 @@ fn f2_joiner_follows_next_leader() {
     let mut world = World::newcomer(&s(3), &[1, 2], 2);
     answers(&mut world, &s(1));
     answers(&mut world, &s(2));
-    world.lists(&[s(2)]);
+    world.writes_roster(&[s(2)]);
     assert_eq!(world.stops, [StopReason::Reincarnate]);
-    let mut again = World::start(&reborn(3), world.store, config());
+    let mut again = World::start(&reincarnated(3), world.store, config());
     again.run();
     answers(&mut again, &s(2));
     assert_eq!(joins(&again), [(s(2), 4)]);
-    again.lists(&[s(2), reborn(3)]);
+    again.writes_roster(&[s(2), reincarnated(3)]);
     assert!(again.server.view(again.now).ready);
 }

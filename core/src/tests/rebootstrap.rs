@@ -1,6 +1,6 @@
 //! Bootstrapping a cluster again from its record (rules F4, F5).
 
-use super::world::{Say, World, cluster, config, layout, ms, reborn, s, secs};
+use super::world::{StoreResponse, World, cluster, config, layout, ms, reincarnated, s, secs};
 use crate::config::seed_digest;
 use crate::input::{Input, LinkEvent};
 use crate::output::{ClusterEvent, StopReason};
@@ -10,10 +10,14 @@ use crate::store::model::StoreModel;
 use crate::wire::{Message, NackReason};
 
 /// Everything that F4 guards: roster, singleton and `pulse`, each by the version that was read.
-const REFOUNDING: [&str; 3] = ["put cluster@0", "put singleton@0", "put pulse@0"];
+const REBOOTSTRAP: [&str; 3] = ["put cluster@0", "put singleton@0", "put pulse@0"];
 
-fn restarted(n: u16, listed: &[u16]) -> World {
-    World::newcomer(&reborn(n), listed, listed.first().copied().unwrap_or(1))
+fn restarted(n: u16, members: &[u16]) -> World {
+    World::newcomer(
+        &reincarnated(n),
+        members,
+        members.first().copied().unwrap_or(1),
+    )
 }
 
 #[test]
@@ -22,15 +26,15 @@ fn f4_stalled_store_heartbeat_allows_it() {
     world.pass(ms(9_990));
     assert_eq!(world.commits, []);
     world.pass(ms(20));
-    assert_eq!(world.written(&cluster_key()), [REFOUNDING]);
+    assert_eq!(world.written(&cluster_key()), [REBOOTSTRAP]);
     let record: ClusterRecord = world.get(&cluster_key()).unwrap().value;
     assert_eq!(record.id.as_str(), "one");
     assert_eq!(record.secret.0, "secret");
     assert_eq!(record.roster.generation, Generation(4));
-    assert_eq!(record.roster.listed, [reborn(1)]);
+    assert_eq!(record.roster.listed, [reincarnated(1)]);
     assert_eq!(
-        (world.office().epoch.0, world.office().holder),
-        (6, reborn(1))
+        (world.singleton().epoch.0, world.singleton().holder),
+        (6, reincarnated(1))
     );
     let generation = Generation(4);
     assert!(
@@ -50,7 +54,7 @@ fn f4_stall_during_outage_proves_nothing() {
     world.pass(ms(9_900));
     assert_eq!(world.commits, []);
     world.pass(secs(2));
-    assert_eq!(world.written(&cluster_key()), [REFOUNDING]);
+    assert_eq!(world.written(&cluster_key()), [REBOOTSTRAP]);
 }
 
 #[test]
@@ -66,7 +70,7 @@ fn f4_short_outages_keep_turn() {
             world.pass(secs(up));
             world.outage(secs(1));
         }
-        assert_eq!(world.listed(), [reborn(3)]);
+        assert_eq!(world.members(), [reincarnated(3)]);
     }
 }
 
@@ -78,7 +82,7 @@ fn f4_holder_may_reconnect_after_outage() {
     world.pass(ms(9_900));
     assert_eq!(world.commits, []);
     world.pass(secs(1));
-    assert_eq!(world.written(&cluster_key()), [REFOUNDING]);
+    assert_eq!(world.written(&cluster_key()), [REBOOTSTRAP]);
 }
 
 /// The server reaches no member, but sees in the store that the cluster is alive.
@@ -89,7 +93,7 @@ fn f4_advancing_store_heartbeat_prevents_it() {
         world.watched = watched;
         for _ in 0..50 {
             world.pass(secs(2));
-            world.pulses();
+            world.store_heartbeat();
         }
         assert_eq!(world.commits, []);
     }
@@ -101,15 +105,15 @@ fn f4_unseen_store_heartbeat_refuses_commit() {
     let mut world = restarted(1, &[2, 3]);
     world.hold(cluster_key());
     world.pass(secs(11));
-    assert_eq!(world.held(), [REFOUNDING]);
-    world.pulses();
-    world.let_go(Say::Commit);
-    assert_eq!(world.listed(), [s(2), s(3)]);
+    assert_eq!(world.held(), [REBOOTSTRAP]);
+    world.store_heartbeat();
+    world.let_go(StoreResponse::Commit);
+    assert_eq!(world.members(), [s(2), s(3)]);
     world.pass(secs(9));
     assert_eq!(
         world.written(&cluster_key()).len(),
         1,
-        "its ten seconds begin anew"
+        "its ten seconds begin again"
     );
 }
 
@@ -117,17 +121,17 @@ fn f4_unseen_store_heartbeat_refuses_commit() {
 fn f4_roster_or_singleton_change_refuses() {
     type Change = fn(&mut World);
     let changes: [Change; 2] = [
-        |world| world.lists(&[s(3)]),
-        |world| world.takes_office(&s(3)),
+        |world| world.writes_roster(&[s(3)]),
+        |world| world.takes_singleton(&s(3)),
     ];
     for change in changes {
         let mut world = restarted(1, &[2, 3]);
         world.hold(cluster_key());
         world.pass(secs(11));
         change(&mut world);
-        let before = (world.roster(), world.office());
-        world.let_go(Say::Commit);
-        assert_eq!((world.roster(), world.office()), before);
+        let before = (world.roster(), world.singleton());
+        world.let_go(StoreResponse::Commit);
+        assert_eq!((world.roster(), world.singleton()), before);
     }
 }
 
@@ -136,19 +140,19 @@ fn f4_roster_or_singleton_change_refuses() {
 fn f4_wait_starts_at_first_read() {
     let mut store = StoreModel::new();
     cluster(&mut store, 3, &[2, 3], &s(2));
-    let mut world = World::start(&reborn(1), store, config());
-    world.store_away = true;
+    let mut world = World::start(&reincarnated(1), store, config());
+    world.store_unavailable = true;
     world.run();
     world.pass(secs(60));
-    world.store_away = false;
+    world.store_unavailable = false;
     world.pass(secs(10));
     assert_eq!(
         world.commits,
         [],
-        "the first look was less than ten seconds ago"
+        "the first read was less than ten seconds ago"
     );
     world.pass(secs(1));
-    assert_eq!(world.written(&cluster_key()), [REFOUNDING]);
+    assert_eq!(world.written(&cluster_key()), [REBOOTSTRAP]);
 }
 
 #[test]
@@ -158,7 +162,7 @@ fn f4_seeds_precede_non_seeds() {
         world.pass(ms(turn - 10));
         assert_eq!(world.commits, []);
         world.pass(ms(20));
-        assert_eq!(world.written(&cluster_key()), [REFOUNDING]);
+        assert_eq!(world.written(&cluster_key()), [REBOOTSTRAP]);
     }
 }
 
@@ -167,7 +171,7 @@ fn f4_seeds_precede_non_seeds() {
 fn f4_answering_member_prevents_it() {
     let mut world = restarted(1, &[2, 3]);
     let seeds = seed_digest(&config().seeds);
-    world.tell(Input::Link(LinkEvent::Up { peer: s(2) }));
+    world.handle(Input::Link(LinkEvent::Up { peer: s(2) }));
     world.pass(secs(9));
     let generation = Generation(3);
     world.says(&s(2), Message::ContactAck { seeds, generation });
@@ -183,7 +187,7 @@ fn f4_nack_does_not_prevent_it() {
     let reason = NackReason::Joining;
     world.says(&s(3), Message::ContactNack { seeds, reason });
     world.pass(ms(10_010));
-    assert_eq!(world.written(&cluster_key()), [REFOUNDING]);
+    assert_eq!(world.written(&cluster_key()), [REBOOTSTRAP]);
 }
 
 #[test]
@@ -191,7 +195,7 @@ fn f4_read_confirms_lost_response() {
     let mut world = restarted(1, &[2, 3]);
     world.hold(cluster_key());
     world.pass(secs(11));
-    world.let_go(Say::Lost);
+    world.let_go(StoreResponse::Lost);
     world.pass(secs(5));
     assert!(world.server.view(world.now).ready);
     assert_eq!(world.written(&cluster_key()).len(), 1);
@@ -202,30 +206,30 @@ fn f4_read_confirms_lost_response() {
 fn f5_empty_roster_needs_no_wait() {
     for me in [1, 2, 3, 9] {
         let world = restarted(me, &[]);
-        assert_eq!(world.written(&cluster_key()), [REFOUNDING]);
-        assert_eq!(world.listed(), [reborn(me)]);
+        assert_eq!(world.written(&cluster_key()), [REBOOTSTRAP]);
+        assert_eq!(world.members(), [reincarnated(me)]);
     }
 }
 
 #[test]
 fn f5_own_roster_needs_no_wait() {
     let world = restarted(2, &[2]);
-    assert_eq!(world.written(&cluster_key()), [REFOUNDING]);
-    assert_eq!(world.listed(), [reborn(2)]);
+    assert_eq!(world.written(&cluster_key()), [REBOOTSTRAP]);
+    assert_eq!(world.members(), [reincarnated(2)]);
     let other = restarted(1, &[2]);
     assert_eq!(other.commits, []);
 }
 
 #[test]
 fn f5_concurrent_attempts_make_one_roster() {
-    let mut world = World::start(&reborn(2), StoreModel::new(), config());
+    let mut world = World::start(&reincarnated(2), StoreModel::new(), config());
     cluster(&mut world.store, 3, &[], &s(1));
     world.hold(cluster_key());
     world.run();
-    assert_eq!(world.held(), [REFOUNDING]);
-    world.lists(&[s(3)]);
-    world.let_go(Say::Commit);
-    assert_eq!(world.listed(), [s(3)]);
+    assert_eq!(world.held(), [REBOOTSTRAP]);
+    world.writes_roster(&[s(3)]);
+    world.let_go(StoreResponse::Commit);
+    assert_eq!(world.members(), [s(3)]);
     assert_eq!(world.stops, []);
 }
 
@@ -235,11 +239,12 @@ fn f4_deleted_cluster_refuses_commit() {
     let mut world = restarted(1, &[2, 3]);
     world.hold(cluster_key());
     world.pass(secs(11));
-    world.other(|one| {
-        one.delete_any(cluster_key())
+    world.other(|write| {
+        write
+            .delete_any(cluster_key())
             .delete_any(layout().singleton())
     });
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert_eq!(world.roster(), None);
 }
 
@@ -248,16 +253,16 @@ fn f4_deleted_cluster_refuses_commit() {
 fn f4_unreadable_singleton_prevents_it() {
     let mut store = StoreModel::new();
     cluster(&mut store, 3, &[2, 3], &s(2));
-    let mut world = World::start(&reborn(1), store, config());
-    let office = world.office();
-    world.holder_pulses = false;
-    world.other(|one| one.put_any(layout().singleton(), "{".into()));
+    let mut world = World::start(&reincarnated(1), store, config());
+    let singleton = world.singleton();
+    world.holder_writes_heartbeats = false;
+    world.other(|write| write.put_any(layout().singleton(), "{".into()));
     world.pass(secs(60));
     assert_eq!(world.commits, []);
-    world.puts(layout().singleton(), &office);
+    world.puts(layout().singleton(), &singleton);
     world.pass(secs(1));
-    let refounding = ["put cluster@0", "put singleton@2", "put pulse@0"];
-    assert_eq!(world.written(&cluster_key()), [refounding]);
+    let rebootstrap = ["put cluster@0", "put singleton@2", "put pulse@0"];
+    assert_eq!(world.written(&cluster_key()), [rebootstrap]);
 }
 
 /// Its turn comes before the answers that wait in its queue. The guards in the store decide whether
@@ -267,18 +272,18 @@ fn f4_paused_server_still_joins() {
     let mut world = restarted(1, &[2, 3]);
     world.pass(secs(1));
     world.watched = false;
-    world.pulses();
+    world.store_heartbeat();
     world.hold(cluster_key());
-    world.sleep(secs(40));
-    assert_eq!(world.held(), [REFOUNDING], "its last look was long ago");
-    world.let_go(Say::Commit);
+    world.pause(secs(40));
+    assert_eq!(world.held(), [REBOOTSTRAP], "its last read was long ago");
+    world.let_go(StoreResponse::Commit);
     assert_eq!(
-        world.listed(),
+        world.members(),
         [s(2), s(3)],
-        "the guard on pulse was the second look"
+        "the guard on `pulse` refused the bootstrap"
     );
     let seeds = seed_digest(&config().seeds);
-    world.tell(Input::Link(LinkEvent::Up { peer: s(2) }));
+    world.handle(Input::Link(LinkEvent::Up { peer: s(2) }));
     let generation = Generation(3);
     world.says(&s(2), Message::ContactAck { seeds, generation });
     world.pass(secs(1));
@@ -297,21 +302,21 @@ fn f4_paused_server_still_joins() {
             .iter()
             .any(|(to, message)| *to == s(2) && asks(message))
     );
-    assert_eq!(world.listed(), [s(2), s(3)]);
+    assert_eq!(world.members(), [s(2), s(3)]);
 }
 
 /// F2: its bootstrap was committed without its knowledge, and others have since bootstrapped again
 /// without it. This incarnation was a member once, so it must never rejoin.
 #[test]
 fn f2_possible_former_member_reincarnates() {
-    for say in [Say::Lost, Say::Unknown] {
+    for response in [StoreResponse::Lost, StoreResponse::Unknown] {
         let mut world = World::without_cluster(&s(1));
         world.hold(cluster_key());
         world.pass(secs(6));
-        let (ticket, founding) = world.held.pop_front().unwrap();
+        let (ticket, bootstrap) = world.held.pop_front().unwrap();
         world.slow_reads = true;
-        world.answer_commit(ticket, &founding, say);
-        if say == Say::Unknown {
+        world.answer_commit(ticket, &bootstrap, response);
+        if response == StoreResponse::Unknown {
             cluster(&mut world.store, 2, &[2, 3], &s(2));
         } else {
             let key = cluster_key();
@@ -324,13 +329,13 @@ fn f2_possible_former_member_reincarnates() {
         world.slow_reads = false;
         world.release_reads();
         world.pass(ms(600));
-        assert_eq!(world.stops, [StopReason::Reincarnate], "{say:?}");
+        assert_eq!(world.stops, [StopReason::Reincarnate], "{response:?}");
     }
 }
 
 #[test]
 fn f2_replaced_roster_needs_new_incarnation() {
-    for say in [Say::Commit, Say::Unknown] {
+    for response in [StoreResponse::Commit, StoreResponse::Unknown] {
         let mut store = StoreModel::new();
         cluster(&mut store, 3, &[], &s(2));
         let mut world = World::start(&s(1), store, config());
@@ -339,8 +344,8 @@ fn f2_replaced_roster_needs_new_incarnation() {
         let bootstrap = world.held[0].1.clone();
         let (outcome, _) = world.store.commit(&bootstrap, world.stamp());
         world.early.insert(bootstrap.id, outcome);
-        world.lists(&[s(2)]);
-        world.let_go(say);
+        world.writes_roster(&[s(2)]);
+        world.let_go(response);
         assert_eq!(world.stops, [StopReason::Reincarnate]);
     }
 }

@@ -1,7 +1,7 @@
 //! Changes of the roster: the leader, removals and downing (rules R1 to R3, R6 to R8).
 
 use super::joining::asks_to_join;
-use super::world::{Say, World, layout, ms, s, secs};
+use super::world::{StoreResponse, World, layout, ms, s, secs};
 use crate::cluster::membership::Membership;
 use crate::gossip::{Gossip, Member, Status};
 use crate::input::{Command, Input, NewCall, RequestId};
@@ -20,7 +20,7 @@ fn r2_storeless_member_does_not_lead() {
     world.meets(&s(4));
     asks_to_join(&mut world, &s(4), 3);
     world.pass(secs(3));
-    assert_eq!(world.listed(), [s(1), s(2), s(3), s(4)]);
+    assert_eq!(world.members(), [s(1), s(2), s(3), s(4)]);
 }
 
 /// R2: the leader is the oldest reachable member.
@@ -33,7 +33,7 @@ fn r2_next_oldest_replaces_unreachable_leader() {
     world.meets(&s(3));
     world.pass(ms(200));
     assert_eq!(
-        world.listed(),
+        world.members(),
         [s(1), s(2), s(3)],
         "an unreachable member blocks nobody"
     );
@@ -48,12 +48,12 @@ fn r1_generation_has_one_successor() {
     world.meets(&s(3));
     world.pass(ms(200));
     assert_eq!(world.held(), [["put cluster@0", "check singleton@0"]]);
-    world.lists(&[s(1), s(2), s(4)]);
-    world.let_go(Say::Commit);
-    assert_eq!(world.listed(), [s(1), s(2), s(4)]);
+    world.writes_roster(&[s(1), s(2), s(4)]);
+    world.let_go(StoreResponse::Commit);
+    assert_eq!(world.members(), [s(1), s(2), s(4)]);
     world.pass(secs(3));
     assert_eq!(
-        world.listed(),
+        world.members(),
         [s(1), s(2), s(4)],
         "the Join was of generation 3"
     );
@@ -66,7 +66,7 @@ fn r1_lost_response_repeats_no_admission() {
     asks_to_join(&mut world, &s(3), 3);
     world.meets(&s(3));
     world.pass(ms(200));
-    world.let_go(Say::Lost);
+    world.let_go(StoreResponse::Lost);
     world.pass(secs(3));
     assert_eq!(world.written(&cluster_key()).len(), 1);
     assert_eq!(world.roster().unwrap().generation, Generation(4));
@@ -80,7 +80,7 @@ fn r1_unreachable_member_blocks_no_leaver() {
     world.pass(secs(6));
     let gossip = exiting(&world, 2);
     world.says(&s(2), gossip);
-    assert_eq!(world.listed(), [s(1), s(3)]);
+    assert_eq!(world.members(), [s(1), s(3)]);
     let change = ["put cluster@0", "check singleton@0"];
     assert_eq!(world.written(&cluster_key()), [change]);
 }
@@ -91,7 +91,7 @@ fn r2_only_leader_removes_leavers() {
     let gossip = exiting(&world, 2);
     world.says(&s(2), gossip);
     world.pass(secs(3));
-    assert_eq!(world.listed(), [s(1), s(2), s(3)]);
+    assert_eq!(world.members(), [s(1), s(2), s(3)]);
 }
 
 /// The gossip of a member that has left gracefully and waits to be removed.
@@ -112,19 +112,21 @@ fn exiting(world: &World, n: u16) -> Message {
 fn r2_older_gossip_answered_not_merged() {
     let mut world = World::member(1, &[1, 2], 1);
     let old = exiting(&world, 2);
-    world.lists(&[s(1), s(2), s(3)]);
+    world.writes_roster(&[s(1), s(2), s(3)]);
     world.forget();
     world.says(&s(2), old);
     let view = world.server.view(world.now);
     assert!(
-        view.members.iter().all(|one| one.status == Status::Up),
+        view.members
+            .iter()
+            .all(|member| member.status == Status::Up),
         "{view:?}"
     );
     assert!(
         world
             .sent
             .iter()
-            .any(|(to, one)| *to == s(2) && matches!(one, Message::Gossip { .. }))
+            .any(|(to, message)| *to == s(2) && matches!(message, Message::Gossip { .. }))
     );
 }
 
@@ -133,13 +135,13 @@ fn r2_older_gossip_answered_not_merged() {
 fn r2_gossip_backlog_gets_few_answers() {
     let mut world = World::member(1, &[1, 2], 1);
     let old = exiting(&world, 2);
-    world.lists(&[s(1), s(2), s(3)]);
+    world.writes_roster(&[s(1), s(2), s(3)]);
     world.pass(ms(50));
     world.forget();
     for _ in 0..1_000 {
         world.says(&s(2), old.clone());
     }
-    let gossips = |(_, one): &&(_, Message)| matches!(one, Message::Gossip { .. });
+    let gossips = |(_, message): &&(_, Message)| matches!(message, Message::Gossip { .. });
     assert!(world.sent.iter().filter(gossips).count() < 40);
 }
 
@@ -168,7 +170,7 @@ fn r2_newer_gossip_only_triggers_read() {
 #[test]
 fn r2_always_silent_member_is_unreachable() {
     let mut world = World::member(1, &[1, 2], 1);
-    world.lists(&[s(1), s(2), s(3)]);
+    world.writes_roster(&[s(1), s(2), s(3)]);
     world.forget();
     world.pass(ms(4_900));
     assert_eq!(world.events, []);
@@ -198,11 +200,11 @@ fn r6_downed_member_answers_and_exits() {
     let mut world = World::member(2, &[1, 2], 1);
     let request = RequestId(1);
     let call = call();
-    world.tell(Input::Command(Command::Call {
+    world.handle(Input::Command(Command::Call {
         request,
         call: call.clone().into(),
     }));
-    world.lists(&[s(1)]);
+    world.writes_roster(&[s(1)]);
     assert_eq!(world.answer_to(1), Some(&Answer::Unknown));
     let generation = Generation(4);
     assert_eq!(world.stops, [StopReason::LeftOut { generation }]);
@@ -219,7 +221,7 @@ fn r6_downed_member_answers_and_exits() {
 fn r6_downing_needs_roster_read() {
     let mut world = World::member(2, &[1, 2], 1);
     world.slow_reads = true;
-    world.lists(&[s(1)]);
+    world.writes_roster(&[s(1)]);
     world.pass(secs(3));
     assert_eq!(world.stops, []);
     world.release_reads();
@@ -230,7 +232,7 @@ fn r6_downing_needs_roster_read() {
 #[test]
 fn r6_joiner_is_not_downed() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
-    world.lists(&[s(1)]);
+    world.writes_roster(&[s(1)]);
     world.pass(secs(3));
     assert_eq!(world.stops, []);
 }
@@ -240,14 +242,14 @@ fn r6_joiner_is_not_downed() {
 fn r7_no_downing_without_store() {
     for n in 1..=3 {
         let mut world = World::member(n, &[1, 2, 3], 1);
-        world.store_away = true;
+        world.store_unavailable = true;
         for other in (1..=3).filter(|other| *other != n) {
             world.silence(&s(other));
         }
         world.pass(secs(300));
         assert_eq!(world.stops, []);
         assert_eq!(world.roster().unwrap().generation, Generation(3));
-        world.store_away = false;
+        world.store_unavailable = false;
         world.pass(ms(600));
         assert_eq!(world.stops, []);
     }

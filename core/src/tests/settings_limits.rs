@@ -76,7 +76,7 @@ fn abandoned_calls_count_until_expired() {
             });
             world.submits_job(n, job);
         }
-        world.tell(Input::Command(Command::Forget {
+        world.handle(Input::Command(Command::Forget {
             request: RequestId(n),
         }));
     }

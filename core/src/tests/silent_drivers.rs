@@ -16,7 +16,7 @@ fn silent_since(world: &World) -> Option<Stamp> {
 fn e19_silence_lasts_between_heartbeats() {
     let mut world = World::with_context();
     world.pass(secs(5));
-    world.driver_beats(1, 2);
+    world.driver_heartbeat(1, 2);
     let last = world.stamp();
     world.pass(secs(14));
     assert_eq!(world.server.silent_drivers(), None);
@@ -25,7 +25,7 @@ fn e19_silence_lasts_between_heartbeats() {
     world.outage(secs(5));
     world.pass(secs(3));
     assert_eq!(silent_since(&world), Some(last));
-    world.driver_beats(1, 3);
+    world.driver_heartbeat(1, 3);
     world.pass(secs(2));
     assert_eq!(world.server.silent_drivers().unwrap().count, 0);
 }
@@ -83,7 +83,7 @@ fn e19_paused_holder_reads_heartbeats_first() {
     for pause in [8, 60] {
         let mut world = World::with_context();
         world.pass(secs(9));
-        world.sleep(secs(pause));
+        world.pause(secs(pause));
         assert_eq!(world.server.silent_drivers(), None, "{pause}");
     }
 }

@@ -1,6 +1,6 @@
 //! The singleton: how it is kept and how it moves (rules S1 to S9, W1, W4).
 
-use super::world::{Say, World, config, layout, ms, reborn, s, secs};
+use super::world::{StoreResponse, World, config, layout, ms, reincarnated, s, secs};
 use crate::identity::Identity;
 use crate::input::{Input, LinkEvent};
 use crate::output::{ClusterEvent, TakenBy};
@@ -12,13 +12,13 @@ const CLAIM: [&str; 3] = ["put singleton@0", "check cluster@0", "put pulse@0"];
 const CLAIM_BY_PROOF: [&str; 3] = ["put singleton@0", "check cluster@0", "put pulse"];
 
 /// A candidate whose holder, 1, answers only when the test says so.
-fn candidate(n: u16, listed: &[u16]) -> World {
+fn candidate(n: u16, members: &[u16]) -> World {
     let mut store = crate::store::model::StoreModel::new();
-    super::world::cluster(&mut store, 3, listed, &s(1));
+    super::world::cluster(&mut store, 3, members, &s(1));
     let mut world = World::start(&s(n), store, config());
-    world.holder_pulses = false;
+    world.holder_writes_heartbeats = false;
     world.run();
-    for other in listed.iter().filter(|other| **other != n) {
+    for other in members.iter().filter(|other| **other != n) {
         world.meets(&s(*other));
     }
     world.pass(ms(1_050));
@@ -35,12 +35,12 @@ fn claims(world: &World) -> Vec<Vec<String>> {
 }
 
 pub(super) fn broke(world: &mut World, peer: &Identity) {
-    world.tell(Input::Link(LinkEvent::Down { peer: peer.clone() }));
+    world.handle(Input::Link(LinkEvent::Down { peer: peer.clone() }));
 }
 
 pub(super) fn refused(world: &mut World, n: u16) {
     let address = s(n).address;
-    world.tell(Input::Link(LinkEvent::Refused { address }));
+    world.handle(Input::Link(LinkEvent::Refused { address }));
 }
 
 pub(super) fn taken_by(world: &World) -> Vec<TakenBy> {
@@ -54,10 +54,10 @@ pub(super) fn taken_by(world: &World) -> Vec<TakenBy> {
 #[test]
 fn s1_healthy_holder_keeps_it() {
     let mut world = World::member(2, &[1, 2, 3], 2);
-    world.lists(&[s(1), s(3), s(2)]);
+    world.writes_roster(&[s(1), s(3), s(2)]);
     world.silence(&s(1));
     world.pass(secs(20));
-    assert_eq!((world.office().holder, claims(&world)), (s(2), vec![]));
+    assert_eq!((world.singleton().holder, claims(&world)), (s(2), vec![]));
 }
 
 /// The holder: `pulse` every 2 s, under the fence.
@@ -65,8 +65,8 @@ fn s1_healthy_holder_keeps_it() {
 fn s5_store_heartbeat_every_two_seconds() {
     let mut world = World::member(1, &[1, 2], 1);
     world.pass(secs(10));
-    let pulses = world.written(&layout().pulse());
-    assert_eq!(pulses, [["check singleton@0", "put pulse"]; 5]);
+    let store_heartbeats = world.written(&layout().pulse());
+    assert_eq!(store_heartbeats, [["check singleton@0", "put pulse"]; 5]);
 }
 
 /// S4: the connection broke and a new dial is refused by the peer itself.
@@ -77,7 +77,10 @@ fn s4_disconnect_and_refusal_prove_death() {
     assert_eq!(world.commits, []);
     refused(&mut world, 1);
     assert_eq!(claims(&world), [CLAIM_BY_PROOF]);
-    assert_eq!((world.office().epoch.0, world.office().holder), (6, s(2)));
+    assert_eq!(
+        (world.singleton().epoch.0, world.singleton().holder),
+        (6, s(2))
+    );
     assert_eq!(taken_by(&world), [TakenBy::Proof]);
 }
 
@@ -94,7 +97,7 @@ fn s4_silence_is_no_proof() {
     let mut world = candidate(2, &[1, 2, 3]);
     broke(&mut world, &s(1));
     let address = s(1).address;
-    world.tell(Input::Link(LinkEvent::Silent { address }));
+    world.handle(Input::Link(LinkEvent::Silent { address }));
     world.pass(ms(500));
     assert_eq!(world.commits, []);
 }
@@ -103,7 +106,7 @@ fn s4_silence_is_no_proof() {
 fn s4_reconnect_cancels_partial_proof() {
     let mut world = candidate(2, &[1, 2, 3]);
     broke(&mut world, &s(1));
-    world.tell(Input::Link(LinkEvent::Up { peer: s(1) }));
+    world.handle(Input::Link(LinkEvent::Up { peer: s(1) }));
     refused(&mut world, 1);
     world.pass(ms(500));
     assert_eq!(world.commits, []);
@@ -112,9 +115,11 @@ fn s4_reconnect_cancels_partial_proof() {
 #[test]
 fn s4_new_incarnation_proves_death() {
     let mut world = candidate(2, &[1, 2, 3]);
-    world.tell(Input::Link(LinkEvent::Up { peer: reborn(1) }));
+    world.handle(Input::Link(LinkEvent::Up {
+        peer: reincarnated(1),
+    }));
     assert_eq!(claims(&world), [CLAIM_BY_PROOF]);
-    assert_eq!(world.office().holder, s(2));
+    assert_eq!(world.singleton().holder, s(2));
 }
 
 /// A slow link delivers the answer of the holder's earlier incarnation after the current one is
@@ -122,12 +127,12 @@ fn s4_new_incarnation_proves_death() {
 #[test]
 fn s4_removed_incarnation_proves_nothing() {
     let mut world = candidate(2, &[1, 2, 3]);
-    world.lists(&[s(2), s(3), reborn(1)]);
-    world.takes_office(&reborn(1));
+    world.writes_roster(&[s(2), s(3), reincarnated(1)]);
+    world.takes_singleton(&reincarnated(1));
     world.forget();
-    world.tell(Input::Link(LinkEvent::Up { peer: s(1) }));
+    world.handle(Input::Link(LinkEvent::Up { peer: s(1) }));
     assert_eq!(world.commits, []);
-    assert_eq!(world.office().holder, reborn(1));
+    assert_eq!(world.singleton().holder, reincarnated(1));
 }
 
 #[test]
@@ -135,7 +140,9 @@ fn s4_other_servers_death_moves_nothing() {
     let mut world = candidate(2, &[1, 2, 3]);
     broke(&mut world, &s(3));
     refused(&mut world, 3);
-    world.tell(Input::Link(LinkEvent::Up { peer: reborn(3) }));
+    world.handle(Input::Link(LinkEvent::Up {
+        peer: reincarnated(3),
+    }));
     world.pass(ms(500));
     assert_eq!(world.commits, []);
 }
@@ -149,12 +156,12 @@ fn s4_refuted_proof_is_not_repeated() {
     let how = "refused";
     let proof = ClusterEvent::ProofOfDeath { member: s(1), how };
     assert!(world.events.contains(&proof));
-    world.beat(&s(1));
+    world.heartbeat(&s(1));
     world.pass(secs(1));
     assert_eq!(
         claims(&world),
         [[""; 0]; 0],
-        "it was not yet its turn, and 1 beats"
+        "it was not yet its turn, and 1 sends heartbeats"
     );
     world.forget();
     broke(&mut world, &s(1));
@@ -170,15 +177,15 @@ fn s4_refutation_outlasts_take_over() {
     let mut world = candidate(2, &[1, 2, 3]);
     broke(&mut world, &s(1));
     refused(&mut world, 1);
-    assert_eq!(world.office().holder, s(2));
-    world.beat(&s(1));
-    world.takes_office(&s(1));
+    assert_eq!(world.singleton().holder, s(2));
+    world.heartbeat(&s(1));
+    world.takes_singleton(&s(1));
     world.forget();
     broke(&mut world, &s(1));
     refused(&mut world, 1);
     world.pass(ms(500));
     assert_eq!(claims(&world), [[""; 0]; 0]);
-    assert_eq!(world.office().holder, s(1));
+    assert_eq!(world.singleton().holder, s(1));
 }
 
 /// S2: the claim is refused if the roster or the singleton changed.
@@ -189,18 +196,21 @@ fn s2_claim_guards_singleton_and_roster() {
     broke(&mut world, &s(1));
     refused(&mut world, 1);
     world.watched = false;
-    world.lists(&[s(1), s(3)]);
-    world.let_go(Say::Commit);
-    assert_eq!((world.office().epoch.0, world.office().holder), (5, s(1)));
-    assert_eq!(world.stops.len(), 1, "it reads that it is left out");
+    world.writes_roster(&[s(1), s(3)]);
+    world.let_go(StoreResponse::Commit);
+    assert_eq!(
+        (world.singleton().epoch.0, world.singleton().holder),
+        (5, s(1))
+    );
+    assert_eq!(world.stops.len(), 1, "it reads that it is downed");
 
     let mut world = candidate(2, &[1, 2, 3]);
     world.hold(layout().singleton());
     broke(&mut world, &s(1));
     refused(&mut world, 1);
-    world.takes_office(&s(3));
-    world.let_go(Say::Commit);
-    assert_eq!(world.office().holder, s(3));
+    world.takes_singleton(&s(3));
+    world.let_go(StoreResponse::Commit);
+    assert_eq!(world.singleton().holder, s(3));
     world.pass(ms(500));
     assert_eq!(
         claims(&world).len(),
@@ -215,9 +225,9 @@ fn s2_read_confirms_lost_claim_response() {
     world.hold(layout().singleton());
     broke(&mut world, &s(1));
     refused(&mut world, 1);
-    world.let_go(Say::Lost);
+    world.let_go(StoreResponse::Lost);
     world.pass(secs(1));
-    assert_eq!((claims(&world).len(), world.office().epoch.0), (1, 6));
+    assert_eq!((claims(&world).len(), world.singleton().epoch.0), (1, 6));
     assert_eq!(taken_by(&world).len(), 1);
 }
 
@@ -229,9 +239,9 @@ fn s2_unknown_claim_is_decided_again() {
     world.silence(&s(1));
     broke(&mut world, &s(1));
     refused(&mut world, 1);
-    world.let_go(Say::Unknown);
+    world.let_go(StoreResponse::Unknown);
     world.pass(ms(200));
-    assert_eq!((claims(&world).len(), world.office().epoch.0), (2, 6));
+    assert_eq!((claims(&world).len(), world.singleton().epoch.0), (2, 6));
 }
 
 /// S5: guarded by the versions of `singleton` and `pulse`.
@@ -251,7 +261,7 @@ fn s5_silent_holder_is_challenged() {
 #[test]
 fn s5_changed_records_void_challenge() {
     type Change = fn(&mut World);
-    let changes: [Change; 2] = [World::pulses, |world| world.takes_office(&s(3))];
+    let changes: [Change; 2] = [World::store_heartbeat, |world| world.takes_singleton(&s(3))];
     for change in changes {
         let mut world = candidate(2, &[1, 2, 3]);
         world.hold(layout().challenge());
@@ -259,10 +269,10 @@ fn s5_changed_records_void_challenge() {
         world.pass(ms(700));
         world.watched = false;
         change(&mut world);
-        let before = world.office();
-        world.answer_held(Say::Commit);
+        let before = world.singleton();
+        world.answer_held(StoreResponse::Commit);
         world.pass(ms(400));
-        assert_eq!((world.office(), claims(&world).len()), (before, 0));
+        assert_eq!((world.singleton(), claims(&world).len()), (before, 0));
         let record: ChallengeRecord = world.get(&layout().challenge()).unwrap().value;
         assert_eq!(record.challenger, None);
     }
@@ -276,7 +286,10 @@ fn s5_unanswered_challenge_allows_claim() {
     assert_eq!(claims(&world), [[""; 0]; 0]);
     world.pass(ms(20));
     assert_eq!(claims(&world), [CLAIM]);
-    assert_eq!((world.office().epoch.0, world.office().holder), (6, s(2)));
+    assert_eq!(
+        (world.singleton().epoch.0, world.singleton().holder),
+        (6, s(2))
+    );
     assert_eq!(taken_by(&world), [TakenBy::Challenge]);
 }
 
@@ -289,9 +302,12 @@ fn s5_answered_challenge_moves_nothing() {
         world.pass(ms(700));
         assert_eq!(challenges(&world), [CHALLENGE]);
         world.watched = watched;
-        world.pulses();
+        world.store_heartbeat();
         world.pass(ms(400));
-        assert_eq!((world.office().epoch.0, world.office().holder), (5, s(1)));
+        assert_eq!(
+            (world.singleton().epoch.0, world.singleton().holder),
+            (5, s(1))
+        );
     }
 }
 
@@ -303,7 +319,7 @@ fn s5_slow_store_lengthens_wait() {
     world.silence(&s(1));
     world.pass(ms(660));
     world.pass(ms(300));
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     world.pass(ms(880));
     assert_eq!(claims(&world), [[""; 0]; 0]);
     world.pass(ms(50));
@@ -319,10 +335,10 @@ fn s5_store_timeout_limits_wait() {
     while !world.has_held() {
         world.pass(ms(100));
     }
-    world.sleep(secs(4));
-    world.let_go(Say::Commit);
+    world.pause(secs(4));
+    world.let_go(StoreResponse::Commit);
     world.pass(ms(3 * 800));
-    assert_eq!(world.office().holder, s(2));
+    assert_eq!(world.singleton().holder, s(2));
 }
 
 #[test]
@@ -330,9 +346,12 @@ fn s5_new_epoch_voids_challenge() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.silence(&s(1));
     world.pass(ms(700));
-    world.takes_office(&s(3));
+    world.takes_singleton(&s(3));
     world.pass(secs(2));
-    assert_eq!((world.office().epoch.0, world.office().holder), (6, s(3)));
+    assert_eq!(
+        (world.singleton().epoch.0, world.singleton().holder),
+        (6, s(3))
+    );
     assert_eq!(claims(&world), [[""; 0]; 0]);
 }
 
@@ -344,13 +363,13 @@ fn s5_older_challenge_starts_no_claim() {
     world.silence(&s(1));
     world.pass(ms(700));
     world.carry_out_held();
-    world.takes_office(&s(3));
+    world.takes_singleton(&s(3));
     world.silence(&s(3));
     world.pass(ms(900));
     assert_eq!(world.held().len(), 2);
-    world.answer_held(Say::Commit);
+    world.answer_held(StoreResponse::Commit);
     world.pass(secs(5));
-    assert_eq!((claims(&world), world.office().holder), (vec![], s(3)));
+    assert_eq!((claims(&world), world.singleton().holder), (vec![], s(3)));
 }
 
 #[test]
@@ -363,7 +382,7 @@ fn s5_one_challenge_per_second() {
         let found = world.get::<ChallengeRecord>(&layout().challenge());
         if found.unwrap().version.0 > answered {
             answered += 1;
-            world.pulses();
+            world.store_heartbeat();
         }
     }
     let done =
@@ -374,15 +393,15 @@ fn s5_one_challenge_per_second() {
         .filter(|(_, outcome)| done(outcome))
         .count();
     assert_eq!(made, 5, "challenges in 5 s");
-    assert_eq!(world.office().holder, s(1));
+    assert_eq!(world.singleton().holder, s(1));
 }
 
 /// S5: only servers that get the holder's fast heartbeats challenge it when they are missing.
 #[test]
 fn s5_only_five_candidates_challenge_silence() {
-    let listed: Vec<u16> = (1..=8).collect();
+    let members: Vec<u16> = (1..=8).collect();
     for (n, owed) in [(6, true), (7, false), (8, false)] {
-        let mut world = candidate(n, &listed);
+        let mut world = candidate(n, &members);
         world.silence(&s(1));
         world.pass(ms(3_000));
         assert_eq!(!challenges(&world).is_empty(), owed, "server {n}");
@@ -391,13 +410,13 @@ fn s5_only_five_candidates_challenge_silence() {
 
 #[test]
 fn s5_five_candidates_get_fast_heartbeats() {
-    let listed: Vec<u16> = (1..=8).collect();
-    let mut world = World::member(1, &listed, 1);
+    let members: Vec<u16> = (1..=8).collect();
+    let mut world = World::member(1, &members, 1);
     world.pass(secs(1));
     for n in 2..=6 {
         assert_eq!(world.plan.targets[&s(n).address], ms(200));
     }
-    let mut other = World::member(2, &listed, 1);
+    let mut other = World::member(2, &members, 1);
     other.pass(secs(1));
     assert!(other.plan.targets.values().all(|every| *every == secs(1)));
     assert!(!other.plan.targets.contains_key(&s(2).address));
@@ -408,7 +427,7 @@ fn s5_five_candidates_get_fast_heartbeats() {
 fn s5_own_pause_restarts_silence() {
     let mut world = candidate(2, &[1, 2, 3]);
     world.silence(&s(1));
-    world.sleep(secs(3));
+    world.pause(secs(3));
     assert_eq!(world.commits, []);
     world.pass(ms(690));
     assert_eq!(world.commits, []);
@@ -445,15 +464,19 @@ fn s5_one_answer_per_challenge() {
 
 #[test]
 fn s5_unconfirmed_answer_is_repeated() {
-    for say in [Say::Unknown, Say::NotSent, Say::Lost] {
+    for response in [
+        StoreResponse::Unknown,
+        StoreResponse::NotSent,
+        StoreResponse::Lost,
+    ] {
         let mut world = World::member(1, &[1, 2, 3], 1);
         world.pass(ms(100));
         world.forget();
         world.hold(layout().pulse());
         asks(&mut world, 2, 5);
-        world.let_go(say);
+        world.let_go(response);
         world.pass(ms(600));
-        assert!(world.written(&layout().pulse()).len() >= 2, "{say:?}");
+        assert!(world.written(&layout().pulse()).len() >= 2, "{response:?}");
     }
 }
 
@@ -465,12 +488,12 @@ fn s5_failed_answer_retries_after_pause() {
     world.forget();
     world.slow_reads = true;
     asks(&mut world, 2, 5);
-    world.store_away = true;
+    world.store_unavailable = true;
     world.release_reads();
     world.pass(ms(1_000));
     let tries = world.written(&layout().pulse()).len();
     assert!((2..=12).contains(&tries), "{tries} tries in a second");
-    world.store_away = false;
+    world.store_unavailable = false;
     world.pass(ms(150));
     assert_eq!(world.written(&layout().pulse()).len(), tries + 1);
 }
@@ -511,13 +534,13 @@ fn s5_answer_follows_running_store_heartbeat() {
     world.hold(layout().pulse());
     world.pass(secs(2));
     let challenge = ChallengeRecord {
-        epoch: world.office().epoch,
+        epoch: world.singleton().epoch,
         challenger: Some(s(2)),
         rest: Default::default(),
     };
     world.puts(layout().challenge(), &challenge);
     assert_eq!(world.held.len(), 1);
-    world.let_go(Say::Commit);
+    world.let_go(StoreResponse::Commit);
     assert_eq!(count(&world), before + 2);
 }
 
@@ -533,10 +556,10 @@ fn s6_store_heartbeats_count_without_events() {
 fn s7_answer_voids_challenge_and_vacancy() {
     let mut world = candidate(2, &[1, 2]);
     world.peer(&s(1)).vacant = true;
-    world.beat(&s(1));
+    world.heartbeat(&s(1));
     assert_eq!(challenges(&world).len(), 1);
     world.silence(&s(1));
-    world.pulses();
+    world.store_heartbeat();
     world.pass(secs(2));
     assert_eq!(taken_by(&world), [TakenBy::Challenge]);
     assert_eq!(claims(&world).len(), 2);

@@ -1,6 +1,6 @@
 //! Network partitions: which member resolves them, when, and under which guards (rules R3 to R5).
 
-use super::world::{Say, World, config, layout, ms, s, secs};
+use super::world::{StoreResponse, World, config, layout, ms, s, secs};
 use crate::records::cluster::Generation;
 use crate::records::layout::cluster_key;
 use crate::records::singleton::SplitRecord;
@@ -14,7 +14,7 @@ pub(super) fn split_off(world: &mut World, gone: &[u16]) {
     for n in gone {
         world.silence(&s(*n));
         for peer in world.peers.values_mut() {
-            peer.hears.remove(&s(*n));
+            peer.reaches.remove(&s(*n));
         }
     }
 }
@@ -34,7 +34,7 @@ fn r4_preferred_side_acts_after_stable() {
     world.pass(ms(400));
     let change = ["put cluster@0", "check singleton@0"];
     assert_eq!(world.written(&cluster_key()), [change]);
-    assert_eq!(world.listed(), [s(1), s(2)]);
+    assert_eq!(world.members(), [s(1), s(2)]);
     assert_eq!(announcement(&world), None);
 }
 
@@ -47,8 +47,11 @@ fn r5_downing_holder_takes_singleton_atomically() {
     world.pass(ms(DECIDES + 200));
     let change = ["put cluster@0", "put singleton@0", "put pulse"];
     assert_eq!(world.written(&cluster_key()), [change]);
-    assert_eq!(world.listed(), [s(2), s(3)]);
-    assert_eq!((world.office().epoch.0, world.office().holder), (6, s(2)));
+    assert_eq!(world.members(), [s(2), s(3)]);
+    assert_eq!(
+        (world.singleton().epoch.0, world.singleton().holder),
+        (6, s(2))
+    );
 }
 
 /// Guarded by `singleton` even when the holder stays.
@@ -64,17 +67,17 @@ fn r5_downing_is_guarded_by_singleton() {
         "the holder, 2, stays"
     );
     // At this moment the server that is about to be removed takes the singleton.
-    world.takes_office(&s(3));
-    world.let_go(Say::Commit);
-    assert_eq!(world.listed(), [s(1), s(2), s(3)]);
+    world.takes_singleton(&s(3));
+    world.let_go(StoreResponse::Commit);
+    assert_eq!(world.members(), [s(1), s(2), s(3)]);
     world.pass(secs(1));
     assert_eq!(
-        (world.listed(), world.office().holder),
+        (world.members(), world.singleton().holder),
         (vec![s(1), s(2)], s(1))
     );
 }
 
-/// Announce, wait `witness-delay` after that commit, then replace.
+/// Announce, wait `downing-delay` after that commit, then replace.
 #[test]
 fn r4_other_side_announces_and_waits() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -90,11 +93,11 @@ fn r4_other_side_announces_and_waits() {
         world.written(&layout().split()),
         [["check cluster@0", "put split@0"]]
     );
-    assert_eq!(world.listed(), [s(1), s(2), s(3)]);
+    assert_eq!(world.members(), [s(1), s(2), s(3)]);
     world.pass(ms(1_700));
-    assert_eq!(world.listed(), [s(1), s(2), s(3)]);
+    assert_eq!(world.members(), [s(1), s(2), s(3)]);
     world.pass(ms(400));
-    assert_eq!(world.listed(), [s(1)]);
+    assert_eq!(world.members(), [s(1)]);
 }
 
 /// Where Akka downs the whole cluster, the survivor waits and stays.
@@ -104,9 +107,12 @@ fn r4_survivor_of_two_stays() {
     world.hold(layout().challenge());
     split_off(&mut world, &[1]);
     world.pass(ms(DECIDES + 1_900));
-    assert_eq!(world.listed(), [s(1), s(2)]);
+    assert_eq!(world.members(), [s(1), s(2)]);
     world.pass(ms(400));
-    assert_eq!((world.listed(), world.office().holder), (vec![s(2)], s(2)));
+    assert_eq!(
+        (world.members(), world.singleton().holder),
+        (vec![s(2)], s(2))
+    );
     assert_eq!(world.stops, []);
 }
 
@@ -117,33 +123,38 @@ fn r4_downing_delay_counts_from_commit() {
     world.hold(layout().split());
     split_off(&mut world, &[2, 3]);
     world.pass(ms(DECIDES + 5_000));
-    assert_eq!(world.listed(), [s(1), s(2), s(3)]);
-    world.let_go(Say::Commit);
+    assert_eq!(world.members(), [s(1), s(2), s(3)]);
+    world.let_go(StoreResponse::Commit);
     world.pass(ms(1_900));
-    assert_eq!(world.listed(), [s(1), s(2), s(3)]);
+    assert_eq!(world.members(), [s(1), s(2), s(3)]);
     world.pass(ms(200));
-    assert_eq!(world.listed(), [s(1)]);
+    assert_eq!(world.members(), [s(1)]);
 }
 
 #[test]
 fn r4_failed_announcement_is_repeated() {
-    for say in [Say::Refuse(1), Say::Unknown, Say::NotSent, Say::Lost] {
+    for response in [
+        StoreResponse::Refuse(1),
+        StoreResponse::Unknown,
+        StoreResponse::NotSent,
+        StoreResponse::Lost,
+    ] {
         let mut world = World::member(1, &[1, 2, 3], 1);
         world.hold(layout().split());
         split_off(&mut world, &[2, 3]);
         world.pass(ms(DECIDES + 200));
-        world.let_go(say);
+        world.let_go(response);
         world.pass(ms(2_000));
         assert_eq!(
-            world.listed(),
+            world.members(),
             [s(1), s(2), s(3)],
-            "{say:?}: the delay begins anew"
+            "{response:?}: the delay begins again"
         );
-        assert_eq!(world.written(&layout().split()).len(), 2, "{say:?}");
-        // All but a refusal are an outage, after which the side waits for an extension (R9).
-        let is_outage = !matches!(say, Say::Refuse(_));
+        assert_eq!(world.written(&layout().split()).len(), 2, "{response:?}");
+        // All but a refusal are an outage, after which the side waits longer (R9).
+        let is_outage = !matches!(response, StoreResponse::Refuse(_));
         world.pass(ms(if is_outage { 5_700 } else { 700 }));
-        assert_eq!(world.listed(), [s(1)], "{say:?}");
+        assert_eq!(world.members(), [s(1)], "{response:?}");
     }
 }
 
@@ -162,18 +173,18 @@ fn r4_healing_voids_announcement() {
         world.pass(ms(200));
         split_off(&mut world, &[2, 3]);
         if !committed {
-            world.let_go(Say::Commit);
+            world.let_go(StoreResponse::Commit);
         }
         world.pass(ms(20_000));
-        assert_eq!(world.listed(), [s(1), s(2), s(3)]);
+        assert_eq!(world.members(), [s(1), s(2), s(3)]);
         assert_eq!(world.written(&layout().split()).len(), 1);
         world.pass(ms(10_000));
         assert_eq!(
             world.written(&layout().split()).len(),
             2,
-            "a later split is announced anew"
+            "a later split is announced again"
         );
-        assert_eq!(world.listed(), [s(1)]);
+        assert_eq!(world.members(), [s(1)]);
     }
 }
 
@@ -183,7 +194,7 @@ fn r4_new_generation_voids_announcement() {
     split_off(&mut world, &[2, 3]);
     world.pass(ms(DECIDES + 200));
     assert!(announcement(&world).is_some());
-    world.lists(&[s(1), s(2), s(3), s(4)]);
+    world.writes_roster(&[s(1), s(2), s(3), s(4)]);
     world.pass(ms(10_000));
     assert_eq!(world.roster().unwrap().generation, Generation(4));
 }
@@ -195,9 +206,9 @@ fn r4_preferred_roster_beats_announcement() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     split_off(&mut world, &[2, 3]);
     world.pass(ms(DECIDES + 1_000));
-    world.lists(&[s(2), s(3)]);
+    world.writes_roster(&[s(2), s(3)]);
     assert_eq!(world.stops.len(), 1);
-    assert_eq!(world.listed(), [s(2), s(3)]);
+    assert_eq!(world.members(), [s(2), s(3)]);
 }
 
 /// Connectivity is recomputed in the step that sends the roster, so a member that reconnected
@@ -210,7 +221,7 @@ fn r4_reconnected_member_stays() {
     assert!(announcement(&world).is_some());
     world.meets(&s(2));
     world.pass(ms(1_500));
-    assert_eq!(world.listed(), [s(1), s(2)]);
+    assert_eq!(world.members(), [s(1), s(2)]);
 }
 
 #[test]
@@ -220,9 +231,9 @@ fn r4_connectivity_change_restarts_stable_after() {
     world.pass(secs(15));
     split_off(&mut world, &[3]);
     world.pass(ms(DECIDES - 200));
-    assert_eq!(world.listed(), [s(1), s(2), s(3), s(4)]);
+    assert_eq!(world.members(), [s(1), s(2), s(3), s(4)]);
     world.pass(ms(400));
-    assert_eq!(world.listed(), [s(1), s(2)]);
+    assert_eq!(world.members(), [s(1), s(2)]);
 }
 
 /// A member that is reachable again in time is not downed.
@@ -240,27 +251,23 @@ fn r4_timely_healing_downs_nobody() {
 #[test]
 fn r3_connection_needs_both_directions() {
     let mut world = World::member(1, &[1, 2, 3], 1);
-    world.peer(&s(3)).hears.remove(&s(1));
+    world.peer(&s(3)).reaches.remove(&s(1));
     world.pass(ms(19_500));
-    assert_eq!(world.listed(), [s(1), s(2), s(3)]);
+    assert_eq!(world.members(), [s(1), s(2), s(3)]);
     world.pass(ms(1_000));
-    assert_eq!(
-        world.listed(),
-        [s(1), s(2)],
-        "3 is heard, but does not hear"
-    );
+    assert_eq!(world.members(), [s(1), s(2)], "only one direction works");
 }
 
 #[test]
 fn r3_heartbeats_name_reachable_members() {
     let mut world = World::member(1, &[1, 2, 3], 1);
-    let hears = |world: &World| (*world.plan.beat.as_ref().unwrap().hears).clone();
-    assert_eq!(hears(&world), BTreeSet::from([s(2), s(3)]));
+    let reaches = |world: &World| (*world.plan.beat.as_ref().unwrap().hears).clone();
+    assert_eq!(reaches(&world), BTreeSet::from([s(2), s(3)]));
     world.silence(&s(3));
     world.pass(ms(4_700));
-    assert_eq!(hears(&world), BTreeSet::from([s(2), s(3)]));
+    assert_eq!(reaches(&world), BTreeSet::from([s(2), s(3)]));
     world.pass(ms(600));
-    assert_eq!(hears(&world), BTreeSet::from([s(2)]));
+    assert_eq!(reaches(&world), BTreeSet::from([s(2)]));
 }
 
 fn announces(world: &mut World, writer: u16, generation: u64) {
@@ -286,7 +293,7 @@ fn r4_announcement_hurries_preferred_side() {
     split_off(&mut world, &[3]);
     world.pass(secs(7));
     announces(&mut world, 3, 3);
-    assert_eq!(world.listed(), [s(1), s(2)]);
+    assert_eq!(world.members(), [s(1), s(2)]);
 }
 
 /// The other side acts soon: one write that is lost must not cost the preferred one its turn.
@@ -297,10 +304,10 @@ fn r4_hurried_side_retries_immediately() {
     world.pass(secs(7));
     world.hold(cluster_key());
     announces(&mut world, 3, 3);
-    world.let_go(Say::Unknown);
-    assert_eq!(world.listed(), [s(1), s(2), s(3)]);
+    world.let_go(StoreResponse::Unknown);
+    assert_eq!(world.members(), [s(1), s(2), s(3)]);
     world.pass(ms(600));
-    assert_eq!(world.listed(), [s(1), s(2)]);
+    assert_eq!(world.members(), [s(1), s(2)]);
 }
 
 /// A side that is not preferred still announces and waits.
@@ -312,9 +319,9 @@ fn r4_hurried_other_side_still_waits() {
     announces(&mut world, 1, 3);
     assert_eq!(announcement(&world).unwrap().writer, Some(s(2)));
     world.pass(ms(1_900));
-    assert_eq!(world.listed(), [s(1), s(2), s(3)]);
+    assert_eq!(world.members(), [s(1), s(2), s(3)]);
     world.pass(ms(200));
-    assert_eq!(world.listed(), [s(2)]);
+    assert_eq!(world.members(), [s(2)]);
 }
 
 /// As the others see it: two paused members resume, and one's heartbeats arrive first.
@@ -324,18 +331,21 @@ fn r4_recent_return_delays_hurry() {
         let mut world = World::member(4, &[1, 2, 3, 4], 1);
         split_off(&mut world, &[1, 2]);
         world.pass(secs(7));
-        world.hears(&s(1));
+        world.reaches(&s(1));
         world.pass(ms(300));
         announces(&mut world, 3, 3);
         world.pass(ms(900));
-        assert_eq!(world.listed().len(), 4);
+        assert_eq!(world.members().len(), 4);
         if comes {
-            world.hears(&s(2));
+            world.reaches(&s(2));
         }
         world.pass(ms(600));
         let all = [s(1), s(2), s(3), s(4)];
-        let stay: Vec<_> = all.into_iter().filter(|one| !left.contains(one)).collect();
-        assert_eq!(world.listed(), stay, "the second comes: {comes}");
+        let stay: Vec<_> = all
+            .into_iter()
+            .filter(|member| !left.contains(member))
+            .collect();
+        assert_eq!(world.members(), stay, "the second comes: {comes}");
     }
 }
 
@@ -346,7 +356,7 @@ fn r4_irrelevant_announcement_hurries_nobody() {
     world.pass(secs(7));
     announces(&mut world, 3, 2);
     world.pass(secs(5));
-    assert_eq!(world.listed(), [s(1), s(2), s(3)]);
+    assert_eq!(world.members(), [s(1), s(2), s(3)]);
     let mut world = World::member(1, &[1, 2, 3], 1);
     announces(&mut world, 3, 3);
     world.pass(secs(30));
@@ -361,27 +371,27 @@ fn r4_down_if_alone_off() {
     let mut world = World::member_with(1, &[1, 2, 3], 1, config);
     split_off(&mut world, &[2, 3]);
     world.pass(ms(DECIDES + 200));
-    assert_eq!((world.listed(), announcement(&world)), (vec![s(1)], None));
+    assert_eq!((world.members(), announcement(&world)), (vec![s(1)], None));
 }
 
 /// S5: its own pause looks like the silence of all others, and must not down them.
 #[test]
 fn r4_own_pause_downs_nobody() {
     let mut world = World::member(1, &[1, 2], 1);
-    world.sleep(secs(60));
+    world.pause(secs(60));
     world.pass(secs(60));
-    assert_eq!(world.listed(), [s(1), s(2)]);
+    assert_eq!(world.members(), [s(1), s(2)]);
     assert_eq!(world.roster().unwrap().generation, Generation(3));
 }
 
 /// Server 1 was paused for 25 s, so 3 and 4 found it unreachable and made an announcement. Their
 /// heartbeats from before they reach it again arrive first.
-fn wakes_among_the_deaf() -> World {
+fn resumed_after_announcement() -> World {
     let mut world = World::member(1, &[1, 2, 3, 4], 1);
     for n in [3, 4] {
-        world.peer(&s(n)).hears = BTreeSet::from([s(3), s(4)]);
+        world.peer(&s(n)).reaches = BTreeSet::from([s(3), s(4)]);
     }
-    world.sleep(secs(25));
+    world.pause(secs(25));
     world.pass(ms(200));
     announces(&mut world, 3, 3);
     world
@@ -390,10 +400,10 @@ fn wakes_among_the_deaf() -> World {
 /// It waits for current heartbeats before it acts on an announcement.
 #[test]
 fn r4_resumed_server_awaits_current_heartbeats() {
-    let mut world = wakes_among_the_deaf();
+    let mut world = resumed_after_announcement();
     world.pass(secs(2));
     for n in [3, 4] {
-        world.hears(&s(n));
+        world.reaches(&s(n));
     }
     world.pass(secs(60));
     assert_eq!(world.roster().unwrap().generation, Generation(3));
@@ -401,11 +411,11 @@ fn r4_resumed_server_awaits_current_heartbeats() {
 
 #[test]
 fn r4_resumed_server_downs_still_unreachable() {
-    let mut world = wakes_among_the_deaf();
+    let mut world = resumed_after_announcement();
     world.pass(ms(4_600));
-    assert_eq!(world.listed(), [s(1), s(2), s(3), s(4)]);
+    assert_eq!(world.members(), [s(1), s(2), s(3), s(4)]);
     world.pass(ms(400));
-    assert_eq!(world.listed(), [s(1), s(2)]);
+    assert_eq!(world.members(), [s(1), s(2)]);
 }
 
 /// Its own pause does not count towards the wait after its announcement.
@@ -416,13 +426,13 @@ fn r4_pause_after_announcement_delays_downing() {
     world.pass(ms(DECIDES + 200));
     assert!(announcement(&world).is_some());
     for n in [2, 3] {
-        world.peer(&s(n)).hears = BTreeSet::from([s(2), s(3)]);
-        world.beat(&s(n));
+        world.peer(&s(n)).reaches = BTreeSet::from([s(2), s(3)]);
+        world.heartbeat(&s(n));
     }
-    world.sleep(secs(10));
+    world.pause(secs(10));
     world.pass(secs(2));
     for n in [2, 3] {
-        world.hears(&s(n));
+        world.reaches(&s(n));
     }
     world.pass(secs(60));
     assert_eq!(world.roster().unwrap().generation, Generation(3));
@@ -435,7 +445,7 @@ fn s5_short_pauses_revive_nobody() {
     split_off(&mut world, &[3]);
     for _ in 0..12 {
         world.pass(secs(3));
-        world.sleep(ms(700));
+        world.pause(ms(700));
     }
-    assert_eq!(world.listed(), [s(1), s(2)]);
+    assert_eq!(world.members(), [s(1), s(2)]);
 }

@@ -29,7 +29,7 @@ const REQUESTS: [Request; 2] = [
 
 const FAILURES: [(&str, Failure); 7] = [
     ("no process", |world| {
-        world.tell(Input::EffectReport(EffectReport::Launched {
+        world.handle(Input::EffectReport(EffectReport::Launched {
             context: context_id(1),
             intent: IntentNumber(1),
             error: Some(JobError::new("doyen.LaunchFailed", "no process")),
@@ -42,7 +42,7 @@ const FAILURES: [(&str, Failure); 7] = [
     }),
     ("ended unexpectedly", |world| {
         world.driver_takes(1);
-        world.tell(Input::EffectReport(EffectReport::Verified {
+        world.handle(Input::EffectReport(EffectReport::Verified {
             context: context_id(1),
             driver: Some(driver().incarnation),
             verdict: Verdict::Dead,
@@ -110,7 +110,7 @@ fn c12_unreported_failure_yields_to_correction() {
             let forget = Command::Forget {
                 request: RequestId(1),
             };
-            world.tell(Input::Command(forget));
+            world.handle(Input::Command(forget));
             world.driver_takes(1);
             engine_fails(&mut world);
             request(&mut world, 2, body);
@@ -159,7 +159,7 @@ fn e16_launch_timeout_excludes_compilation() {
     let mut world = World::holder();
     world.asks(1, creation("etl"));
     for (is_running, seconds) in [(true, 200), (false, 29)] {
-        world.tell(Input::EffectReport(EffectReport::Compiling {
+        world.handle(Input::EffectReport(EffectReport::Compiling {
             context: context_id(1),
             is_running,
         }));

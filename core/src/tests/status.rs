@@ -42,7 +42,7 @@ fn ready_once_all_lack_store() {
     world.outage(secs(60));
     assert!(!view(&world).ready);
     world.peer(&s(1)).store_age_ms = 30_000;
-    world.beat(&s(1));
+    world.heartbeat(&s(1));
     assert!(view(&world).ready && !view(&world).others_have_store);
 }
 
@@ -50,6 +50,6 @@ fn ready_once_all_lack_store() {
 fn r2_storeless_member_is_not_leader() {
     let mut world = World::member(3, &[1, 2, 3], 3);
     world.peer(&s(1)).store_age_ms = 5_000;
-    world.beat(&s(1));
+    world.heartbeat(&s(1));
     assert_eq!(view(&world).leader, Some(s(2)));
 }

@@ -1,7 +1,7 @@
 //! The test's control of the store: it holds and answers commits, writes as other servers do, and
 //! reads.
 
-use super::world::{ID, Say, World, layout};
+use super::world::{ID, StoreResponse, World, layout};
 use crate::identity::Identity;
 use crate::output::Answer;
 use crate::records::cluster::{ClusterRecord, Roster};
@@ -20,7 +20,10 @@ impl World {
 
     /// The commits that wait, as text.
     pub(super) fn held(&self) -> Vec<Vec<String>> {
-        self.held.iter().map(|(_, one)| text(one)).collect()
+        self.held
+            .iter()
+            .map(|(_, transaction)| text(transaction))
+            .collect()
     }
 
     pub(super) fn has_held(&self) -> bool {
@@ -36,15 +39,15 @@ impl World {
     }
 
     /// The oldest held commit is answered, and no further one is held.
-    pub(super) fn let_go(&mut self, say: Say) {
+    pub(super) fn let_go(&mut self, response: StoreResponse) {
         self.holding.clear();
-        self.answer_held(say);
+        self.answer_held(response);
     }
 
     /// The oldest held commit is answered; others go on being held.
-    pub(super) fn answer_held(&mut self, say: Say) {
+    pub(super) fn answer_held(&mut self, response: StoreResponse) {
         let (ticket, transaction) = self.held.pop_front().unwrap();
-        self.answer_commit(ticket, &transaction, say);
+        self.answer_commit(ticket, &transaction, response);
         self.run();
     }
 
@@ -53,14 +56,14 @@ impl World {
         let (_, transaction) = self.held.front().unwrap().clone();
         let (outcome, changed) = self.store.commit(&transaction, self.stamp());
         self.early.insert(transaction.id, outcome);
-        self.tell_changes(changed);
+        self.notify(changed);
         self.run();
     }
 
     /// A commit that was thought lost is carried out now, if its guards hold.
     pub(super) fn comes_late(&mut self, transaction: &Transaction) -> CommitOutcome {
         let (outcome, changed) = self.store.commit(transaction, self.stamp());
-        self.tell_changes(changed);
+        self.notify(changed);
         self.run();
         outcome
     }
@@ -80,47 +83,48 @@ impl World {
             matches!(outcome, CommitOutcome::Committed { .. }),
             "{outcome:?}"
         );
-        self.tell_changes(changed);
+        self.notify(changed);
         self.run();
     }
 
     /// Another process replaces a record.
     pub(super) fn puts<T: Record>(&mut self, key: Key, record: &T) {
-        self.other(|one| one.put_any(key, encode(record)));
+        self.other(|write| write.put_any(key, encode(record)));
     }
 
     /// Another server writes this roster as the next generation.
-    pub(super) fn lists(&mut self, listed: &[Identity]) {
+    pub(super) fn writes_roster(&mut self, members: &[Identity]) {
         let mut record: ClusterRecord = self.get(&cluster_key()).unwrap().value;
         record.roster = Roster {
             generation: record.roster.generation.next(),
-            listed: listed.to_vec(),
+            listed: members.to_vec(),
         };
         self.puts(cluster_key(), &record);
     }
 
     /// `holder` takes the singleton.
-    pub(super) fn takes_office(&mut self, holder: &Identity) {
-        let mut office = self.office();
-        office.epoch = office.epoch.next();
-        office.holder = holder.clone();
-        let pulse = PulseRecord {
-            epoch: office.epoch,
+    pub(super) fn takes_singleton(&mut self, holder: &Identity) {
+        let mut singleton = self.singleton();
+        singleton.epoch = singleton.epoch.next();
+        singleton.holder = holder.clone();
+        let heartbeat = PulseRecord {
+            epoch: singleton.epoch,
             count: 0,
             rest: Default::default(),
         };
         let keys = (layout().singleton(), layout().pulse());
-        self.other(|one| {
-            one.put_any(keys.0, encode(&office))
-                .put_any(keys.1, encode(&pulse))
+        self.other(|write| {
+            write
+                .put_any(keys.0, encode(&singleton))
+                .put_any(keys.1, encode(&heartbeat))
         });
     }
 
     /// The holder advances `pulse`.
-    pub(super) fn pulses(&mut self) {
-        let mut pulse: PulseRecord = self.get(&layout().pulse()).unwrap().value;
-        pulse.count += 1;
-        self.puts(layout().pulse(), &pulse);
+    pub(super) fn store_heartbeat(&mut self) {
+        let mut heartbeat: PulseRecord = self.get(&layout().pulse()).unwrap().value;
+        heartbeat.count += 1;
+        self.puts(layout().pulse(), &heartbeat);
     }
 
     pub(super) fn get<T: Record>(&self, key: &Key) -> Option<Versioned<T>> {
@@ -134,18 +138,19 @@ impl World {
         record.map(|record| record.value.roster)
     }
 
-    pub(super) fn listed(&self) -> Vec<Identity> {
+    pub(super) fn members(&self) -> Vec<Identity> {
         self.roster().unwrap().listed
     }
 
-    pub(super) fn office(&self) -> SingletonRecord {
+    pub(super) fn singleton(&self) -> SingletonRecord {
         self.get(&layout().singleton()).unwrap().value
     }
 
     /// Every commit so far that writes this record, as text.
     pub(super) fn written(&self, key: &Key) -> Vec<Vec<String>> {
-        let all = self.commits.iter().map(|(one, _)| one);
-        let touching = all.filter(|one| writes(one).iter().any(|op| op.key() == key));
+        let all = self.commits.iter().map(|(transaction, _)| transaction);
+        let touching =
+            all.filter(|transaction| writes(transaction).iter().any(|op| op.key() == key));
         touching.map(text).collect()
     }
 
@@ -172,8 +177,13 @@ impl World {
 /// The operations that change something.
 pub(super) fn writes(transaction: &Transaction) -> Vec<&Operation> {
     let all = transaction.operations.iter();
-    all.filter(|one| !matches!(one, Operation::Check { .. } | Operation::CheckAbsent { .. }))
-        .collect()
+    all.filter(|operation| {
+        !matches!(
+            operation,
+            Operation::Check { .. } | Operation::CheckAbsent { .. }
+        )
+    })
+    .collect()
 }
 
 /// A transaction as text, without the cluster's folder: `put singleton@3`, `absent call/x`.

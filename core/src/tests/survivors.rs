@@ -1,7 +1,7 @@
-//! Which side survives when several may write: ranks, answers and extensions (rule R9).
+//! Which side survives when several may write: ranks, answers and waits (rule R9).
 
 use super::splits::{DECIDES, announcement, side_announces, split_off};
-use super::world::{Say, World, layout, ms, s, secs};
+use super::world::{StoreResponse, World, layout, ms, s, secs};
 use crate::input::Input;
 use crate::records::layout::cluster_key;
 use crate::store::transaction::Change;
@@ -21,9 +21,9 @@ pub(super) fn announced_without(gone: &[u16]) -> World {
 #[track_caller]
 pub(super) fn assert_acts_after(world: &mut World, millis: u64, side: &[u16]) {
     world.pass(ms(millis - 400));
-    assert_eq!(world.listed(), ALL.map(s));
+    assert_eq!(world.members(), ALL.map(s));
     world.pass(ms(800));
-    assert_eq!(world.listed(), Vec::from_iter(side.iter().copied().map(s)));
+    assert_eq!(world.members(), Vec::from_iter(side.iter().copied().map(s)));
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn r9_equal_ignored_lower_answered() {
 #[test]
 fn r9_inactive_higher_side_is_overruled() {
     let mut world = announced_without(&[1, 2, 3, 4]);
-    // Four extensions, and 2 s for each of the four other members.
+    // Four grace periods, and 2 s for each of the four other members.
     for _ in 0..12 {
         side_announces(&mut world, &[1, 2], 3);
         world.pass(secs(3));
@@ -69,10 +69,10 @@ fn r9_resumed_preferred_side_answers_first() {
     let mut world = World::member(1, &ALL, 1);
     split_off(&mut world, &[3, 4, 5]);
     world.pass(secs(20));
-    world.sleep(ms(1_500));
+    world.pause(ms(1_500));
     world.hold(layout().split());
     side_announces(&mut world, &[3, 4, 5], 3);
-    world.let_go(Say::Refuse(1));
+    world.let_go(StoreResponse::Refuse(1));
     world.pass(ms(150));
     assert_eq!(announcement(&world).unwrap().writer, Some(s(1)));
     assert_acts_after(&mut world, 4_850, &[1, 2]);
@@ -113,10 +113,10 @@ fn r9_outage_delays_all_but_preferred() {
 #[test]
 fn r9_no_roster_sent_during_outage() {
     let mut world = announced_without(&[1, 2, 3, 4]);
-    world.store_away = true;
+    world.store_unavailable = true;
     world.pass(secs(60));
     assert!(world.written(&cluster_key()).is_empty());
-    world.store_away = false;
+    world.store_unavailable = false;
     assert_acts_after(&mut world, 7_300, &[5]);
 }
 
@@ -127,7 +127,7 @@ fn r9_repeated_outages_still_resolve() {
         world.outage(secs(1));
         world.pass(secs(4));
     }
-    assert_eq!(world.listed(), [s(5)]);
+    assert_eq!(world.members(), [s(5)]);
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn r9_unread_answer_refuses_roster() {
         world.hold(cluster_key());
         world.pass(secs(2));
         side_announces(&mut world, rival, 3);
-        world.let_go(Say::Commit);
+        world.let_go(StoreResponse::Commit);
         assert_acts_after(&mut world, wait, &[5]);
     }
 }
@@ -145,7 +145,7 @@ fn r9_unread_answer_refuses_roster() {
 #[test]
 fn r9_new_session_counts_as_outage() {
     let mut world = announced_without(&[1, 2, 3, 4]);
-    world.tell(Input::StoreChanged(Change::Everything));
+    world.handle(Input::StoreChanged(Change::Everything));
     assert_acts_after(&mut world, 7_000, &[5]);
 }
 
@@ -155,7 +155,7 @@ fn r9_wait_ends_without_higher_side() {
     let mut world = announced_without(&[1, 2]);
     world.outage(secs(5));
     world.pass(secs(3));
-    assert_eq!(world.listed(), ALL.map(s));
+    assert_eq!(world.members(), ALL.map(s));
     side_announces(&mut world, &[2], 3);
-    assert_eq!(world.listed(), [3, 4, 5].map(s));
+    assert_eq!(world.members(), [3, 4, 5].map(s));
 }

@@ -1,7 +1,7 @@
 //! The singleton, continued: hung holders, holders without store, turns, take-over and the end of a
 //! tenure (rules S6 to S9, W1, W2).
 
-use super::world::{Say, World, layout, ms, s, secs};
+use super::world::{StoreResponse, World, layout, ms, s, secs};
 use crate::input::{Input, LinkEvent};
 use crate::output::{ClusterEvent, TakenBy};
 use crate::records::layout::cluster_key;
@@ -17,9 +17,9 @@ fn claims(world: &World) -> Vec<Vec<String>> {
 /// The holder is dead for this server: the connection broke, a new dial was refused.
 fn dies(world: &mut World, n: u16) {
     world.silence(&s(n));
-    world.tell(Input::Link(LinkEvent::Down { peer: s(n) }));
+    world.handle(Input::Link(LinkEvent::Down { peer: s(n) }));
     let address = s(n).address;
-    world.tell(Input::Link(LinkEvent::Refused { address }));
+    world.handle(Input::Link(LinkEvent::Refused { address }));
 }
 
 /// S6: heartbeats arrive, but the store heartbeat stalls.
@@ -27,8 +27,8 @@ fn dies(world: &mut World, n: u16) {
 fn s6_stalled_store_heartbeat_is_challenged() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.pass(ms(1_050));
-    world.pulses();
-    world.holder_pulses = false;
+    world.store_heartbeat();
+    world.holder_writes_heartbeats = false;
     world.forget();
     world.pass(ms(4_900));
     assert_eq!(challenges(&world), 0);
@@ -37,7 +37,7 @@ fn s6_stalled_store_heartbeat_is_challenged() {
     world.pass(ms(700));
     assert_eq!(challenges(&world), 1);
     world.pass(ms(300));
-    assert_eq!(world.office().holder, s(2));
+    assert_eq!(world.singleton().holder, s(2));
 }
 
 /// S6: nobody sees `pulse` stall while the store is unavailable, and a holder that could not
@@ -45,10 +45,10 @@ fn s6_stalled_store_heartbeat_is_challenged() {
 #[test]
 fn s6_outage_is_no_stall() {
     let mut world = World::member(2, &[1, 2, 3], 1);
-    world.holder_pulses = false;
-    world.store_away = true;
+    world.holder_writes_heartbeats = false;
+    world.store_unavailable = true;
     world.pass(secs(20));
-    world.store_away = false;
+    world.store_unavailable = false;
     // The next read is up to half a second away, and five seconds are counted from it.
     world.pass(ms(4_900));
     assert_eq!(challenges(&world), 0);
@@ -63,21 +63,21 @@ fn s6_outage_is_no_stall() {
 #[test]
 fn s6_outages_cannot_protect_hung_holder() {
     let mut world = World::member(2, &[1, 2, 3], 1);
-    world.holder_pulses = false;
+    world.holder_writes_heartbeats = false;
     for round in 0..8 {
         assert!(round > 5 || challenges(&world) == 0, "{round}");
         world.outage(secs(1));
         world.pass(secs(3));
     }
-    assert_eq!(world.office().holder, s(2));
+    assert_eq!(world.singleton().holder, s(2));
 }
 
 /// S6: this includes a server that does not get the holder's fast heartbeats.
 #[test]
 fn s6_any_member_challenges_hung_holder() {
-    let listed: Vec<u16> = (1..=8).collect();
-    let mut world = World::member(8, &listed, 1);
-    world.holder_pulses = false;
+    let members: Vec<u16> = (1..=8).collect();
+    let mut world = World::member(8, &members, 1);
+    world.holder_writes_heartbeats = false;
     world.pass(secs(8));
     assert_eq!(challenges(&world), 1);
 }
@@ -98,13 +98,13 @@ fn s6_heartbeat_plan_is_renewed() {
 fn s7_storeless_holder_reports_vacancy() {
     let mut world = World::member(1, &[1, 2], 1);
     let vacant = |world: &World| world.plan.beat.as_ref().unwrap().vacant;
-    world.store_away = true;
+    world.store_unavailable = true;
     world.pass(ms(600));
     assert!(!vacant(&world));
     world.pass(ms(900));
     assert!(vacant(&world));
     assert!(world.plan.beat.as_ref().unwrap().store_age_ms >= 700);
-    world.store_away = false;
+    world.store_unavailable = false;
     world.pass(ms(800));
     assert!(!vacant(&world));
 }
@@ -113,7 +113,7 @@ fn s7_storeless_holder_reports_vacancy() {
 fn s7_vacancy_needs_peer_with_store() {
     let mut world = World::member(1, &[1, 2], 1);
     world.peer(&s(2)).store_age_ms = 60_000;
-    world.store_away = true;
+    world.store_unavailable = true;
     world.pass(secs(10));
     assert!(!world.plan.beat.as_ref().unwrap().vacant);
 }
@@ -123,21 +123,21 @@ fn s7_vacancy_needs_peer_with_store() {
 fn s7_general_outage_is_no_vacancy() {
     // Other servers send a heartbeat once a second, and the last success of an idle one may be half
     // a second later than the holder's.
-    for (last_success, beat_after) in [(0, 0), (0, 900), (500, 300), (500, 990)] {
+    for (last_success, heartbeat_after) in [(0, 0), (0, 900), (500, 300), (500, 990)] {
         let mut world = World::member(1, &[1, 2], 1);
         world.silence(&s(2));
-        world.store_away = true;
+        world.store_unavailable = true;
         for tenth in 0..40 {
-            if tenth % 10 == beat_after / 100 {
+            if tenth % 10 == heartbeat_after / 100 {
                 let age = (tenth * 100_u64).saturating_sub(last_success);
                 world.peer(&s(2)).store_age_ms = age;
-                world.beat(&s(2));
+                world.heartbeat(&s(2));
             }
             world.pass(ms(100));
             let vacant = world.plan.beat.as_ref().unwrap().vacant;
             assert!(
                 !vacant,
-                "{last_success}, {beat_after}: after {tenth} tenths"
+                "{last_success}, {heartbeat_after}: after {tenth} tenths"
             );
         }
     }
@@ -148,12 +148,12 @@ fn s7_general_outage_is_no_vacancy() {
 fn s7_vacancy_within_three_seconds() {
     let mut world = World::member(1, &[1, 2], 1);
     world.silence(&s(2));
-    world.store_away = true;
+    world.store_unavailable = true;
     let mut first = None;
     for tenth in 0..30_u64 {
         if tenth % 10 == 9 {
             world.peer(&s(2)).store_age_ms = 500;
-            world.beat(&s(2));
+            world.heartbeat(&s(2));
         }
         world.pass(ms(100));
         if world.plan.beat.as_ref().unwrap().vacant {
@@ -166,7 +166,7 @@ fn s7_vacancy_within_three_seconds() {
 #[test]
 fn s7_non_holder_is_never_vacant() {
     let mut world = World::member(2, &[1, 2, 3], 1);
-    world.store_away = true;
+    world.store_unavailable = true;
     world.pass(secs(3));
     assert!(!world.plan.beat.as_ref().unwrap().vacant);
 }
@@ -187,7 +187,7 @@ fn w4_read_claim_keeps_its_reason() {
     dies(&mut world, 1);
     world.carry_out_held();
     world.pass(secs(1));
-    assert_eq!(world.office().holder, s(2));
+    assert_eq!(world.singleton().holder, s(2));
     assert_eq!(taken_by(&world), [TakenBy::Proof]);
 }
 
@@ -195,7 +195,7 @@ fn w4_read_claim_keeps_its_reason() {
 fn s7_vacancy_is_challenged_immediately() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.peer(&s(1)).vacant = true;
-    world.beat(&s(1));
+    world.heartbeat(&s(1));
     assert_eq!((challenges(&world), claims(&world).len()), (1, 0));
     world.pass(ms(300));
     assert_eq!(
@@ -211,11 +211,11 @@ fn s7_vacancy_is_challenged_immediately() {
 fn s7_answer_refutes_old_vacancy() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.peer(&s(1)).vacant = true;
-    world.beat(&s(1));
+    world.heartbeat(&s(1));
     world.peer(&s(1)).vacant = false;
-    world.pulses();
+    world.store_heartbeat();
     world.pass(secs(1));
-    assert_eq!(world.office().holder, s(1));
+    assert_eq!(world.singleton().holder, s(1));
     assert_eq!(challenges(&world), 1);
 }
 
@@ -225,19 +225,19 @@ fn s7_store_heartbeat_refutes_old_vacancy() {
     let mut world = World::member(2, &[1, 2], 1);
     world.pass(secs(3));
     world.forget();
-    world.pulses();
+    world.store_heartbeat();
     world.peer(&s(1)).vacant = true;
-    world.beat(&s(1));
+    world.heartbeat(&s(1));
     world.peer(&s(1)).vacant = false;
     world.pass(ms(50));
     assert_eq!(world.commits, []);
-    assert_eq!(world.office().holder, s(1));
+    assert_eq!(world.singleton().holder, s(1));
 }
 
 #[test]
 fn s7_storeless_candidate_claims_nothing() {
     let mut world = World::member(2, &[1, 2, 3], 1);
-    world.store_away = true;
+    world.store_unavailable = true;
     world.pass(secs(1));
     world.forget();
     world.peer(&s(1)).vacant = true;
@@ -304,7 +304,7 @@ fn s9_first_pages_precede_readiness() {
     let folders: Vec<_> = world
         .queries
         .iter()
-        .filter(|one| !one.pages.is_empty())
+        .filter(|query| !query.pages.is_empty())
         .collect();
     assert_eq!(folders.len(), 1);
     let l = layout();
@@ -326,12 +326,12 @@ fn s9_failed_first_read_is_repeated() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.hold(layout().singleton());
     dies(&mut world, 1);
-    world.store_away = true;
-    world.let_go(Say::Commit);
+    world.store_unavailable = true;
+    world.let_go(StoreResponse::Commit);
     world.pass(secs(1));
     let ready = |event: &ClusterEvent| matches!(event, ClusterEvent::OfficeReady { .. });
     assert!(!world.events.iter().any(ready));
-    world.store_away = false;
+    world.store_unavailable = false;
     world.pass(secs(1));
     assert!(world.events.iter().any(ready));
 }
@@ -361,7 +361,7 @@ fn own_record_is_decoded_once() {
 fn w1_fenced_holder_steps_down() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.watched = false;
-    world.takes_office(&s(2));
+    world.takes_singleton(&s(2));
     world.pass(ms(2_500));
     let epoch = crate::records::singleton::Epoch(6);
     assert!(world.events.contains(&ClusterEvent::SteppedDown { epoch }));
@@ -378,7 +378,7 @@ fn w1_refusal_alone_ends_no_tenure() {
     let mut world = World::member(1, &[1, 2, 3], 1);
     world.hold(layout().pulse());
     world.pass(secs(3));
-    world.let_go(Say::Refuse(0));
+    world.let_go(StoreResponse::Refuse(0));
     world.pass(secs(3));
     let down = |event: &ClusterEvent| matches!(event, ClusterEvent::SteppedDown { .. });
     assert!(!world.events.iter().any(down));
@@ -392,8 +392,8 @@ fn w2_paused_holders_commit_is_fenced() {
     world.hold(layout().pulse());
     world.pass(secs(3));
     world.watched = false;
-    world.takes_office(&s(2));
-    world.let_go(Say::Commit);
+    world.takes_singleton(&s(2));
+    world.let_go(StoreResponse::Commit);
     let refused = crate::store::transaction::CommitOutcome::Refused { operation: 0 };
     assert!(
         world
@@ -401,7 +401,7 @@ fn w2_paused_holders_commit_is_fenced() {
             .iter()
             .any(|(_, outcome)| *outcome == Some(refused.clone()))
     );
-    assert_eq!(world.office().holder, s(2));
+    assert_eq!(world.singleton().holder, s(2));
 }
 
 /// An older read does not bring back the former holder.
@@ -410,7 +410,7 @@ fn s2_stale_read_keeps_own_claim() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.pass(ms(50));
     world.slow_reads = true;
-    world.tell(Input::StoreChanged(
+    world.handle(Input::StoreChanged(
         crate::store::transaction::Change::Record(cluster_key()),
     ));
     dies(&mut world, 1);
@@ -426,18 +426,18 @@ fn s2_stale_read_keeps_own_claim() {
 #[test]
 fn s5_outage_voids_challenge() {
     let mut world = World::member(2, &[1, 2, 3], 1);
-    world.holder_pulses = false;
+    world.holder_writes_heartbeats = false;
     world.hold(layout().challenge());
     world.silence(&s(1));
     while world.held().is_empty() {
         world.pass(ms(100));
     }
     world.pass(ms(500));
-    world.let_go(Say::Commit);
-    world.hears(&s(1));
-    world.store_away = true;
+    world.let_go(StoreResponse::Commit);
+    world.reaches(&s(1));
+    world.store_unavailable = true;
     world.pass(secs(60));
-    world.store_away = false;
+    world.store_unavailable = false;
     world.pass(ms(450));
     assert_eq!(world.written(&layout().singleton()), [[""; 0]; 0]);
 }

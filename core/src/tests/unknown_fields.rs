@@ -6,7 +6,7 @@
 //! changes the record that it read.
 
 use super::fixtures::{call_id, context_id, creation, deletion, job_id, job_key};
-use super::world::{World, cluster, config, layout, ms, reborn, s, secs};
+use super::world::{World, cluster, config, layout, ms, reincarnated, s, secs};
 use crate::identity::Identity;
 use crate::input::{Command, Input, LinkEvent, RequestId};
 use crate::records::context::DriverPhase;
@@ -20,7 +20,7 @@ impl World {
     /// A newer release adds a field of its own to a record.
     pub(super) fn newer(&mut self, key: Key) {
         let text = self.get_text(&key).unwrap();
-        self.other(|one| one.put_any(key, with_newer(&text).into()));
+        self.other(|write| write.put_any(key, with_newer(&text).into()));
     }
 
     /// Whether the field of the newer release is there.
@@ -40,23 +40,23 @@ pub(super) fn is_newer(record: &str) -> bool {
 }
 
 /// A server that starts on a cluster of which all records have the field.
-fn started(me: &Identity, listed: &[u16], holder: u16) -> World {
+fn started(me: &Identity, members: &[u16], holder: u16) -> World {
     let mut store = StoreModel::new();
-    cluster(&mut store, 3, listed, &s(holder));
+    cluster(&mut store, 3, members, &s(holder));
     let mut all = Transaction::new(TransactionId("newer".into()));
     for (key, stored) in store.records() {
         all = all.put_any(key.clone(), with_newer(&stored.value).into());
     }
     store.commit(&all, crate::time::Stamp(1_001));
     let mut world = World::start(me, store, config());
-    world.holder_pulses = false;
+    world.holder_writes_heartbeats = false;
     world.run();
     world
 }
 
-fn member(n: u16, listed: &[u16]) -> World {
-    let mut world = started(&s(n), listed, 1);
-    for other in listed.iter().filter(|other| **other != n) {
+fn member(n: u16, members: &[u16]) -> World {
+    let mut world = started(&s(n), members, 1);
+    for other in members.iter().filter(|other| **other != n) {
         world.meets(&s(*other));
     }
     world.pass(secs(1));
@@ -68,28 +68,42 @@ fn w7_kept_in_cluster_records() {
     type Story = fn() -> World;
     let l = layout();
     let cluster = cluster_key();
-    let office = l.singleton();
-    let pulse = l.pulse();
+    let singleton = l.singleton();
+    let heartbeat = l.pulse();
     let stories: [(&str, Story, &[&Key]); 7] = [
-        ("the holder's pulse", || member(1, &[1, 2]), &[&pulse]),
-        ("a joiner is listed", lists, &[&cluster]),
-        ("a grant", leaves, &[&cluster, &office, &pulse]),
-        ("a claim by proof", claims, &[&office, &pulse]),
+        ("a store heartbeat", || member(1, &[1, 2]), &[&heartbeat]),
+        ("an admission", admits, &[&cluster]),
+        ("a hand-over", leaves, &[&cluster, &singleton, &heartbeat]),
+        ("a claim by proof", claims, &[&singleton, &heartbeat]),
         (
             "a challenge",
             challenges,
-            &[&l.challenge(), &office, &pulse],
+            &[&l.challenge(), &singleton, &heartbeat],
         ),
-        ("a split", splits, &[&cluster, &office, &pulse, &l.split()]),
-        ("a re-founding", refounds, &[&cluster, &office, &pulse]),
+        (
+            "a split",
+            splits,
+            &[&cluster, &singleton, &heartbeat, &l.split()],
+        ),
+        (
+            "a rebootstrap",
+            rebootstraps,
+            &[&cluster, &singleton, &heartbeat],
+        ),
     ];
     for (what, story, rewritten) in stories {
         let world = story();
         for key in rewritten {
-            let texts = world.commits.iter().flat_map(|(one, _)| &one.operations);
-            let written = texts.filter(|one| {
-                one.key() == *key
-                    && !matches!(one, crate::store::transaction::Operation::Check { .. })
+            let texts = world
+                .commits
+                .iter()
+                .flat_map(|(transaction, _)| &transaction.operations);
+            let written = texts.filter(|operation| {
+                operation.key() == *key
+                    && !matches!(
+                        operation,
+                        crate::store::transaction::Operation::Check { .. }
+                    )
             });
             assert!(written.count() > 0, "{what} does not write {key}");
             assert!(world.has_newer(key), "{what} writes {key}");
@@ -97,7 +111,7 @@ fn w7_kept_in_cluster_records() {
     }
 }
 
-fn lists() -> World {
+fn admits() -> World {
     let mut world = member(1, &[1, 2]);
     world.meets(&s(3));
     let generation = world.roster().unwrap().generation;
@@ -110,22 +124,24 @@ fn lists() -> World {
         },
     );
     world.pass(secs(1));
-    assert_eq!(world.listed(), [s(1), s(2), s(3)]);
+    assert_eq!(world.members(), [s(1), s(2), s(3)]);
     world
 }
 
 fn leaves() -> World {
     let mut world = member(1, &[1, 2]);
-    world.tell(Input::Command(Command::Leave));
+    world.handle(Input::Command(Command::Leave));
     world.pass(secs(3));
-    assert_eq!(world.office().holder, s(2));
+    assert_eq!(world.singleton().holder, s(2));
     world
 }
 
 fn claims() -> World {
     let mut world = member(2, &[1, 2, 3]);
-    world.tell(Input::Link(LinkEvent::Up { peer: reborn(1) }));
-    assert_eq!(world.office().holder, s(2));
+    world.handle(Input::Link(LinkEvent::Up {
+        peer: reincarnated(1),
+    }));
+    assert_eq!(world.singleton().holder, s(2));
     world
 }
 
@@ -133,7 +149,7 @@ fn challenges() -> World {
     let mut world = member(2, &[1, 2, 3]);
     world.silence(&s(1));
     world.pass(secs(2));
-    assert_eq!(world.office().holder, s(2));
+    assert_eq!(world.singleton().holder, s(2));
     world
 }
 
@@ -143,14 +159,17 @@ fn splits() -> World {
     world.hold(layout().challenge());
     world.silence(&s(1));
     world.pass(secs(30));
-    assert_eq!((world.listed(), world.office().holder), (vec![s(2)], s(2)));
+    assert_eq!(
+        (world.members(), world.singleton().holder),
+        (vec![s(2)], s(2))
+    );
     world
 }
 
-fn refounds() -> World {
-    let mut world = started(&reborn(1), &[2, 3], 2);
+fn rebootstraps() -> World {
+    let mut world = started(&reincarnated(1), &[2, 3], 2);
     world.pass(secs(11));
-    assert_eq!(world.office().holder, reborn(1));
+    assert_eq!(world.singleton().holder, reincarnated(1));
     world
 }
 
@@ -162,7 +181,7 @@ fn w7_kept_through_context_lifecycle() {
     world.others_call(1, creation("etl"));
     // It came between the decision and its commit, so the call is decided again.
     world.newer(l.call(&call_id(1)));
-    world.let_go(super::world::Say::Commit);
+    world.let_go(super::world::StoreResponse::Commit);
     world.pass(secs(3));
     assert!(world.has_newer(&l.call(&call_id(1))), "accepted");
     for key in [
@@ -197,7 +216,7 @@ fn w7_kept_through_context_lifecycle() {
         world.has_newer(&l.context(&context_id(1))),
         "the attempt has ended"
     );
-    world.let_go(super::world::Say::Commit);
+    world.let_go(super::world::StoreResponse::Commit);
     assert!(world.has_newer(&l.ended(&context_id(1))), "ended");
 }
 
@@ -253,7 +272,7 @@ fn w7_kept_in_rewritten_jobs() {
     }
     let request = RequestId(9);
     let job = job_id(3);
-    world.tell(Input::Command(Command::KillJob { request, job }));
+    world.handle(Input::Command(Command::KillJob { request, job }));
     assert!(world.live_job(3).unwrap().kill && world.has_newer(&job_key(3)));
     let orderly = false;
     world.driver_says(

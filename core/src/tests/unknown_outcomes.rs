@@ -2,7 +2,7 @@
 
 use super::fixtures::{call_id, context_id, creation, gateway, job, job_id, job_key, key, new_job};
 use super::jobs::{ends, gateway_with_context};
-use super::world::{Say, World, layout, ms, secs};
+use super::world::{StoreResponse, World, layout, ms, secs};
 use crate::output::Answer;
 use crate::records::call::{CallOutcome, CallState, KeyObject, KeyRecord};
 use crate::records::context::ContextState;
@@ -18,7 +18,7 @@ fn j3_write_after_withdrawal_is_refused() {
     world.hold(job_key(1));
     world.submits(1, false);
     let (_, late) = world.held.front().unwrap().clone();
-    world.let_go(Say::Unknown);
+    world.let_go(StoreResponse::Unknown);
     world.pass(secs(1));
     assert_eq!(world.live_job(1).unwrap().state, JobState::Submitted);
     let refusal = JobRefusal::NoSlots { max: 8 };
@@ -37,7 +37,7 @@ fn w4_late_job_is_followed() {
     let mut world = gateway_with_context();
     world.hold(job_key(1));
     world.submits(1, true);
-    world.let_go(Say::Unknown);
+    world.let_go(StoreResponse::Unknown);
     let record = encode(&job(1, JobState::Submitted));
     world.other(|late| late.create(job_key(1), record));
     assert_eq!(world.answer_to(1), None);
@@ -53,7 +53,7 @@ fn j1_read_confirms_lost_response() {
     let mut world = gateway_with_context();
     world.hold(job_key(1));
     world.submits(1, true);
-    world.let_go(Say::Lost);
+    world.let_go(StoreResponse::Lost);
     assert!(world.live_job(1).is_some());
     world.pass(secs(3));
     assert_eq!(world.written(&job_key(1)).len(), 1);
@@ -63,14 +63,14 @@ fn j1_read_confirms_lost_response() {
 
 #[test]
 fn j1_uncommitted_job_is_decided_again() {
-    for say in [Say::Unknown, Say::NotSent] {
+    for response in [StoreResponse::Unknown, StoreResponse::NotSent] {
         let mut world = gateway_with_context();
         world.hold(job_key(1));
         world.submits(1, true);
-        world.let_go(say);
+        world.let_go(response);
         assert_eq!(world.live_job(1), None);
         world.pass(ms(100));
-        assert_eq!(world.written(&job_key(1)).len(), 2, "{say:?}");
+        assert_eq!(world.written(&job_key(1)).len(), 2, "{response:?}");
         assert!(world.live_job(1).is_some());
     }
 }
@@ -81,13 +81,13 @@ fn j1_ended_job_is_not_recreated() {
     let mut world = gateway_with_context();
     world.hold(job_key(1));
     world.submits(1, true);
-    world.answer_held(Say::Unknown);
+    world.answer_held(StoreResponse::Unknown);
     world.pass(ms(100));
     let mut done = job(1, JobState::Finished);
     done.result = Some(Payload::Inline("42".into()));
     let key = layout().done(&job_id(1));
-    world.other(|one| one.create(key, crate::store::encode(&done)));
-    world.let_go(Say::Commit);
+    world.other(|write| write.create(key, crate::store::encode(&done)));
+    world.let_go(StoreResponse::Commit);
     assert_eq!(world.live_job(1), None);
     assert_eq!(world.answer_to(1), Some(&Answer::JobDone(Box::new(done))));
 }
@@ -100,7 +100,7 @@ fn j1_late_first_write_is_refused() {
         world.hold(job_key(1));
         world.submits(1, true);
         let (_, late) = world.held.front().unwrap().clone();
-        world.let_go(Say::Unknown);
+        world.let_go(StoreResponse::Unknown);
         world.pass(ms(100));
         assert!(world.live_job(1).unwrap().rewritten);
         if killed {
@@ -125,7 +125,7 @@ fn w4_lookup_precedes_refusal() {
         world.hold(job_key(1));
         world.submits(1, true);
         let (_, late) = world.held.front().unwrap().clone();
-        world.let_go(Say::Unknown);
+        world.let_go(StoreResponse::Unknown);
         if came {
             world.comes_late(&late);
             world.job_becomes(1, JobState::Running);
@@ -151,13 +151,13 @@ fn w4_followed_into_previous_context() {
     world.hold(job_key(1));
     world.submits(1, true);
     let (_, late) = world.held.front().unwrap().clone();
-    world.let_go(Say::Unknown);
+    world.let_go(StoreResponse::Unknown);
     world.watched = false;
     world.comes_late(&late);
     let refusal = JobRefusal::ContextGone;
     let state = JobState::Refused { refusal };
     world.job_becomes(1, state);
-    world.follows_itself(1, 2);
+    world.replaces_context(1, 2);
     world.watched = true;
     world.pass(secs(2));
     let refused = Answer::JobRefused(JobRefusal::ContextGone);
@@ -165,7 +165,12 @@ fn w4_followed_into_previous_context() {
 }
 
 /// Another server's request takes the key while our write is held. Returns that write.
-fn key_is_taken(world: &mut World, request: &str, object: KeyObject, say: Say) -> Transaction {
+fn key_is_taken(
+    world: &mut World,
+    request: &str,
+    object: KeyObject,
+    response: StoreResponse,
+) -> Transaction {
     let (_, late) = world.held.front().unwrap().clone();
     let record = KeyRecord {
         request: request.into(),
@@ -173,7 +178,7 @@ fn key_is_taken(world: &mut World, request: &str, object: KeyObject, say: Say) -
         rest: Default::default(),
     };
     world.other(|other| other.create(layout().idempotency("ab1"), encode(&record)));
-    world.let_go(say);
+    world.let_go(response);
     late
 }
 
@@ -184,16 +189,16 @@ fn arrives_once_the_key_is_free(world: &mut World, late: &Transaction) -> bool {
 
 #[test]
 fn c5_doubtful_job_hides_key_mismatch() {
-    for (say, answer) in [
-        (Say::Commit, Answer::KeyMismatch),
-        (Say::Unknown, Answer::Unknown),
+    for (response, answer) in [
+        (StoreResponse::Commit, Answer::KeyMismatch),
+        (StoreResponse::Unknown, Answer::Unknown),
     ] {
         let mut world = gateway_with_context();
         world.hold(job_key(1));
         let mut job = new_job(1, true);
         job.key = key("ab1", "body");
         world.submits_job(1, job);
-        let late = key_is_taken(&mut world, "other", KeyObject::Job(job_id(2)), say);
+        let late = key_is_taken(&mut world, "other", KeyObject::Job(job_id(2)), response);
         assert_eq!(world.answer_to(1), Some(&answer));
         assert!(answer != Answer::Unknown || arrives_once_the_key_is_free(&mut world, &late));
     }
@@ -208,12 +213,12 @@ fn gateway_with_held_call() -> World {
 
 #[test]
 fn c5_doubtful_call_hides_key_mismatch() {
-    for (say, answer) in [
-        (Say::Commit, Answer::KeyMismatch),
-        (Say::Unknown, Answer::Unknown),
+    for (response, answer) in [
+        (StoreResponse::Commit, Answer::KeyMismatch),
+        (StoreResponse::Unknown, Answer::Unknown),
     ] {
         let mut world = gateway_with_held_call();
-        let late = key_is_taken(&mut world, "other", KeyObject::Call(call_id(2)), say);
+        let late = key_is_taken(&mut world, "other", KeyObject::Call(call_id(2)), response);
         assert_eq!(world.answer_to(1), Some(&answer));
         assert!(answer != Answer::Unknown || arrives_once_the_key_is_free(&mut world, &late));
     }
@@ -223,10 +228,10 @@ fn c5_doubtful_call_hides_key_mismatch() {
 fn c5_doubtful_call_shares_only_success() {
     let context = context_id(2);
     let created = CallOutcome::ContextCreated { context };
-    for (say, outcome, is_shared) in [
-        (Say::Unknown, created, true),
-        (Say::Unknown, CallOutcome::ContextExists, false),
-        (Say::Commit, CallOutcome::ContextExists, true),
+    for (response, outcome, is_shared) in [
+        (StoreResponse::Unknown, created, true),
+        (StoreResponse::Unknown, CallOutcome::ContextExists, false),
+        (StoreResponse::Commit, CallOutcome::ContextExists, true),
     ] {
         let mut world = gateway_with_held_call();
         let shared = Answer::Call(outcome.clone());
@@ -234,7 +239,7 @@ fn c5_doubtful_call_shares_only_success() {
         let call = world.store.get(&layout().call(&call_id(2))).unwrap();
         let settled = call.value.clone();
         world.other(|holder| holder.create(layout().settled(&call_id(2)), settled));
-        key_is_taken(&mut world, "body", KeyObject::Call(call_id(2)), say);
+        key_is_taken(&mut world, "body", KeyObject::Call(call_id(2)), response);
         let answer = if is_shared { shared } else { Answer::Unknown };
         assert_eq!(world.answer_to(1), Some(&answer));
     }
@@ -248,7 +253,7 @@ fn c5_doubtful_call_shares_no_expiry() {
         &mut world,
         "body",
         KeyObject::Call(call_id(2)),
-        Say::Unknown,
+        StoreResponse::Unknown,
     );
     world.pass(secs(40));
     assert_eq!(world.settled(2), Some(CallOutcome::Expired));

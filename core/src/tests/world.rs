@@ -26,13 +26,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The peers' heartbeat interval: at least as fast as a holder or a neighbour must send.
-const BEAT: Duration = Duration::from_millis(100);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// The cluster's id.
 pub(crate) const ID: &str = "one";
 
 /// The store's response to a commit that the test held back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Say {
+pub(super) enum StoreResponse {
     /// Carries it out, if its guards hold.
     Commit,
     /// Refuses the operation with this index, whatever it is.
@@ -48,8 +48,8 @@ pub(super) enum Say {
 /// The content of a peer's heartbeats.
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
-    pub(super) beats: bool,
-    pub(super) hears: BTreeSet<Identity>,
+    pub(super) sends_heartbeats: bool,
+    pub(super) reaches: BTreeSet<Identity>,
     pub(super) store_age_ms: u64,
     pub(super) vacant: bool,
 }
@@ -62,14 +62,14 @@ pub(super) struct World {
     pub(super) store_clock: u64,
     pub(super) peers: BTreeMap<Identity, Peer>,
     /// Nothing is answered: reads fail, commits are not sent.
-    pub(super) store_away: bool,
+    pub(super) store_unavailable: bool,
     /// Reads are answered, commits are not sent.
     pub(super) read_only: bool,
     pub(super) page_max: usize,
     /// Whether the watch reports the writes of others.
     pub(super) watched: bool,
     /// A holder that sends heartbeats advances `pulse` every 2 s, as it must.
-    pub(super) holder_pulses: bool,
+    pub(super) holder_writes_heartbeats: bool,
     /// The next read that asks for this record misses it: it was written while the read went on.
     pub(super) torn: Option<Key>,
     /// Answers of reads wait for [`World::release_reads`].
@@ -82,7 +82,7 @@ pub(super) struct World {
     pub(super) early: BTreeMap<TransactionId, CommitOutcome>,
     pub(super) slow: VecDeque<Input>,
     pub(super) queue: VecDeque<Input>,
-    beats: u64,
+    heartbeat_count: u64,
     pub(super) others: u64,
     pub(super) me: Identity,
     pub(super) commits: Vec<(Transaction, Option<CommitOutcome>)>,
@@ -96,7 +96,7 @@ pub(super) struct World {
     pub(super) credentials: Option<Credentials>,
     pub(super) stops: Vec<StopReason>,
     /// Checks every commit when it is sent, before it is applied.
-    pub(super) judge: Option<fn(&Self, &Transaction)>,
+    pub(super) check: Option<fn(&Self, &Transaction)>,
 }
 
 pub(crate) fn secs(secs: u64) -> Duration {
@@ -113,7 +113,7 @@ pub(crate) fn s(n: u16) -> Identity {
 }
 
 /// A later incarnation of the n-th server.
-pub(super) fn reborn(n: u16) -> Identity {
+pub(super) fn reincarnated(n: u16) -> Identity {
     Identity::new(s(n).address, Incarnation(u64::from(n) + 100))
 }
 
@@ -122,30 +122,30 @@ pub(crate) fn layout() -> Layout {
 }
 
 /// The cluster as others made it: this roster, this holder, epoch 5.
-pub(crate) fn cluster(store: &mut StoreModel, generation: u64, listed: &[u16], holder: &Identity) {
+pub(crate) fn cluster(store: &mut StoreModel, generation: u64, members: &[u16], holder: &Identity) {
     let record = ClusterRecord {
         id: ClusterId::new(ID),
         secret: Secret("secret".into()),
         roster: Roster {
             generation: Generation(generation),
-            listed: listed.iter().map(|n| s(*n)).collect(),
+            listed: members.iter().map(|n| s(*n)).collect(),
         },
         rest: Rest::new(),
     };
-    let office = SingletonRecord {
+    let singleton = SingletonRecord {
         epoch: Epoch(5),
         holder: holder.clone(),
         rest: Rest::new(),
     };
-    let pulse = PulseRecord {
+    let heartbeat = PulseRecord {
         epoch: Epoch(5),
         count: 0,
         rest: Rest::new(),
     };
     let fill = Transaction::new(TransactionId("fill".into()))
         .create(cluster_key(), encode(&record))
-        .create(layout().singleton(), encode(&office))
-        .create(layout().pulse(), encode(&pulse))
+        .create(layout().singleton(), encode(&singleton))
+        .create(layout().pulse(), encode(&heartbeat))
         .create(layout().challenge(), encode(&ChallengeRecord::default()))
         .create(layout().split(), encode(&SplitRecord::default()));
     store.commit(&fill, Stamp(1_000));
@@ -170,11 +170,11 @@ impl World {
             now: Time::ZERO,
             store_clock: 1_700_000_000_000,
             peers: BTreeMap::new(),
-            store_away: false,
+            store_unavailable: false,
             read_only: false,
             page_max: usize::MAX,
             watched: true,
-            holder_pulses: true,
+            holder_writes_heartbeats: true,
             torn: None,
             slow_reads: false,
             pages: 0,
@@ -183,7 +183,7 @@ impl World {
             early: BTreeMap::new(),
             slow: VecDeque::new(),
             queue: VecDeque::new(),
-            beats: 0,
+            heartbeat_count: 0,
             others: 0,
             me: me.clone(),
             commits: Vec::new(),
@@ -196,7 +196,7 @@ impl World {
             dials: BTreeSet::new(),
             credentials: None,
             stops: Vec::new(),
-            judge: None,
+            check: None,
         }
     }
 
@@ -208,9 +208,9 @@ impl World {
     }
 
     /// A starting server that is not in the roster (generation 3).
-    pub(super) fn newcomer(me: &Identity, listed: &[u16], holder: u16) -> Self {
+    pub(super) fn newcomer(me: &Identity, members: &[u16], holder: u16) -> Self {
         let mut store = StoreModel::new();
-        cluster(&mut store, 3, listed, &s(holder));
+        cluster(&mut store, 3, members, &s(holder));
         let mut world = Self::start(me, store, config());
         world.run();
         world
@@ -218,16 +218,16 @@ impl World {
 
     /// A member (generation 3) that is linked and connected with all others, which all send
     /// heartbeats.
-    pub(super) fn member(n: u16, listed: &[u16], holder: u16) -> Self {
-        Self::member_with(n, listed, holder, config())
+    pub(super) fn member(n: u16, members: &[u16], holder: u16) -> Self {
+        Self::member_with(n, members, holder, config())
     }
 
-    pub(super) fn member_with(n: u16, listed: &[u16], holder: u16, config: Config) -> Self {
+    pub(super) fn member_with(n: u16, members: &[u16], holder: u16, config: Config) -> Self {
         let mut store = StoreModel::new();
-        cluster(&mut store, 3, listed, &s(holder));
+        cluster(&mut store, 3, members, &s(holder));
         let mut world = Self::start(&s(n), store, config);
         world.run();
-        for other in listed.iter().filter(|other| **other != n) {
+        for other in members.iter().filter(|other| **other != n) {
             world.meets(&s(*other));
         }
         world.pass(secs(1));
@@ -237,24 +237,24 @@ impl World {
 
     /// A peer is linked, sends heartbeats, and reaches every server that sends them.
     pub(super) fn meets(&mut self, peer: &Identity) {
-        self.tell(Input::Link(LinkEvent::Up { peer: peer.clone() }));
-        self.hears(peer);
+        self.handle(Input::Link(LinkEvent::Up { peer: peer.clone() }));
+        self.reaches(peer);
     }
 
     /// A peer starts to send heartbeats, and all servers reach each other.
-    pub(super) fn hears(&mut self, peer: &Identity) {
+    pub(super) fn reaches(&mut self, peer: &Identity) {
         let new = Peer {
-            beats: true,
-            hears: BTreeSet::new(),
+            sends_heartbeats: true,
+            reaches: BTreeSet::new(),
             store_age_ms: 0,
             vacant: false,
         };
         self.peers.insert(peer.clone(), new);
         let all: BTreeSet<_> = self.peers.keys().chain([&self.me]).cloned().collect();
         for peer in self.peers.values_mut() {
-            peer.hears.clone_from(&all);
+            peer.reaches.clone_from(&all);
         }
-        self.beat(peer);
+        self.heartbeat(peer);
     }
 
     pub(super) fn peer(&mut self, peer: &Identity) -> &mut Peer {
@@ -263,30 +263,30 @@ impl World {
 
     /// This peer's heartbeats stop.
     pub(super) fn silence(&mut self, peer: &Identity) {
-        self.peer(peer).beats = false;
+        self.peer(peer).sends_heartbeats = false;
     }
 
-    pub(super) fn beat(&mut self, from: &Identity) {
+    pub(super) fn heartbeat(&mut self, from: &Identity) {
         let peer = self.peers[from].clone();
-        self.beats += 1;
+        self.heartbeat_count += 1;
         let (generation, epoch, holder) = match self.roster() {
             Some(roster) => {
-                let office = self.office();
+                let singleton = self.singleton();
                 (
                     roster.generation,
-                    office.epoch,
-                    Some(office.holder.incarnation),
+                    singleton.epoch,
+                    Some(singleton.holder.incarnation),
                 )
             }
             None => (Generation(0), Epoch(0), None),
         };
-        self.tell(Input::Beat(Beat {
+        self.handle(Input::Beat(Beat {
             from: from.clone(),
-            sequence: self.beats,
+            sequence: self.heartbeat_count,
             generation,
             epoch,
             holder,
-            hears: Arc::new(peer.hears),
+            hears: Arc::new(peer.reaches),
             store_age_ms: peer.store_age_ms,
             vacant: peer.vacant,
         }));
@@ -306,7 +306,7 @@ impl World {
                 );
                 self.carry_out(output);
             }
-            if self.beats.is_multiple_of(32) {
+            if self.heartbeat_count.is_multiple_of(32) {
                 self.server.node.assert_fast_path_skips_nothing();
             }
             let Some(input) = self.queue.pop_front() else {
@@ -317,21 +317,21 @@ impl World {
         panic!("the server does not get quiet");
     }
 
-    pub(super) fn tell(&mut self, input: Input) {
+    pub(super) fn handle(&mut self, input: Input) {
         self.queue.push_back(input);
         self.run();
     }
 
     pub(super) fn says(&mut self, from: &Identity, message: Message) {
         let from = from.clone();
-        self.tell(Input::Message { from, message });
+        self.handle(Input::Message { from, message });
     }
 
     /// Lets time pass: timeouts fire when due, and peers send heartbeats.
     pub(super) fn pass(&mut self, duration: Duration) {
         let end = self.now.after(duration);
         loop {
-            let beat = self.next_beat();
+            let heartbeat = self.next_heartbeat();
             let due = self.server.poll_timeout();
             if let Some(due) = due {
                 assert!(
@@ -340,16 +340,16 @@ impl World {
                     self.now
                 );
             }
-            let next = due.map_or(beat, |due| due.min(beat));
+            let next = due.map_or(heartbeat, |due| due.min(heartbeat));
             if next > end {
                 break;
             }
             self.now = next;
             if due == Some(next) {
-                self.tell(Input::Timeout);
+                self.handle(Input::Timeout);
             }
-            if beat == next {
-                self.all_beat();
+            if heartbeat == next {
+                self.send_heartbeats();
             }
         }
         self.now = end;
@@ -357,34 +357,38 @@ impl World {
 
     /// Lets this time pass without the store.
     pub(super) fn outage(&mut self, duration: Duration) {
-        self.store_away = true;
+        self.store_unavailable = true;
         self.pass(duration);
-        self.store_away = false;
+        self.store_unavailable = false;
     }
 
     /// The process is paused for this long; then its timeout fires late.
-    pub(super) fn sleep(&mut self, duration: Duration) {
+    pub(super) fn pause(&mut self, duration: Duration) {
         self.now = self.now.after(duration);
-        self.tell(Input::Timeout);
+        self.handle(Input::Timeout);
     }
 
-    fn next_beat(&self) -> Time {
+    fn next_heartbeat(&self) -> Time {
         let past = self.now.as_millis() / 100 + 1;
-        Time::ZERO.after(BEAT.saturating_mul(u32::try_from(past).unwrap()))
+        Time::ZERO.after(HEARTBEAT_INTERVAL.saturating_mul(u32::try_from(past).unwrap()))
     }
 
-    fn all_beat(&mut self) {
-        let beating = self.peers.iter().filter(|(_, peer)| peer.beats);
-        for peer in beating.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            self.beat(&peer);
+    fn send_heartbeats(&mut self) {
+        let sending = self.peers.iter().filter(|(_, peer)| peer.sends_heartbeats);
+        for peer in sending.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.heartbeat(&peer);
         }
-        if self.holder_pulses
+        if self.holder_writes_heartbeats
             && self.now.as_millis().is_multiple_of(2_000)
             && self.roster().is_some()
         {
-            let holder = self.office().holder;
-            if self.peers.get(&holder).is_some_and(|holder| holder.beats) {
-                self.pulses();
+            let holder = self.singleton().holder;
+            if self
+                .peers
+                .get(&holder)
+                .is_some_and(|holder| holder.sends_heartbeats)
+            {
+                self.store_heartbeat();
             }
         }
     }
@@ -395,20 +399,20 @@ impl World {
                 ticket,
                 transaction,
             } => {
-                if let Some(judge) = self.judge {
-                    judge(self, &transaction);
+                if let Some(check) = self.check {
+                    check(self, &transaction);
                 }
-                let holds = |one: &Operation| self.holding.contains(one.key());
+                let holds = |operation: &Operation| self.holding.contains(operation.key());
                 if writes(&transaction).into_iter().any(holds) {
                     self.commits.push((transaction.clone(), None));
                     self.held.push_back((ticket, transaction));
                 } else {
-                    let say = if self.store_away || self.read_only {
-                        Say::NotSent
+                    let response = if self.store_unavailable || self.read_only {
+                        StoreResponse::NotSent
                     } else {
-                        Say::Commit
+                        StoreResponse::Commit
                     };
-                    self.answer_commit(ticket, &transaction, say);
+                    self.answer_commit(ticket, &transaction, response);
                 }
             }
             Output::Read { ticket, query } => {
@@ -431,9 +435,9 @@ impl World {
 
     fn answer_read(&mut self, ticket: Ticket, query: Query) {
         let page = query.pages.values().map(|page| page.records).max();
-        let outcome = if self.store_away || page > Some(self.page_max) {
+        let outcome = if self.store_unavailable || page > Some(self.page_max) {
             ReadOutcome::Failed {
-                reason: "away".into(),
+                reason: "unavailable".into(),
             }
         } else {
             let mut snapshot = self.store.read(&query, self.stamp());
@@ -451,42 +455,47 @@ impl World {
         }
     }
 
-    pub(super) fn answer_commit(&mut self, ticket: Ticket, transaction: &Transaction, say: Say) {
+    pub(super) fn answer_commit(
+        &mut self,
+        ticket: Ticket,
+        transaction: &Transaction,
+        response: StoreResponse,
+    ) {
         let stamp = self.stamp();
         let mut changed = BTreeSet::new();
         let early = self.early.remove(&transaction.id);
-        let outcome = match say {
-            Say::Commit if early.is_some() => early.unwrap(),
-            Say::Commit | Say::Lost => {
+        let outcome = match response {
+            StoreResponse::Commit if early.is_some() => early.unwrap(),
+            StoreResponse::Commit | StoreResponse::Lost => {
                 let (outcome, keys) = self.store.commit(transaction, stamp);
                 changed = keys;
-                if say == Say::Lost {
+                if response == StoreResponse::Lost {
                     CommitOutcome::Unknown
                 } else {
                     outcome
                 }
             }
-            Say::Refuse(operation) => CommitOutcome::Refused { operation },
-            Say::Unknown => CommitOutcome::Unknown,
-            Say::NotSent => CommitOutcome::NotSent {
-                reason: "away".into(),
+            StoreResponse::Refuse(operation) => CommitOutcome::Refused { operation },
+            StoreResponse::Unknown => CommitOutcome::Unknown,
+            StoreResponse::NotSent => CommitOutcome::NotSent {
+                reason: "unavailable".into(),
             },
         };
         let entry = (transaction.clone(), Some(outcome.clone()));
         match self
             .commits
             .iter_mut()
-            .find(|(one, _)| one.id == transaction.id)
+            .find(|(known, _)| known.id == transaction.id)
         {
             Some(known) => *known = entry,
             None => self.commits.push(entry),
         }
         self.queue.push_back(Input::Committed { ticket, outcome });
-        self.tell_changes(changed);
+        self.notify(changed);
     }
 
-    pub(super) fn tell_changes(&mut self, changed: BTreeSet<Key>) {
-        if self.watched && !self.store_away {
+    pub(super) fn notify(&mut self, changed: BTreeSet<Key>) {
+        if self.watched && !self.store_unavailable {
             let changes = changed.into_iter().map(Change::Record);
             self.queue.extend(changes.map(Input::StoreChanged));
         }

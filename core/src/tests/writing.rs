@@ -4,7 +4,7 @@
 
 use super::fixtures::{call_id, context_id, creation, deletion, job, job_key};
 use super::store::text;
-use super::world::{Say, World, layout, ms, s, secs};
+use super::world::{StoreResponse, World, layout, ms, s, secs};
 use crate::input::{Input, LinkEvent};
 use crate::output::Effect;
 use crate::records::call::{CallOperation, CallState};
@@ -32,18 +32,18 @@ fn w2_every_decision_is_fenced() {
     );
     world.pass(secs(3));
     let gateways = [layout().call(&call_id(2))];
-    let all = world.commits.iter().map(|(one, _)| one);
+    let all = world.commits.iter().map(|(transaction, _)| transaction);
     let created = |key: &crate::store::key::Key| gateways.contains(key);
     let decided: Vec<_> = all
-        .filter(|one| {
-            let first = one.operations.last().unwrap();
-            !(created(first.key()) && one.operations.len() == 2)
+        .filter(|transaction| {
+            let first = transaction.operations.last().unwrap();
+            !(created(first.key()) && transaction.operations.len() == 2)
         })
         .map(text)
         .collect();
     assert!(decided.len() > 5, "{decided:?}");
-    for one in decided {
-        assert_eq!(one[0], "check singleton@0", "{one:?}");
+    for ops in decided {
+        assert_eq!(ops[0], "check singleton@0", "{ops:?}");
     }
 }
 
@@ -59,14 +59,15 @@ fn w3_context_records_are_deleted_together() {
             error: None,
         },
     );
-    for (one, _) in &world.commits {
-        let one = text(one);
+    for (transaction, _) in &world.commits {
+        let transaction = text(transaction);
         let deletes = |what: &str| {
-            one.iter()
+            transaction
+                .iter()
                 .any(|op| op.starts_with(&format!("delete {what}/")))
         };
-        assert_eq!(deletes("owner"), deletes("context"), "{one:?}");
-        assert_eq!(deletes("life"), deletes("context"), "{one:?}");
+        assert_eq!(deletes("owner"), deletes("context"), "{transaction:?}");
+        assert_eq!(deletes("life"), deletes("context"), "{transaction:?}");
     }
     assert_eq!(world.ended(1).unwrap().state, ContextState::Killed);
 }
@@ -79,8 +80,9 @@ fn w3_recreated_name_fails_guard() {
     world.hold(layout().call(&call_id(2)));
     world.others_call(2, creation("etl"));
     world.watched = false;
-    world.other(|one| {
-        one.delete_any(layout().context_name("etl"))
+    world.other(|write| {
+        write
+            .delete_any(layout().context_name("etl"))
             .delete_any(layout().context(&context_id(1)))
     });
     let name = crate::records::context::NameRecord {
@@ -88,8 +90,8 @@ fn w3_recreated_name_fails_guard() {
         rest: Default::default(),
     };
     let key = layout().context_name("etl");
-    world.other(|one| one.create(key, crate::store::encode(&name)));
-    world.answer_held(Say::Commit);
+    world.other(|write| write.create(key, crate::store::encode(&name)));
+    world.answer_held(StoreResponse::Commit);
     assert_eq!(
         world.settled(2),
         None,
@@ -104,7 +106,7 @@ fn w4_lost_acceptance_response_launches_once() {
     world.hold(layout().context(&context_id(1)));
     world.asks(1, creation("etl"));
     assert_eq!(world.launches(), [0; 0]);
-    world.let_go(Say::Lost);
+    world.let_go(StoreResponse::Lost);
     world.pass(secs(5));
     assert_eq!(world.launches(), [1]);
     assert_eq!(world.written(&layout().context(&context_id(1))).len(), 1);
@@ -112,17 +114,21 @@ fn w4_lost_acceptance_response_launches_once() {
 
 #[test]
 fn w4_uncommitted_acceptance_is_decided_again() {
-    for say in [Say::Unknown, Say::NotSent, Say::Refuse(1)] {
+    for response in [
+        StoreResponse::Unknown,
+        StoreResponse::NotSent,
+        StoreResponse::Refuse(1),
+    ] {
         let mut world = World::holder();
         world.hold(layout().context(&context_id(1)));
         world.asks(1, creation("etl"));
-        world.let_go(say);
+        world.let_go(response);
         world.pass(ms(500));
-        assert_eq!(world.launches(), [1], "{say:?}");
+        assert_eq!(world.launches(), [1], "{response:?}");
         assert_eq!(
             world.written(&layout().context(&context_id(1))).len(),
             2,
-            "{say:?}"
+            "{response:?}"
         );
     }
 }
@@ -134,7 +140,7 @@ fn w4_late_transaction_repeats_nothing() {
     world.hold(layout().context(&context_id(1)));
     world.asks(1, creation("etl"));
     let late = world.commits.last().unwrap().0.clone();
-    world.let_go(Say::Unknown);
+    world.let_go(StoreResponse::Unknown);
     world.pass(ms(500));
     let before = world.context(1);
     let (outcome, changed) = world.store.commit(&late, world.stamp());
@@ -148,14 +154,14 @@ fn w4_lost_call_response_writes_once() {
     let mut world = super::fixtures::gateway();
     world.hold(layout().call(&call_id(1)));
     world.asks(1, creation("etl"));
-    world.let_go(Say::Lost);
+    world.let_go(StoreResponse::Lost);
     world.pass(secs(3));
     assert_eq!(world.call(1), Some(CallState::Open));
     assert_eq!(world.written(&layout().call(&call_id(1))).len(), 1);
     let mut world = super::fixtures::gateway();
     world.hold(layout().call(&call_id(1)));
     world.asks(1, creation("etl"));
-    world.let_go(Say::Unknown);
+    world.let_go(StoreResponse::Unknown);
     world.pass(secs(3));
     assert_eq!(world.call(1), Some(CallState::Open));
     assert_eq!(world.written(&layout().call(&call_id(1))).len(), 2);
@@ -169,9 +175,9 @@ fn w5_intent_precedes_launch() {
     world.asks(1, creation("etl"));
     world.pass(secs(1));
     assert_eq!(world.effects, []);
-    world.let_go(Say::Commit);
-    let launched = world.effects.iter().any(|one| {
-        matches!(one, Effect::Launch { context, intent }
+    world.let_go(StoreResponse::Commit);
+    let launched = world.effects.iter().any(|effect| {
+        matches!(effect, Effect::Launch { context, intent }
             if intent.0 == 1 && context.intent.as_ref().unwrap().number == *intent)
     });
     assert!(launched);
@@ -218,7 +224,7 @@ fn w6_large_jobs_fit_transactions() {
     let largest = world
         .commits
         .iter()
-        .map(|(one, _)| one.encoded_bytes())
+        .map(|(transaction, _)| transaction.encoded_bytes())
         .max();
     assert!(largest.unwrap() <= TRANSACTION_BYTES_MAX);
 }
@@ -228,10 +234,10 @@ fn w6_large_jobs_fit_transactions() {
 fn w7_damaged_record_is_only_reported() {
     let mut world = World::with_context();
     let damaged = layout().call(&call_id(5));
-    world.other(|one| one.create(damaged.clone(), "{".into()));
+    world.other(|write| write.create(damaged.clone(), "{".into()));
     let named = |event: &crate::output::ClusterEvent| matches!(event, crate::output::ClusterEvent::Warning { text } if text.contains(damaged.as_str()));
     world.pass(secs(20));
-    assert_eq!(world.events.iter().filter(|one| named(one)).count(), 1);
+    assert_eq!(world.events.iter().filter(|event| named(event)).count(), 1);
     world.asks(6, creation("other"));
     assert!(matches!(world.call(6), Some(CallState::Accepted { .. })));
 }
@@ -244,8 +250,9 @@ fn w7_damaged_cluster_records_block_decisions() {
     let mut world = World::start(&s(2), store, super::world::config());
     let split = layout().split();
     let challenge = layout().challenge();
-    world.other(|one| {
-        one.put_any(split.clone(), "{".into())
+    world.other(|write| {
+        write
+            .put_any(split.clone(), "{".into())
             .put_any(challenge.clone(), "{".into())
     });
     world.run();
@@ -258,7 +265,10 @@ fn w7_damaged_cluster_records_block_decisions() {
     world.puts(split, &SplitRecord::default());
     world.puts(challenge, &ChallengeRecord::default());
     world.pass(secs(5));
-    assert_eq!((world.listed(), world.office().holder), (vec![s(2)], s(2)));
+    assert_eq!(
+        (world.members(), world.singleton().holder),
+        (vec![s(2)], s(2))
+    );
 }
 
 /// A starting server reads it again, with pauses.
@@ -271,7 +281,7 @@ fn w7_damaged_cluster_is_read_again() {
     store.commit(&damages, Stamp(1));
     let mut world = World::start(&s(3), store, super::world::config());
     world.run();
-    world.other(|one| one.put_any(cluster_key(), whole));
+    world.other(|write| write.put_any(cluster_key(), whole));
     world.pass(secs(1));
     assert_eq!(world.server.view(world.now).generation, Generation(3));
 }
@@ -282,8 +292,8 @@ fn b1_reconnect_rereads_everything() {
     let mut world = World::member(1, &[1, 2], 1);
     world.watched = false;
     world.others_call(1, creation("etl"));
-    world.lists(&[s(1), s(2), s(3)]);
-    world.tell(Input::StoreChanged(Change::Everything));
+    world.writes_roster(&[s(1), s(2), s(3)]);
+    world.handle(Input::StoreChanged(Change::Everything));
     assert_eq!(world.server.view(world.now).generation.0, 4);
     assert!(matches!(world.call(1), Some(CallState::Accepted { .. })));
 }
@@ -293,8 +303,8 @@ fn b1_reconnect_rereads_everything() {
 fn b1_change_during_read_is_read() {
     let mut world = World::member(1, &[1, 2], 1);
     world.slow_reads = true;
-    world.tell(Input::StoreChanged(Change::Record(cluster_key())));
-    world.lists(&[s(1), s(2), s(3)]);
+    world.handle(Input::StoreChanged(Change::Record(cluster_key())));
+    world.writes_roster(&[s(1), s(2), s(3)]);
     world.release_reads();
     assert_eq!(world.server.view(world.now).generation.0, 4);
 }
@@ -308,17 +318,17 @@ fn w4_unavailable_store_gets_back_off() {
     world.puts_job(1, JobState::Running);
     world.hold(layout().call(&call_id(4)));
     world.others_call(4, deletion("none"));
-    world.store_away = true;
-    world.let_go(Say::NotSent);
+    world.store_unavailable = true;
+    world.let_go(StoreResponse::NotSent);
     world.driver_is_gone();
     world.verified(1, crate::input::Verdict::Dead);
     world.asks(5, deletion("etl"));
-    world.tell(Input::Link(LinkEvent::Down { peer: s(2) }));
+    world.handle(Input::Link(LinkEvent::Down { peer: s(2) }));
     world.forget();
     world.pass(secs(10));
     let calls = world.commits.len() + world.queries.len();
     assert!(calls < 1_000, "{calls} store calls in 10 s");
-    world.store_away = false;
+    world.store_unavailable = false;
     world.pass(secs(2));
     assert_eq!(world.ended(1).unwrap().state, ContextState::Killed);
 }

@@ -14,7 +14,7 @@ use crate::trace::observation::{NodeId, Observation, PerformedEffect, Sink};
 use doyen_core::identity::{Address, ClusterId, ContextId, Identity, Incarnation, Role};
 use doyen_core::input::{Command, EffectReport, Input, Verdict};
 use doyen_core::jobs::application::{Tag, is_cluster_mode};
-use doyen_core::jobs::driver::{DriverLaunch, Heeded};
+use doyen_core::jobs::driver::{DriverLaunch, WatchFilter};
 use doyen_core::output::Effect;
 use doyen_core::records::context::{ContextRecord, IntentNumber, Owner};
 use doyen_core::records::host_fault::HostFault;
@@ -256,7 +256,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let node = self.add_node(name, Role::Driver, config, host, launch.identity.clone());
         self.hosts[id].node = Some(node);
         self.nodes[node].attempt = Some(id);
-        self.nodes[node].heeded = Some(Heeded::new(&launch.cluster, &launch.context));
+        self.nodes[node].watch_filter = Some(WatchFilter::new(&launch.cluster, &launch.context));
         self.reset_clock(node);
         self.performed_effect(node, &effect);
         let config = self.nodes[node].config.clone();

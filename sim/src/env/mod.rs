@@ -266,7 +266,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             config,
             host,
             attempt: None,
-            heeded: None,
+            watch_filter: None,
             watermark: Watermark::default(),
             random: node::NodeRandom::new(&self.streams, id),
             runtime,

@@ -15,7 +15,7 @@ use crate::trace::observation::NodeId;
 use doyen_core::cluster::Watermark;
 use doyen_core::config::ValidConfig;
 use doyen_core::identity::{ClusterId, Identity, Role};
-use doyen_core::jobs::driver::Heeded;
+use doyen_core::jobs::driver::WatchFilter;
 use doyen_core::output::Output;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Change;
@@ -61,7 +61,7 @@ pub(crate) struct Node<X: Executor> {
     /// The launch attempt of a driver.
     pub(crate) attempt: Option<AttemptId>,
     /// The store changes that a driver watches; a server watches all.
-    pub(crate) heeded: Option<Heeded>,
+    pub(crate) watch_filter: Option<WatchFilter>,
     /// The watermark in a server's data folder.
     pub(super) watermark: Watermark,
     pub(crate) random: NodeRandom,
@@ -158,8 +158,8 @@ impl<X: Executor> Node<X> {
 
     /// Whether its process watches this record.
     pub(crate) fn heeds(&self, key: &Key) -> bool {
-        let has = |heeded: &Heeded| heeded.has(&Change::Record(key.clone()));
-        self.heeded.as_ref().is_none_or(has)
+        let has = |filter: &WatchFilter| filter.has(&Change::Record(key.clone()));
+        self.watch_filter.as_ref().is_none_or(has)
     }
 }
 

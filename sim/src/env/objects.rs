@@ -139,7 +139,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             Request::HandOver { object, name, to } => {
                 let object = self.shareable(layout, *object, name)?;
-                Edit::hand_over(object, Box::new(login.clone()), grantee(to))
+                Edit::transfer(object, Box::new(login.clone()), grantee(to))
             }
             other => unreachable!("{other:?} is no edit of the catalog"),
         })

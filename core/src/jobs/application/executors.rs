@@ -135,7 +135,7 @@ impl Earlier {
     pub fn missing_from<'a>(&self, mut ids: impl Iterator<Item = &'a str>) -> Option<Executors> {
         let id = self.application_id.clone()?;
         let detail = "the cluster manager does not list it".to_owned();
-        (!ids.any(|listed| listed == id))
+        (!ids.any(|other| other == id))
             .then(|| Executors::new(id, None, ExecutorState::Lost, detail))
     }
 
@@ -172,10 +172,10 @@ impl Clearance {
     }
 
     /// Decides from the manager's list, or from its error.
-    pub fn next(&mut self, now: Time, listed: Result<&[Executors], &str>) -> Step {
+    pub fn next(&mut self, now: Time, listing: Result<&[Executors], &str>) -> Step {
         let is_late = now >= self.deadline;
-        let listed = match listed {
-            Ok(listed) => listed,
+        let listing = match listing {
+            Ok(listing) => listing,
             Err(why) if is_late => return Step::StartUnconfirmed(why.to_owned()),
             Err(_) => return Step::Kill(Vec::new()),
         };
@@ -184,7 +184,7 @@ impl Clearance {
             executors.state != ExecutorState::Gone
                 && self.earlier.includes(&executors.id, executors.tag)
         };
-        let left: Vec<&Executors> = listed.iter().filter(is_left).collect();
+        let left: Vec<&Executors> = listing.iter().filter(is_left).collect();
         let is_awaited = |executors: &&Executors| executors.state != ExecutorState::Lost;
         if left.iter().any(is_awaited) {
             self.gone_since = None;
@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn start_awaits_confirmed_kills() {
         let mut clearance = clearance(0);
-        let mut next = |now, listed: &[Executors]| clearance.next(at(now), Ok(listed));
+        let mut next = |now, listing: &[Executors]| clearance.next(at(now), Ok(listing));
         let both = vec![of(1, Running), of(3, Running)];
         assert_eq!(next(0, &both), Step::Kill(both.clone()));
         assert_eq!(next(1, &both), WAIT);
@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn kills_only_earlier_attempts() {
         let other = |id: &str, tag| Executors::new(id.into(), tag, Running, String::new());
-        let mut listed = vec![
+        let mut listing = vec![
             of(5, Running),
             of(6, Running),
             other("context", Some(tag("k", "d", 1))),
@@ -282,9 +282,9 @@ mod tests {
             other("untagged", None),
             other("stored", Some(tag("k", "c", 5))),
         ];
-        assert_eq!(clearance(2).next(at(0), Ok(&listed)), Step::Start);
-        listed.push(other("stored", None));
-        let step = clearance(0).next(at(0), Ok(&listed));
+        assert_eq!(clearance(2).next(at(0), Ok(&listing)), Step::Start);
+        listing.push(other("stored", None));
+        let step = clearance(0).next(at(0), Ok(&listing));
         assert_eq!(step, Step::Kill(vec![other("stored", None)]));
     }
 

@@ -90,10 +90,17 @@ impl Application {
     /// The application that determines the state of this driver's submission. A manager may have
     /// made copies, and the exit of one copy says nothing about the others.
     #[must_use]
-    pub fn deciding(listed: &[Self], driver: Incarnation) -> Option<&Self> {
-        let tagged = listed.iter().filter(|one| one.tag.driver() == driver);
-        planted!(CopyProvesDeath => return tagged.clone().max_by_key(|one| one.state.has_ended()));
-        tagged.min_by_key(|one| (one.state == State::Exited, one.state.has_ended()))
+    pub fn deciding(applications: &[Self], driver: Incarnation) -> Option<&Self> {
+        let tagged = applications
+            .iter()
+            .filter(|application| application.tag.driver() == driver);
+        planted!(CopyProvesDeath => return tagged.clone().max_by_key(|application| application.state.has_ended()));
+        tagged.min_by_key(|application| {
+            (
+                application.state == State::Exited,
+                application.state.has_ended(),
+            )
+        })
     }
 }
 

@@ -111,12 +111,14 @@ impl Reaper {
         let tags = tags.chain(remains.iter().filter_map(|remains| remains.tag));
         self.abandoned = tags.filter(is_abandoned).collect();
         let is_due = |tag: Tag| self.abandoned.contains(&tag) && earlier.contains(&tag);
-        let applications = applications.into_iter().filter(|one| is_due(one.tag));
+        let applications = applications
+            .into_iter()
+            .filter(|application| is_due(application.tag));
         self.kills = applications.map(ManagerRequest::Kill).collect();
         planted!(ReaperSkipsExecutors => return);
         let remains = remains
             .into_iter()
-            .filter(|one| one.tag.is_some_and(is_due));
+            .filter(|executors| executors.tag.is_some_and(is_due));
         self.kills.extend(remains.map(ManagerRequest::KillRemains));
     }
 
@@ -135,9 +137,10 @@ impl Task for Reaper {
     fn next(&mut self, _: Time, reply: Reply<ManagerResponse>) -> Next {
         match reply {
             Reply::Resumed => Step::Request(ManagerRequest::ListApplications),
-            Reply::Response(ManagerResponse::Applications(listed)) => {
-                self.applications = listed.unwrap_or_default();
-                self.applications.retain(|one| !one.state.has_ended());
+            Reply::Response(ManagerResponse::Applications(applications)) => {
+                self.applications = applications.unwrap_or_default();
+                self.applications
+                    .retain(|application| !application.state.has_ended());
                 Step::Request(ManagerRequest::ListRemains)
             }
             Reply::Response(ManagerResponse::Remains(remains)) => {

@@ -27,7 +27,7 @@ fn application(tag: Tag, state: State) -> Application {
     Application::new(tag.to_string(), tag, state, String::new())
 }
 
-fn listed(applications: &[Application]) -> Response {
+fn listing(applications: &[Application]) -> Response {
     Reply::Response(ManagerResponse::Applications(Some(applications.to_vec())))
 }
 
@@ -78,10 +78,10 @@ fn follow(lists: Vec<(u64, Response)>) -> Step<ManagerRequest, Result<(), Launch
 fn missing_submission_is_repeated() {
     let wait = Step::Wait(Duration::from_secs(1));
     let submit = Step::Request(ManagerRequest::Submit);
-    let waiting = || listed(&[application(tag(1, 7), State::Waiting)]);
-    assert_eq!(follow(vec![(4, listed(&[]))]), wait);
-    assert_eq!(follow(vec![(5, listed(&[]))]), submit);
-    assert_eq!(follow(vec![(3, waiting()), (7, listed(&[]))]), wait);
+    let waiting = || listing(&[application(tag(1, 7), State::Waiting)]);
+    assert_eq!(follow(vec![(4, listing(&[]))]), wait);
+    assert_eq!(follow(vec![(5, listing(&[]))]), submit);
+    assert_eq!(follow(vec![(3, waiting()), (7, listing(&[]))]), wait);
     assert_eq!(
         follow(vec![(
             9,
@@ -95,9 +95,9 @@ fn missing_submission_is_repeated() {
 fn launch_fails_only_with_all_copies() {
     let [exited, running] =
         [State::Exited, State::Running].map(|state| application(tag(1, 7), state));
-    let both = listed(&[exited.clone(), running]);
+    let both = listing(&[exited.clone(), running]);
     assert!(matches!(follow(vec![(1, both)]), Step::Wait(_)));
-    let alone = listed(std::slice::from_ref(&exited));
+    let alone = listing(std::slice::from_ref(&exited));
     assert_eq!(
         follow(vec![(1, alone)]),
         Step::Done(Err(LaunchError::Ended(exited)))
@@ -113,7 +113,7 @@ fn death_needs_all_copies_exited() {
             .collect();
         let mut check = DeathCheck::new(Incarnation(7), false);
         check.next(Time::ZERO, Reply::Resumed);
-        check.next(Time::ZERO, listed(&all))
+        check.next(Time::ZERO, listing(&all))
     };
     assert_eq!(check(&[State::Exited]), Step::Wait(Duration::from_secs(8)));
     for states in [
@@ -131,7 +131,7 @@ fn reaper_kills_in_second_round() {
     let [old, awaited] = [1, 2].map(|intent| application(tag(intent, intent), State::Running));
     let mut reaper = Reaper::new(cluster());
     let mut round = |owners: Response| {
-        reaper.next(Time::ZERO, listed(&[old.clone(), awaited.clone()]));
+        reaper.next(Time::ZERO, listing(&[old.clone(), awaited.clone()]));
         reaper.next(
             Time::ZERO,
             Reply::Response(ManagerResponse::Remains(Vec::new())),
@@ -166,7 +166,7 @@ fn reaper_reads_all_owner_pages() {
     let [old, awaited] = [1, 2].map(|intent| application(tag(intent, intent), State::Running));
     let mut reaper = Reaper::new(cluster());
     let rounds = [(); 2].map(|()| {
-        reaper.next(Time::ZERO, listed(&[awaited.clone(), old.clone()]));
+        reaper.next(Time::ZERO, listing(&[awaited.clone(), old.clone()]));
         let remains = ManagerResponse::Remains(Vec::new());
         let mut step = reaper.next(Time::ZERO, Reply::Response(remains));
         let mut reads = 0;
@@ -188,7 +188,7 @@ fn proof_follows_its_wait() {
         check.next(Time::ZERO, Reply::Resumed),
         Step::Request(ManagerRequest::ListApplications)
     );
-    check.next(Time::ZERO, listed(std::slice::from_ref(&exited)));
+    check.next(Time::ZERO, listing(std::slice::from_ref(&exited)));
     assert_eq!(
         check.next(Time::from_millis(8_000), Reply::Resumed),
         Step::Done(Some(exited))
@@ -208,7 +208,7 @@ fn f11_successor_reaps_former_cluster() {
         store.commit(&write.create(key, record.to_string().into()), Stamp(1));
         let mut reaper = Reaper::new(ClusterId::new("new"));
         let [_, second] = [(); 2].map(|()| {
-            reaper.next(Time::ZERO, listed(std::slice::from_ref(&old)));
+            reaper.next(Time::ZERO, listing(std::slice::from_ref(&old)));
             let remains = Reply::Response(ManagerResponse::Remains(Vec::new()));
             let Step::Read(query) = reaper.next(Time::ZERO, remains) else {
                 panic!("no read");

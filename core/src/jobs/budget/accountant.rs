@@ -87,9 +87,9 @@ pub struct Accountant {
     scan: Option<Scan>,
     /// Whether a scan has ended, so that the ledger knows all records.
     is_complete: bool,
-    /// Ended jobs with a payload to move, oldest first. The budget bounds their number.
+    /// Ended jobs with a payload to move, oldest first. The budget limits their number.
     candidates: BTreeSet<JobId>,
-    /// The size that is in the store, and for how long. A task's clock starts anew with each run.
+    /// The size that is in the store, and for how long. A task's clock restarts with each run.
     published: Option<(u64, Duration)>,
     move_pause: Duration,
     pause: Duration,
@@ -175,7 +175,10 @@ impl Accountant {
             .keys
             .iter()
             .filter(|key| !found.records.contains_key(key));
-        let present = found.records.iter().map(|(key, one)| (key, Some(&**one)));
+        let present = found
+            .records
+            .iter()
+            .map(|(key, stored)| (key, Some(&**stored)));
         for (key, stored) in absent.map(|key| (key, None)).chain(present) {
             self.ledger.see(key, stored);
             if self.layout.kind_of(key) == Some(RecordKind::Done) {
@@ -214,7 +217,7 @@ impl Accountant {
         self.publish()
     }
 
-    fn listed(&mut self, mut folders: Vec<Key>) -> Next {
+    fn on_listing(&mut self, mut folders: Vec<Key>) -> Next {
         if let Some(scan) = &mut self.scan {
             let first_page = |folder| Query::default().with_page(folder, PAGE_RECORDS);
             scan.page = scan.unlisted.pop().map(first_page);
@@ -375,7 +378,7 @@ fn job_to_move(stored: &Stored) -> Option<JobRecord> {
         .result
         .iter()
         .chain([&job.config])
-        .any(|one| movable(one).is_some());
+        .any(|payload| movable(payload).is_some());
     has_any.then_some(job)
 }
 
@@ -406,7 +409,9 @@ impl Task for Accountant {
             (stage, Reply::Committed(CommitOutcome::Unknown)) => {
                 self.failed(stage, "it did not respond in time".to_owned())
             }
-            (Stage::Listing, Reply::Response(BudgetResponse::Subfolders(all))) => self.listed(all),
+            (Stage::Listing, Reply::Response(BudgetResponse::Subfolders(all))) => {
+                self.on_listing(all)
+            }
             (Stage::Publishing(bytes), Reply::Committed(outcome)) => {
                 let is_written = matches!(outcome, CommitOutcome::Committed { .. });
                 self.published = is_written.then_some((bytes, Duration::ZERO));

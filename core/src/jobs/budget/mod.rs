@@ -24,7 +24,7 @@ const MOVED_BYTES_MIN: usize = 1_024;
 /// A holder of an older release, or without a budget, never corrects the record.
 const USAGE_VALID_FOR: Duration = Duration::from_secs(600);
 
-/// The most bytes that the records may take.
+/// The maximum number of bytes that the records may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget(pub u64);
 

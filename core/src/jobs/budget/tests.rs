@@ -93,7 +93,7 @@ impl Site {
         let key = layout().done(&job.id);
         // A real store returns the text alone, without the value that it was made of.
         let text = Content::from(encode(&job).as_str());
-        self.write(|one| one.create(key.clone(), text));
+        self.write(|write| write.create(key.clone(), text));
         self.jobs.insert(key, (job, Stamp(self.millis)));
     }
 
@@ -102,7 +102,7 @@ impl Site {
         for key in Vec::from_iter(self.jobs.keys().cloned()) {
             let mut job: JobRecord = self.store.get(&key).unwrap().value.read().unwrap();
             job.user.push('x');
-            self.write(|one| one.put_any(key.clone(), encode(&job)));
+            self.write(|write| write.put_any(key.clone(), encode(&job)));
             let expected = self.jobs.get_mut(&key).unwrap();
             (expected.0.user, expected.1) = (job.user, Stamp(self.millis));
         }
@@ -195,7 +195,7 @@ fn o7_moves_keep_content_and_retention() {
                 6..8 => site.add_job(10),
                 8 | 9 => {
                     if let Some((key, _)) = site.jobs.pop_first() {
-                        site.write(|one| one.delete_any(key));
+                        site.write(|write| write.delete_any(key));
                     }
                 }
                 10 | 11 => site.amend_jobs(),
@@ -216,7 +216,9 @@ fn o7_moves_keep_content_and_retention() {
             .store
             .records()
             .filter(|(key, _)| **key != Usage::key());
-        let sizes: Vec<u64> = records.map(|(key, one)| size(key, one).into()).collect();
+        let sizes: Vec<u64> = records
+            .map(|(key, stored)| size(key, stored).into())
+            .collect();
         let bytes = sizes.iter().sum();
         assert_eq!(sizes.len(), site.jobs.len(), "seed {seed}");
         assert_eq!(site.published(), Some(bytes), "seed {seed}");
@@ -265,7 +267,7 @@ fn o6_outdated_size_is_not_republished() {
     (0..600).for_each(|_| site.add_job(10));
     site.run_for(10);
     while let Some((key, _)) = site.jobs.pop_first() {
-        site.write(|one| one.delete_any(key));
+        site.write(|write| write.delete_any(key));
     }
     site.millis += 600_000;
     site.hosts[0] = Host::new(2);

@@ -10,7 +10,7 @@
 //! | a job that has not ended, or an attempt that is not due | wait |
 //! | an attempt that is due, and it is this server's turn | claim it, under the record's version |
 //! | this server's claim, with time left | send |
-//! | the same after a failure | write when the next attempt is due, or give up |
+//! | the same after a failure | write when the next attempt is due, or abandon it |
 //! | anything after a success | delete the record, and add the report to the job |
 //! | a job that has its report already | delete the record |
 //! | no job, long after the callback was written | delete the record |
@@ -46,7 +46,7 @@ const TURN: Duration = Duration::from_secs(2);
 /// The time that a claim allows for the store operations before and after its request.
 const CLAIM_MARGIN: Duration = Duration::from_secs(5);
 /// A gateway removes a job whose refusal it reported to the client. One that stays this long was
-/// refused after its client had been told to poll.
+/// refused after its client had been asked to poll.
 const REFUSAL_STANDS_AFTER: Duration = Duration::from_secs(30);
 /// A callback whose job has not appeared after this long is deleted: no submission takes that long.
 const UNSUBMITTED_AFTER: Duration = Duration::from_secs(3_600);

@@ -71,7 +71,10 @@ impl Decide for Upload {
         if let (Some(requester), Some(_)) = (&self.requester, stored) {
             requester.check(&record)?;
         }
-        let newest = record.versions.first().map_or(Stamp(0), |one| one.uploaded);
+        let newest = record
+            .versions
+            .first()
+            .map_or(Stamp(0), |version| version.uploaded);
         self.version.uploaded = found.stamp.max(Stamp(newest.0.saturating_add(1)));
         record.versions.insert(0, self.version.clone());
         record.versions.truncate(BINARY_VERSIONS_MAX);

@@ -1,4 +1,4 @@
-//! Gives and revokes grants, and hands objects over.
+//! Gives and revokes grants, and transfers objects to new owners.
 
 use super::obsolete_grants::ObsoleteGrants;
 use super::owners::{Effect, SameBinary};
@@ -43,11 +43,11 @@ pub struct GrantChange {
 enum Action {
     /// `None` revokes the grant.
     Grant(Option<Right>),
-    HandOver,
+    Transfer,
 }
 
 #[derive(Debug)]
-struct Sharing {
+struct GrantEdit {
     object: Shareable,
     principal: Box<dyn Principal>,
     grantee: Grantee,
@@ -69,8 +69,8 @@ impl Edit {
     /// Makes a user or a role the owner of an object. The principal is its owner or an
     /// administrator.
     #[must_use]
-    pub fn hand_over(object: Shareable, principal: Box<dyn Principal>, owner: Grantee) -> Self {
-        Self::share(object, principal, owner, Action::HandOver)
+    pub fn transfer(object: Shareable, principal: Box<dyn Principal>, owner: Grantee) -> Self {
+        Self::share(object, principal, owner, Action::Transfer)
     }
 
     fn share(
@@ -80,7 +80,7 @@ impl Edit {
         action: Action,
     ) -> Self {
         let is_binary = matches!(object, Shareable::Binary(_));
-        let sharing = Box::new(Sharing {
+        let edit = Box::new(GrantEdit {
             object,
             principal,
             grantee,
@@ -90,8 +90,8 @@ impl Edit {
             is_in_doubt: false,
         });
         match is_binary {
-            true => SameBinary::around(sharing, Effect::Keeps),
-            false => Self(sharing),
+            true => SameBinary::around(edit, Effect::Keeps),
+            false => Self(edit),
         }
     }
 }
@@ -105,7 +105,7 @@ fn read<T: Record>(
     Ok(decode(key, what, stored)?)
 }
 
-impl Sharing {
+impl GrantEdit {
     /// Commits the transaction that `write` builds from the changed grants. They are written even
     /// if unchanged, so that an earlier try cannot overwrite them later.
     fn apply(
@@ -117,15 +117,15 @@ impl Sharing {
         let right = creator.and_then(|creator| grants.right_of(creator, &*self.principal));
         planted!(GranteeShares => let right = right.map(|_| Right::Own));
         if right != Some(Right::Own) {
-            // The hand-over in doubt may itself have taken the right away.
+            // The transfer in doubt may itself have removed the right.
             let is_done = self.is_in_doubt
-                && self.action == Action::HandOver
+                && self.action == Action::Transfer
                 && grants.new_owner() == Some(&self.grantee);
             let done = is_done.then(|| Decision::Done(Changed::default()));
             return done.ok_or(ChangeError::NotOwner);
         }
         match self.action {
-            Action::HandOver => grants.transfer(&self.grantee),
+            Action::Transfer => grants.transfer(&self.grantee),
             Action::Grant(right) => match grants.set(&self.grantee, right) {
                 Err(GrantError::Missing) if self.is_in_doubt => {}
                 changed => changed.map_err(ChangeError::Grant)?,
@@ -189,7 +189,7 @@ impl Sharing {
             return Err(ChangeError::NotFound);
         }
         let mut record = binary.value;
-        let may_adopt = self.action == Action::HandOver && self.principal.is_administrator();
+        let may_adopt = self.action == Action::Transfer && self.principal.is_administrator();
         if record.owner().is_none() && may_adopt {
             record.set_owner(self.principal.user_name());
         }
@@ -201,7 +201,7 @@ impl Sharing {
     }
 }
 
-impl Decide for Sharing {
+impl Decide for GrantEdit {
     fn query(&self, layout: &Layout) -> Query {
         match &self.object {
             Shareable::Binary(name) => Query::keys([layout.binary(name)]),
@@ -225,9 +225,9 @@ impl Decide for Sharing {
             Shareable::DataFile(key) => self.of_data_file(key, found, transaction),
         };
         match decision {
-            // The new owner may have deleted it, or handed it on.
+            // The new owner may have deleted it, or transferred it again.
             Err(ChangeError::NotFound | ChangeError::NotOwner)
-                if self.is_in_doubt && self.action == Action::HandOver =>
+                if self.is_in_doubt && self.action == Action::Transfer =>
             {
                 let why = "the object was deleted or handed over meanwhile";
                 Err(ChangeError::Uncommitted(why.to_owned()))

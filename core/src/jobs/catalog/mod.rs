@@ -106,8 +106,8 @@ impl From<RecordError> for ChangeError {
 }
 
 impl Edit {
-    /// The most data files that one edit may delete, below the limit of a transaction's operations
-    /// (W6).
+    /// The maximum number of data files that one edit may delete, below the limit of a
+    /// transaction's operations (W6).
     pub const DATA_FILES_MAX: usize = 100;
 
     /// Adds a version, whose object is stored, to a binary.

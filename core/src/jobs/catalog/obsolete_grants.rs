@@ -9,9 +9,9 @@ use crate::store::transaction::{Query, Snapshot};
 
 /// How many of the oldest shared contexts are checked for their end.
 const SHARED_READ_MAX: usize = 500;
-/// The most records to delete, below the limit of a transaction's operations (W6).
+/// The maximum number of records to delete, below the limit of a transaction's operations (W6).
 const DELETED_MAX: usize = 64;
-/// The most contexts to look up in the history, where records may be large.
+/// The maximum number of contexts to look up in the history, where records may be large.
 const HISTORY_READ_MAX: usize = 8;
 
 /// The stage of the search, named after its next read.
@@ -21,7 +21,7 @@ pub(super) enum ObsoleteGrants {
     Idle,
     Folder,
     /// Reads driver statuses: they are small, and exist as long as their context is live.
-    Lives(Candidates),
+    Statuses(Candidates),
     History(Candidates),
 }
 
@@ -30,7 +30,7 @@ pub(super) struct Candidates {
     /// Contexts whose grants end with them.
     shared: Vec<ContextId>,
     /// Contexts whose grants still control who may read them in the history.
-    handed_over: Vec<ContextId>,
+    transferred: Vec<ContextId>,
 }
 
 impl ObsoleteGrants {
@@ -41,12 +41,12 @@ impl ObsoleteGrants {
             Self::Folder => {
                 Query::keys(own_keys).with_page(layout.shared_contexts(), SHARED_READ_MAX)
             }
-            Self::Lives(all) => {
-                let ids = all.shared.iter().chain(&all.handed_over);
+            Self::Statuses(all) => {
+                let ids = all.shared.iter().chain(&all.transferred);
                 Query::keys(own_keys.chain(ids.map(|id| layout.life(id))))
             }
             Self::History(all) => {
-                Query::keys(own_keys.chain(all.handed_over.iter().map(|id| layout.ended(id))))
+                Query::keys(own_keys.chain(all.transferred.iter().map(|id| layout.ended(id))))
             }
         }
     }
@@ -60,37 +60,37 @@ impl ObsoleteGrants {
                 return None;
             }
             Self::Folder => {
-                *self = Self::Lives(Candidates::listed(layout, found));
+                *self = Self::Statuses(Candidates::in_folder(layout, found));
                 return None;
             }
-            Self::Lives(mut all) => {
+            Self::Statuses(mut all) => {
                 all.shared.retain(|id| is_absent(layout.life(id)));
-                all.handed_over.retain(|id| is_absent(layout.life(id)));
-                all.handed_over.truncate(HISTORY_READ_MAX);
-                if !all.handed_over.is_empty() {
+                all.transferred.retain(|id| is_absent(layout.life(id)));
+                all.transferred.truncate(HISTORY_READ_MAX);
+                if !all.transferred.is_empty() {
                     *self = Self::History(all);
                     return None;
                 }
                 all
             }
             Self::History(mut all) => {
-                all.handed_over.retain(|id| is_absent(layout.ended(id)));
+                all.transferred.retain(|id| is_absent(layout.ended(id)));
                 all
             }
         };
-        let ids = obsolete.handed_over.iter().chain(&obsolete.shared);
+        let ids = obsolete.transferred.iter().chain(&obsolete.shared);
         let keys = ids.map(|id| layout.context_grants(id));
         Some(keys.take(DELETED_MAX).collect())
     }
 }
 
 impl Candidates {
-    fn listed(layout: &Layout, found: &Snapshot) -> Self {
+    fn in_folder(layout: &Layout, found: &Snapshot) -> Self {
         let mut all = Self::default();
         for (key, stored) in found.in_folder(&layout.shared_contexts()) {
             let record = stored.value.read::<ContextGrants>();
             let list = match record.is_ok_and(|record| record.grants.new_owner().is_some()) {
-                true => &mut all.handed_over,
+                true => &mut all.transferred,
                 false => &mut all.shared,
             };
             list.push(ContextId::new(key.name()));

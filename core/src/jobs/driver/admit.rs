@@ -81,7 +81,7 @@ impl Jobs {
             }
             Scope::Named(named) => {
                 self.more |= !has_all;
-                named.union(&self.asked).cloned().collect()
+                named.union(&self.requested).cloned().collect()
             }
         };
         for id in expected.iter().filter(|id| !present.contains(*id)) {
@@ -91,11 +91,11 @@ impl Jobs {
         if matches!(scope, Scope::Named(_)) {
             for (id, job) in &mut self.table {
                 let was_due = job.await_read.take_if(|awaited| *awaited <= read).is_some();
-                if was_due && !self.asked.contains(id) {
+                if was_due && !self.requested.contains(id) {
                     job.await_read = Some(env.listing.name(id));
                 }
             }
-            self.asked.clear();
+            self.requested.clear();
         }
     }
 
@@ -140,7 +140,7 @@ impl Jobs {
             *places = places.saturating_sub(1);
         }
         if found.value.queued {
-            self.room.taken();
+            self.credits.taken();
         }
         self.table
             .insert(id, Job::new(found.value, found.version, stage));
@@ -149,7 +149,7 @@ impl Jobs {
 
     /// Handles a job whose record is gone: its end was stored, or another process removed it.
     fn on_job_missing(&mut self, id: &JobId, done: bool, env: &mut Env) {
-        let asked = self.asked.contains(id);
+        let requested = self.requested.contains(id);
         let Some(job) = self.table.get_mut(id) else {
             return;
         };
@@ -165,7 +165,7 @@ impl Jobs {
                 self.table.remove(id);
             }
             Stage::Refusing(_) => self.settle(id),
-            Stage::Started | Stage::Running | Stage::Ending(_) if !asked => {
+            Stage::Started | Stage::Running | Stage::Ending(_) if !requested => {
                 job.await_read = Some(env.listing.name(id));
             }
             Stage::Started | Stage::Running => {
@@ -219,7 +219,7 @@ impl Jobs {
         let stays = |job: &&Job| job.is_queued() && !starting.contains(&job.record.id);
         let queued = self.table.values().filter(stays);
         queued.for_each(|job| queue.add(&job.record));
-        let hands_over = reason.is_some_and(|reason| reason.is_restartable(env));
+        let leaves_jobs = reason.is_some_and(|reason| reason.is_restartable(env));
         self.backoff_end = None;
         for (id, job) in &mut self.table {
             let is_killed = job.record.kill;
@@ -230,7 +230,7 @@ impl Jobs {
                     job.stage = Stage::Ending(outcome);
                 }
                 Stage::Waiting | Stage::Numbering if reason.is_some() => {
-                    let refusal = reason.filter(|_| !hands_over).map(Reason::refusal);
+                    let refusal = reason.filter(|_| !leaves_jobs).map(Reason::refusal);
                     job.stage = refusal.map_or(Stage::Waiting, Stage::Refusing);
                 }
                 Stage::Numbering if env.now < job.restarts.not_before => {
@@ -298,9 +298,9 @@ impl Job {
 
 /// The next page, if there is one.
 fn next_page(page: &Page, folder: &Key, found: &Snapshot) -> Option<Page> {
-    let mut asked = Query::default();
-    asked.pages.insert(folder.clone(), page.clone());
-    asked.next_pages(found)?.pages.remove(folder)
+    let mut requested = Query::default();
+    requested.pages.insert(folder.clone(), page.clone());
+    requested.next_pages(found)?.pages.remove(folder)
 }
 
 /// The error of a job whose context ended unexpectedly.

@@ -5,10 +5,10 @@ use super::broken_host::engine_failure;
 use super::ending::{Reason, stops_on_job_error};
 use super::env::{Env, read_record};
 use super::expiry::Expiry;
-use super::life::{DriverStatus, WriteResult};
 use super::listing::Scope;
 use super::slots::Jobs;
-use super::take::{Ownership, is_stopping, standing};
+use super::status::{DriverStatus, WriteResult};
+use super::take::{Ownership, is_stopping, ownership};
 use crate::input::Ticket;
 use crate::output::{Effect, Output};
 use crate::planted::planted;
@@ -73,41 +73,41 @@ pub(super) struct Attempt {
     pub(super) engine: Engine,
     pub(super) reason: Option<Reason>,
     pub(super) stop_on_error: bool,
-    pub(super) life: DriverStatus,
+    pub(super) status: DriverStatus,
     /// When the context was taken.
     pub(super) began: Time,
     /// The expiry of the lease that the keeper knows.
-    pub(super) lease_told: Option<Time>,
+    pub(super) keeper_lease: Option<Time>,
     /// Whether a Spark Connect client is connected.
     pub(super) has_clients: bool,
     fence: Version,
-    /// The version that `life` had reached when the last page of jobs was requested.
-    life_floor: Version,
+    /// The version that the driver status had reached when the last page of jobs was requested.
+    status_floor: Version,
     /// The first read that was sent after the context was taken.
     reads_from: u64,
     relist_at: Time,
-    idle_asked: bool,
+    has_idle_read: bool,
     expiry: Expiry,
 }
 
 impl Attempt {
     /// Starts the engine of a context that was just taken, unless the context is already stopping.
-    pub(super) fn begin(fence: Version, life: DriverStatus, env: &mut Env) -> Self {
+    pub(super) fn begin(fence: Version, status: DriverStatus, env: &mut Env) -> Self {
         let context = env.context().cloned();
         let mut attempt = Self {
             jobs: Jobs::default(),
             engine: Engine::Starting,
             reason: None,
             stop_on_error: read_stop_on_error(env),
-            life,
+            status,
             began: env.now,
-            lease_told: None,
+            keeper_lease: None,
             has_clients: false,
             fence,
-            life_floor: Version(0),
+            status_floor: Version(0),
             reads_from: env.records.mark(),
             relist_at: env.now.next(RELIST_INTERVAL),
-            idle_asked: false,
+            has_idle_read: false,
             expiry: Expiry::new(env),
         };
         let listing = env.listing.mark();
@@ -120,7 +120,7 @@ impl Attempt {
             }
             Some(_) | None => {
                 attempt.engine = Engine::Ended { listing };
-                attempt.reason = Some(Reason::Asked);
+                attempt.reason = Some(Reason::Requested);
             }
         }
         attempt
@@ -141,9 +141,9 @@ impl Attempt {
         if end.is_some() {
             return self.unless_ending(end);
         }
-        let key = env.keys.life.clone();
+        let key = env.keys.status.clone();
         match read_record::<LifeRecord>(found, &key, "a driver's status") {
-            Ok(Some(life)) => end_of(self.life.observe(life, read, env)),
+            Ok(Some(status)) => end_of(self.status.observe(status, read, env)),
             Ok(None) => Some(AttemptEnd::Lost(format!("`{key}` is gone"))),
             Err(error) => {
                 env.warn_of(&key, error.to_string());
@@ -170,11 +170,11 @@ impl Attempt {
     }
 
     /// F9: in a store that went back, jobs that have ended are open again, and must not start. The
-    /// servers may all have been stopped, so this driver tells them by deleting `singleton` (F10).
+    /// servers may all have been stopped, so this driver alerts them by deleting `singleton` (F10).
     fn check_rollback(&self, found: &Snapshot, env: &mut Env) -> Option<AttemptEnd> {
-        let key = &env.keys.life;
+        let key = &env.keys.status;
         let version = found.records.get(key)?.version;
-        if version >= self.life_floor {
+        if version >= self.status_floor {
             return None;
         }
         planted!(RollbackIgnored => return None);
@@ -191,7 +191,7 @@ impl Attempt {
     /// an attempt once it has read that status, so nothing is left to write.
     fn unless_ending(&self, end: Option<AttemptEnd>) -> Option<AttemptEnd> {
         end.map(|end| {
-            if self.life.says_ended() {
+            if self.status.reports_end() {
                 AttemptEnd::Done
             } else {
                 end
@@ -202,10 +202,10 @@ impl Attempt {
     /// Checks the fence. A read that shows it lost is conclusive, because every read is a barrier
     /// (W1, B2).
     fn fence(&mut self, found: &Snapshot, env: &mut Env) -> Option<AttemptEnd> {
-        let standing = standing(&env.launch, &env.keys.owner, found);
-        planted!(DriverIgnoresFence if matches!(standing, Ok(Ownership::Free(_) | Ownership::Lost(_))) =>
+        let ownership = ownership(&env.launch, &env.keys.owner, found);
+        planted!(DriverIgnoresFence if matches!(ownership, Ok(Ownership::Free(_) | Ownership::Lost(_))) =>
             return None);
-        match standing {
+        match ownership {
             Ok(Ownership::Mine(version)) => {
                 self.fence = version;
                 None
@@ -235,7 +235,7 @@ impl Attempt {
         if self.jobs.committed(ticket, outcome, env) {
             return None;
         }
-        let written = self.life.committed(ticket, outcome, env)?;
+        let written = self.status.committed(ticket, outcome, env)?;
         end_of(written)
     }
 
@@ -268,12 +268,12 @@ impl Attempt {
     /// Decides and writes. Returns how the attempt ended, once it has.
     pub(super) fn advance(
         &mut self,
-        heard: Option<Time>,
+        confirmed: Option<Time>,
         is_quiet: bool,
         env: &mut Env,
     ) -> Option<AttemptEnd> {
-        if env.now >= self.isolated_at(heard, env) {
-            let last = env.now.since(self.last_confirmed(heard)).as_secs();
+        if env.now >= self.isolated_at(confirmed, env) {
+            let last = env.now.since(self.last_confirmed(confirmed)).as_secs();
             return Some(AttemptEnd::Lost(format!(
                 "neither the store nor a server has confirmed this driver for {last} s"
             )));
@@ -305,8 +305,8 @@ impl Attempt {
         let takes_jobs =
             self.engine.is_ready() && self.reason.is_none() && !self.expiry.is_due(env.now);
         let queue = takes_jobs.then_some(self.jobs.queue);
-        self.life
-            .advance(self.fence, queue, &mut self.jobs.room, env);
+        self.status
+            .advance(self.fence, queue, &mut self.jobs.credits, env);
         if !is_settled {
             self.jobs.write(self.fence, env);
         }
@@ -315,7 +315,7 @@ impl Attempt {
 
     /// P3: a spare that was handed out takes its owner's settings, and its time limits begin.
     fn adopt(&mut self, env: &mut Env) {
-        if !self.life.is_unclaimed() || !self.engine.is_ready() {
+        if !self.status.is_unclaimed() || !self.engine.is_ready() {
             return;
         }
         let Some(context) = env.context().filter(|context| !context.is_spare()) else {
@@ -326,7 +326,7 @@ impl Attempt {
         self.engine = Engine::Ready { at: env.now };
         self.stop_on_error = read_stop_on_error(env);
         self.expiry = Expiry::new(env);
-        self.life.confirm_hand_out(env);
+        self.status.confirm_hand_out(env);
         env.outbox.push(Output::Effect(Effect::Adopt { context }));
     }
 
@@ -336,16 +336,16 @@ impl Attempt {
         };
         let adhoc = context.adhoc;
         if is_stopping(context) {
-            self.stop(Reason::Asked, env);
+            self.stop(Reason::Requested, env);
         } else if adhoc && self.jobs.has_ended_any() {
             self.stop(Reason::AdhocDone, env);
         } else if let Some(at) = self.idle_at(env)
             && env.now >= at
         {
-            let listed = env.listing.answered().is_some_and(|one| one.sent >= at);
-            if listed {
+            let is_read = env.listing.answered().is_some_and(|read| read.sent >= at);
+            if is_read {
                 self.stop(Reason::AdhocDone, env);
-            } else if !std::mem::replace(&mut self.idle_asked, true) {
+            } else if !std::mem::replace(&mut self.has_idle_read, true) {
                 env.listing.mark();
             }
         }
@@ -353,16 +353,16 @@ impl Attempt {
         planted!(ExpiresWhileBusy => let is_idle = self.engine.is_ready());
         if self
             .expiry
-            .has_expired(is_idle, self.life.offers_credits(), env)
+            .has_expired(is_idle, self.status.offers_credits(), env)
         {
             self.stop(Reason::Expired, env);
         }
         if let Engine::Stopping { since } = self.engine
             && env.now >= since.after(STOP_TIMEOUT)
         {
-            let bound = STOP_TIMEOUT.as_secs();
+            let limit = STOP_TIMEOUT.as_secs();
             env.warn(format!(
-                "the engine did not end within {bound} s of being told to: the keeper will end it"
+                "the engine did not end within {limit} s of being told to: the keeper will end it"
             ));
             self.jobs.assume_running();
             self.engine_ended(None, env);
@@ -374,7 +374,7 @@ impl Attempt {
     pub(super) fn is_idle(&self, env: &Env) -> bool {
         self.engine.is_ready()
             && self.jobs.table.is_empty()
-            && !self.life.is_unclaimed()
+            && !self.status.is_unclaimed()
             && env
                 .context()
                 .and_then(ContextRecord::current_move)
@@ -383,7 +383,7 @@ impl Attempt {
 
     /// When an ad-hoc context that got no job ends.
     fn idle_at(&self, env: &Env) -> Option<Time> {
-        let adhoc = env.context().is_some_and(|one| one.adhoc);
+        let adhoc = env.context().is_some_and(|context| context.adhoc);
         match self.engine {
             Engine::Ready { at } if adhoc && !self.jobs.seen => {
                 Some(at.after(env.config.times().adhoc_idle_timeout()))
@@ -398,19 +398,19 @@ impl Attempt {
     /// Reports the end of the context, once all its jobs have ended.
     fn conclude(&mut self, env: &Env) {
         if let (Engine::Ended { listing }, Some(reason)) = (self.engine, &self.reason) {
-            let listed = env
+            let is_read = env
                 .listing
                 .answered()
-                .is_some_and(|one| one.number >= listing);
+                .is_some_and(|read| read.number >= listing);
             let stored = self.jobs.table.is_empty();
             planted!(EndsBeforeStored => let stored = true);
-            let hands_over = reason.is_restartable(env);
-            let is_done = (listed && stored) || (hands_over && self.jobs.are_handed_over());
-            if is_done && !self.life.says_ended() {
-                if !hands_over || matches!(reason, Reason::HostFailed(_)) {
-                    self.life.decline_restart();
+            let leaves_jobs = reason.is_restartable(env);
+            let is_done = (is_read && stored) || (leaves_jobs && self.jobs.all_await_restart());
+            if is_done && !self.status.reports_end() {
+                if !leaves_jobs || matches!(reason, Reason::HostFailed(_)) {
+                    self.status.decline_restart();
                 }
-                self.life.say(reason.phase());
+                self.status.set_phase(reason.phase());
             }
         }
     }
@@ -424,7 +424,7 @@ impl Attempt {
     ) {
         if self.engine == Engine::Starting {
             self.engine = Engine::Ready { at: env.now };
-            self.life.say(DriverPhase::Ready {
+            self.status.set_phase(DriverPhase::Ready {
                 application_id,
                 url,
             });
@@ -432,19 +432,23 @@ impl Attempt {
     }
 
     /// When the last confirmed heartbeat or status write was sent (E8).
-    fn last_confirmed(&self, heard: Option<Time>) -> Time {
-        self.life.written_at().max(heard.unwrap_or_default())
+    fn last_confirmed(&self, confirmed: Option<Time>) -> Time {
+        self.status.written_at().max(confirmed.unwrap_or_default())
     }
 
-    /// When the driver gives up for lack of confirmation. Its heartbeats could not be confirmed
+    /// When the driver exits for lack of confirmation. Its heartbeats could not be confirmed
     /// while it was paused, so after a pause it gets a grace period to reach the store and the
-    /// servers. That period is at most a fifth of the timeout, the margin by which it gives up
-    /// before the holder does.
-    fn isolated_at(&self, heard: Option<Time>, env: &Env) -> Time {
+    /// servers. That period is at most a fifth of the timeout, the margin by which it exits
+    /// before the holder declares it lost.
+    fn isolated_at(&self, confirmed: Option<Time>, env: &Env) -> Time {
         let fifth = env.config.times().driver_lost_after / 5;
-        let alone = self.last_confirmed(heard).after(fifth.saturating_mul(4));
-        let woke = env.woke.map(|woke| woke.after(fifth.min(SLEPT)));
-        woke.map_or(alone, |asked| alone.max(asked))
+        let alone = self
+            .last_confirmed(confirmed)
+            .after(fifth.saturating_mul(4));
+        let resumed_at = env
+            .resumed_at
+            .map(|resumed_at| resumed_at.after(fifth.min(SLEPT)));
+        resumed_at.map_or(alone, |requested| alone.max(requested))
     }
 
     /// The query for a read of jobs: the jobs, the fence, and the outcomes of those in doubt.
@@ -452,35 +456,35 @@ impl Attempt {
         let owner = env.keys.owner.clone();
         match scope {
             Scope::Page(page) => {
-                self.life_floor = self.life.written;
-                let mut query = Query::keys([owner, env.keys.life.clone()]);
+                self.status_floor = self.status.written;
+                let mut query = Query::keys([owner, env.keys.status.clone()]);
                 query.pages.insert(env.keys.jobs.clone(), page.clone());
                 query
             }
             Scope::Named(named) => {
-                self.jobs.asked = self.jobs.in_doubt();
-                let done = self.jobs.asked.iter().map(|id| env.layout.done(id));
-                let live = named.union(&self.jobs.asked).map(|id| env.keys.job(id));
+                self.jobs.requested = self.jobs.in_doubt();
+                let done = self.jobs.requested.iter().map(|id| env.layout.done(id));
+                let live = named.union(&self.jobs.requested).map(|id| env.keys.job(id));
                 Query::keys(done.chain(live).chain([owner]))
             }
         }
     }
 
     /// The pending deadlines.
-    pub(super) fn timers(&self, heard: Option<Time>, env: &Env) -> [Option<Time>; 5] {
+    pub(super) fn timers(&self, confirmed: Option<Time>, env: &Env) -> [Option<Time>; 5] {
         let stop = match self.engine {
             Engine::Stopping { since } => Some(since.after(STOP_TIMEOUT)),
             Engine::Starting | Engine::Ready { .. } | Engine::Ended { .. } => None,
         };
         [
-            Some(self.isolated_at(heard, env)),
+            Some(self.isolated_at(confirmed, env)),
             self.jobs
                 .echoes
                 .due()
                 .into_iter()
                 .chain([self.relist_at])
                 .min(),
-            self.life.due(),
+            self.status.due(),
             self.idle_at(env)
                 .into_iter()
                 .chain(self.expiry.due())
@@ -492,7 +496,9 @@ impl Attempt {
 }
 
 fn read_stop_on_error(env: &mut Env) -> bool {
-    let settings = env.context().map_or("{}", |one| one.settings.as_str());
+    let settings = env
+        .context()
+        .map_or("{}", |context| context.settings.as_str());
     stops_on_job_error(settings).unwrap_or_else(|error| {
         let id = env.launch.context.clone();
         env.warn(format!(

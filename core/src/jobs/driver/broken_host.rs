@@ -1,4 +1,4 @@
-//! What a driver does when a job fails by its host (rule E10).
+//! What a driver does when a job fails because of its host (rule E10).
 //!
 //! | the job | the driver |
 //! | --- | --- |
@@ -72,11 +72,11 @@ impl Attempt {
         };
         let at = env.stamp();
         if self
-            .life
+            .status
             .job_fault
             .is_none_or(|last| at >= last.at.after(REPORT_INTERVAL))
         {
-            self.life.job_fault = Some(JobFault { fault, at });
+            self.status.job_fault = Some(JobFault { fault, at });
         }
         let server = env.context().and_then(ContextRecord::server);
         let server = server.map_or_else(|| env.launch.identity.address.to_string(), str::to_owned);

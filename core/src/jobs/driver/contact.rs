@@ -31,7 +31,7 @@ pub(super) struct Contact {
     /// Lost servers that are not dialled until the next heartbeat or roster (E21).
     postponed: BTreeSet<Address>,
     sequence: u64,
-    beats: VecDeque<(u64, Time)>,
+    heartbeats: VecDeque<(u64, Time)>,
     confirmed: Option<Time>,
     pub(super) cadence: Cadence,
     owned: bool,
@@ -47,7 +47,7 @@ impl Contact {
                     self.cadence.restart();
                     self.links.insert(peer);
                 } else if self.links.insert(peer.clone()) {
-                    self.beat(&BTreeSet::from([peer]), owns, env);
+                    self.send_heartbeat(&BTreeSet::from([peer]), owns, env);
                 }
             }
             LinkEvent::Down { peer } => {
@@ -80,9 +80,14 @@ impl Contact {
         if roster.listed.is_empty() || older {
             return;
         }
-        let listed = |address: &Address| roster.listed.iter().any(|one| one.address == *address);
+        let is_member = |address: &Address| {
+            roster
+                .listed
+                .iter()
+                .any(|member| member.address == *address)
+        };
         let before = self.named.len();
-        self.named.retain(|address, _| listed(address));
+        self.named.retain(|address, _| is_member(address));
         self.settled &= self.named.len() == before;
         if self.roster != *roster {
             self.settled = false;
@@ -91,22 +96,26 @@ impl Contact {
     }
 
     /// A server confirms a heartbeat.
-    pub(super) fn heard(
+    pub(super) fn on_confirmation(
         &mut self,
         from: &Identity,
         sequence: u64,
         servers: &[Identity],
         env: &Env,
     ) {
-        if let Some((_, sent)) = self.beats.iter().find(|(one, _)| *one == sequence) {
+        if let Some((_, sent)) = self
+            .heartbeats
+            .iter()
+            .find(|(number, _)| *number == sequence)
+        {
             planted!(ConfirmedNow => let sent = &env.now);
             self.confirmed = self.confirmed.max(Some(*sent));
-            self.beats.retain(|(one, _)| *one > sequence);
+            self.heartbeats.retain(|(number, _)| *number > sequence);
         }
-        let bound = env.config.limits().members_max;
-        let servers = servers.get(..bound).unwrap_or(servers);
+        let limit = env.config.limits().members_max;
+        let servers = servers.get(..limit).unwrap_or(servers);
         let known = self.named.get(&from.address).map(Vec::as_slice);
-        if known != Some(servers) && (known.is_some() || self.named.len() < bound) {
+        if known != Some(servers) && (known.is_some() || self.named.len() < limit) {
             let earlier = self.named.remove(&from.address).unwrap_or_default();
             // A server may not know a new member yet, but one that it stops naming was removed.
             for removed in earlier.iter().filter(|member| !servers.contains(member)) {
@@ -146,8 +155,8 @@ impl Contact {
 
     /// Dials if the set of servers changed. Sends a heartbeat if one is due or ownership changed.
     pub(super) fn advance(&mut self, owns: bool, env: &mut Env) {
-        let news = std::mem::replace(&mut self.owned, owns) != owns;
-        let is_due = news || env.now >= self.cadence.due(env.config.times());
+        let has_changed = std::mem::replace(&mut self.owned, owns) != owns;
+        let is_due = has_changed || env.now >= self.cadence.due(env.config.times());
         if is_due || !self.may_postpone() {
             self.resume_dialling();
         }
@@ -157,7 +166,7 @@ impl Contact {
         if is_due {
             self.cadence.sent(env.now);
             let links = self.links.clone();
-            self.beat(&links, owns, env);
+            self.send_heartbeat(&links, owns, env);
         }
     }
 
@@ -202,15 +211,15 @@ impl Contact {
         }
     }
 
-    fn beat(&mut self, to: &BTreeSet<Identity>, owns: bool, env: &mut Env) {
+    fn send_heartbeat(&mut self, to: &BTreeSet<Identity>, owns: bool, env: &mut Env) {
         if to.is_empty() {
             return;
         }
         self.sequence = self.sequence.saturating_add(1);
-        if self.beats.len() >= HEARTBEATS_MAX {
-            self.beats.pop_front();
+        if self.heartbeats.len() >= HEARTBEATS_MAX {
+            self.heartbeats.pop_front();
         }
-        self.beats.push_back((self.sequence, env.now));
+        self.heartbeats.push_back((self.sequence, env.now));
         let message = Message::DriverBeat {
             sequence: self.sequence,
             context: env.launch.context.clone(),
@@ -225,7 +234,7 @@ impl Contact {
 }
 
 fn addresses(of: &[Identity]) -> impl Iterator<Item = Address> + '_ {
-    of.iter().map(|one| one.address.clone())
+    of.iter().map(|server| server.address.clone())
 }
 
 #[cfg(debug_assertions)]
@@ -235,7 +244,7 @@ impl Contact {
             self.cadence.due(env.config.times()) > env.now,
             "E8: a heartbeat that is due is sent"
         );
-        assert!(self.beats.len() <= HEARTBEATS_MAX);
+        assert!(self.heartbeats.len() <= HEARTBEATS_MAX);
         assert!(self.named.len() <= env.config.limits().members_max);
         let dialled = self.dialled.as_ref().expect("a driver dials at its start");
         for server in &self.roster.listed {

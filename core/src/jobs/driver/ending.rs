@@ -13,7 +13,7 @@ use crate::records::job::{JobError, JobRefusal};
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Reason {
     /// The holder recorded an intent to stop it.
-    Asked,
+    Requested,
     /// Ad-hoc: its job has ended, or none arrived.
     AdhocDone,
     /// It reached its idle timeout or its maximum age.
@@ -34,7 +34,7 @@ impl Reason {
     /// The last phase in the driver status.
     pub(super) fn phase(&self) -> DriverPhase {
         let error = match self {
-            Self::Asked | Self::AdhocDone | Self::Expired => None,
+            Self::Requested | Self::AdhocDone | Self::Expired => None,
             Self::JobFailed(error)
             | Self::Terminated(error)
             | Self::EngineDied(error)
@@ -51,7 +51,7 @@ impl Reason {
 
     /// How a job that was not admitted is refused.
     pub(super) const fn refusal(&self) -> JobRefusal {
-        if self.is_meant() {
+        if self.is_intended() {
             JobRefusal::ContextStopping
         } else {
             JobRefusal::ContextGone
@@ -60,9 +60,9 @@ impl Reason {
 
     /// The error of a job that ran.
     pub(super) fn job_error(&self, env: &Env) -> JobError {
-        planted!(CrashReportedAsStop if !self.is_meant() => return Self::Asked.job_error(env));
+        planted!(CrashReportedAsStop if !self.is_intended() => return Self::Requested.job_error(env));
         match self {
-            Self::Asked | Self::AdhocDone | Self::Expired | Self::JobFailed(_) => {
+            Self::Requested | Self::AdhocDone | Self::Expired | Self::JobFailed(_) => {
                 let name = env.context_name();
                 JobError::new("", format!("Context ({name}) for this job was terminated"))
             }
@@ -74,9 +74,9 @@ impl Reason {
     }
 
     /// Whether a rule of the context ended it, rather than a failure.
-    pub(super) const fn is_meant(&self) -> bool {
+    pub(super) const fn is_intended(&self) -> bool {
         match self {
-            Self::Asked | Self::AdhocDone | Self::Expired | Self::JobFailed(_) => true,
+            Self::Requested | Self::AdhocDone | Self::Expired | Self::JobFailed(_) => true,
             Self::Terminated(_)
             | Self::EngineDied(_)
             | Self::HostFailed(_)
@@ -129,13 +129,13 @@ impl Jobs {
 
     /// The engine has exited, which ends every job that it had.
     pub(super) fn end_all(&mut self, reason: &Reason, env: &Env) {
-        let hands_over = reason.is_restartable(env);
+        let leaves_jobs = reason.is_restartable(env);
         for job in self.table.values_mut() {
-            if hands_over && job.interrupt() {
+            if leaves_jobs && job.interrupt() {
                 continue;
             }
             match job.stage {
-                Stage::Started if reason.is_meant() => {
+                Stage::Started if reason.is_intended() => {
                     job.stage = Stage::Refusing(reason.refusal());
                 }
                 Stage::Started | Stage::Running => {

@@ -36,7 +36,7 @@ pub(super) struct Env {
     pub(super) outbox: Outbox,
     pub(super) now: Time,
     /// When this process last resumed after a pause.
-    pub(super) woke: Option<Time>,
+    pub(super) resumed_at: Option<Time>,
     pub(super) store: StoreLink,
     /// The window that limits the commits about jobs in flight.
     pub(super) window: Window,
@@ -61,7 +61,7 @@ pub(super) struct Env {
 pub(super) struct Keys {
     pub(super) context: Key,
     pub(super) owner: Key,
-    pub(super) life: Key,
+    pub(super) status: Key,
     /// The report of named objects, which the driver's host reads and writes.
     pub(super) objects: Key,
     /// The folder of its jobs.
@@ -73,24 +73,29 @@ impl Keys {
         Self {
             context: layout.context(context),
             owner: layout.owner(context),
-            life: layout.life(context),
+            status: layout.life(context),
             objects: layout.report(context.as_str(), "objects"),
             jobs: layout.jobs(context),
         }
     }
 
     /// The records from which a driver learns whether it owns its context.
-    pub(super) fn standing(&self) -> [Key; 4] {
+    pub(super) fn ownership(&self) -> [Key; 4] {
         let context = &self.context;
         let owner = &self.owner;
-        let life = &self.life;
-        [cluster_key(), context.clone(), owner.clone(), life.clone()]
+        let status = &self.status;
+        [
+            cluster_key(),
+            context.clone(),
+            owner.clone(),
+            status.clone(),
+        ]
     }
 
     /// Whether a change of this key requires a new read of those records. The driver status does
     /// not: the driver writes it itself. Nor does `cluster`, which changes for all drivers at once
     /// in a failover (E9).
-    pub(super) fn are_standing(&self, key: &Key) -> bool {
+    pub(super) fn affects_ownership(&self, key: &Key) -> bool {
         *key == self.context || *key == self.owner
     }
 
@@ -110,7 +115,7 @@ impl Env {
             config,
             launch,
             now,
-            woke: None,
+            resumed_at: None,
             store: StoreLink::default(),
             window: Window::default(),
             records: Reader::default(),
@@ -136,7 +141,7 @@ impl Env {
     }
 
     /// The store responded.
-    pub(super) fn store_answered(&mut self, what: Call, stamp: Option<Stamp>) {
+    pub(super) fn store_answered(&mut self, what: StoreOperation, stamp: Option<Stamp>) {
         if self.store.answered(self.now, what, stamp) {
             self.outbox
                 .event(ClusterEvent::StoreReachable { reachable: true });
@@ -144,7 +149,7 @@ impl Env {
     }
 
     /// The store did not respond.
-    pub(super) fn store_failed(&mut self, what: Call) {
+    pub(super) fn store_failed(&mut self, what: StoreOperation) {
         if self.store.failed(self.now, what) {
             self.outbox
                 .event(ClusterEvent::StoreReachable { reachable: false });
@@ -163,7 +168,7 @@ impl Env {
 
     /// The context's name; empty before it was read.
     pub(super) fn context_name(&self) -> &str {
-        self.context().map_or("", |one| one.name.as_str())
+        self.context().map_or("", |context| context.name.as_str())
     }
 }
 
@@ -204,7 +209,7 @@ pub(super) fn follow<'a, T: Record>(
 
 /// A kind of store operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Call {
+pub(super) enum StoreOperation {
     Read,
     Commit,
 }
@@ -235,12 +240,12 @@ impl Default for StoreLink {
 }
 
 impl StoreLink {
-    fn answered(&mut self, now: Time, what: Call, stamp: Option<Stamp>) -> bool {
+    fn answered(&mut self, now: Time, what: StoreOperation, stamp: Option<Stamp>) -> bool {
         if let Some(stamp) = stamp {
             self.clock.observe(now, stamp);
         }
         self.last_success = Some(now);
-        self.commits_fail &= what == Call::Read;
+        self.commits_fail &= what == StoreOperation::Read;
         // A back-off is never shortened by a successful read between two failed commits.
         if !self.commits_fail {
             self.pause = BACKOFF_MIN;
@@ -248,8 +253,8 @@ impl StoreLink {
         !std::mem::replace(&mut self.reachable, true)
     }
 
-    fn failed(&mut self, now: Time, what: Call) -> bool {
-        self.commits_fail |= what == Call::Commit;
+    fn failed(&mut self, now: Time, what: StoreOperation) -> bool {
+        self.commits_fail |= what == StoreOperation::Commit;
         self.delay(now);
         std::mem::replace(&mut self.reachable, false)
     }
@@ -291,10 +296,10 @@ mod tests {
         let mut now = Time::ZERO;
         let mut pauses = Vec::new();
         for _ in 0..5 {
-            store.failed(now, Call::Commit);
+            store.failed(now, StoreOperation::Commit);
             let at = store.retry_at().unwrap();
             pauses.push(at.since(now).as_millis());
-            store.answered(now, Call::Read, None);
+            store.answered(now, StoreOperation::Read, None);
             assert!(
                 !store.is_open(),
                 "reads do not show that commits are answered"
@@ -304,8 +309,8 @@ mod tests {
             assert!(store.is_open());
         }
         assert_eq!(pauses, [200, 400, 800, 1000, 1000]);
-        store.answered(now, Call::Commit, None);
-        store.failed(now, Call::Read);
+        store.answered(now, StoreOperation::Commit, None);
+        store.failed(now, StoreOperation::Read);
         assert_eq!(store.retry_at().unwrap().since(now).as_millis(), 200);
     }
 }

@@ -1,4 +1,4 @@
-//! What holds for a driver after each input.
+//! A driver's invariants, checked after each input.
 
 use super::attempt::{Attempt, Engine};
 use super::env::Env;

@@ -4,14 +4,14 @@
 //! All jobs are read in pages, since a response is limited in size and their number is not. A page
 //! with more jobs than the driver keeps is read again before the next one.
 
-use super::reader::{Answered, Reader};
+use super::reader::{CompletedRead, Reader};
 use crate::identity::JobId;
 use crate::input::Ticket;
 use crate::store::transaction::Page;
 use crate::time::Time;
 use std::collections::BTreeSet;
 
-/// The most jobs that are read by name at once; with more, all jobs are read.
+/// The maximum number of jobs that are read by name at once; with more, all jobs are read.
 const NAMED_MAX: usize = 256;
 /// How many jobs a page has: few enough for one operation of a slow store.
 const PAGE_RECORDS: usize = 128;
@@ -52,7 +52,7 @@ struct Round {
     /// Whether its first page was requested.
     is_begun: bool,
     /// The read that began it.
-    began: Option<Answered>,
+    began: Option<CompletedRead>,
     /// Whether its next read waits for [`Listing::resume`].
     pauses: bool,
 }
@@ -83,8 +83,8 @@ pub(super) struct Listing {
     /// Whether another round follows, because anything may have changed since this one began.
     again: bool,
     /// The scope of the outstanding read, or of the last one.
-    asked: Option<Scope>,
-    answered: Option<Answered>,
+    requested: Option<Scope>,
+    answered: Option<CompletedRead>,
 }
 
 impl Listing {
@@ -126,7 +126,7 @@ impl Listing {
 
     /// The scope of the next read: pages and names alternate.
     pub(super) fn wanted(&self) -> Scope {
-        let was_page = matches!(self.asked, Some(Scope::Page(_)));
+        let was_page = matches!(self.requested, Some(Scope::Page(_)));
         match self.page() {
             Some(page) if !was_page || self.named.is_empty() => Scope::Page(page.clone()),
             Some(_) | None => Scope::Named(self.named.clone()),
@@ -134,13 +134,13 @@ impl Listing {
     }
 
     /// A read of this scope was sent.
-    pub(super) fn begin(&mut self, asked: Scope, ticket: Ticket, now: Time) {
-        match (&asked, &mut self.round) {
+    pub(super) fn begin(&mut self, requested: Scope, ticket: Ticket, now: Time) {
+        match (&requested, &mut self.round) {
             (Scope::Named(_), _) => self.named.clear(),
             (Scope::Page(_), Some(round)) => round.is_begun = true,
             (Scope::Page(_), None) => {}
         }
-        self.asked = Some(asked);
+        self.requested = Some(requested);
         self.reader.begin(ticket, now);
     }
 
@@ -148,15 +148,15 @@ impl Listing {
     /// requested again.
     pub(super) fn answer(&mut self, ticket: Ticket, success: bool) -> Option<(u64, Scope)> {
         let read = self.reader.answer(ticket, success)?;
-        let asked = self.asked.clone()?;
+        let requested = self.requested.clone()?;
         if !success {
-            self.want_again(&asked);
+            self.want_again(&requested);
         }
-        Some((read, asked))
+        Some((read, requested))
     }
 
-    fn want_again(&mut self, asked: &Scope) {
-        match asked {
+    fn want_again(&mut self, requested: &Scope) {
+        match requested {
             Scope::Named(jobs) => jobs.iter().for_each(|job| {
                 self.name(job);
             }),
@@ -188,7 +188,7 @@ impl Listing {
     }
 
     /// The first read of the last complete round over all jobs.
-    pub(super) const fn answered(&self) -> Option<Answered> {
+    pub(super) const fn answered(&self) -> Option<CompletedRead> {
         self.answered
     }
 }
@@ -197,7 +197,7 @@ impl Listing {
 impl Listing {
     /// Whether a read by name is under way, or will follow.
     pub(super) fn reads_by_name(&self) -> bool {
-        let is_by_name = matches!(self.asked, Some(Scope::Named(_)));
+        let is_by_name = matches!(self.requested, Some(Scope::Named(_)));
         !self.named.is_empty() || (is_by_name && self.reader.is_outstanding())
     }
 }

@@ -6,8 +6,9 @@
 //! | `Owning` | all is stored; the fence is lost (W1); it is isolated (E8) | stop, `Fenced` |
 //! | `Fenced` | the engine is gone, at most 5 s (E4) | stop |
 //!
-//! In `Owning`, handlers only update the state. After each input, `Attempt::pump` does whatever is
-//! due, so a lost response, a duplicate event and a store that comes back all take the same path.
+//! In `Owning`, handlers only update the state. After each input, `Attempt::advance` does whatever
+//! is due, so a lost response, a duplicate event and a store that comes back all take the same
+//! path.
 
 mod admit;
 mod attempt;
@@ -21,7 +22,6 @@ mod expiry;
 mod finish;
 #[cfg(debug_assertions)]
 mod invariants;
-mod life;
 mod listing;
 mod moving;
 mod queue;
@@ -30,6 +30,7 @@ mod reads;
 mod report;
 mod restart;
 mod slots;
+mod status;
 mod supervision;
 mod take;
 #[cfg(test)]
@@ -52,10 +53,12 @@ use crate::wire::Message;
 use attempt::{Attempt, AttemptEnd, Engine};
 use contact::Contact;
 use ending::Reason;
-use env::{Call, Env};
-pub use reads::Heeded;
+use env::{Env, StoreOperation};
+#[doc(hidden)]
+pub use reads::WatchFilter as Heeded;
+pub use reads::WatchFilter;
 use std::time::Duration;
-use take::{Taken, Taking};
+use take::{TakeResult, Taking};
 
 /// How long a driver that lost its fence waits for its engine's end; then it exits, and the keeper
 /// ends the engine (E4).
@@ -121,11 +124,11 @@ impl DriverProcess {
         if matches!(self.phase, Phase::Stopped) {
             return;
         }
-        let slept = SLEPT.min(self.env.config.times().driver_lost_after / 5);
-        let is_late = |due: Time| now >= due.after(slept);
+        let pause_min = SLEPT.min(self.env.config.times().driver_lost_after / 5);
+        let is_late = |due: Time| now >= due.after(pause_min);
         // An input that arrived since then shows that the process was not paused for that long.
-        if now.since(self.env.now) >= slept && self.poll_timeout().is_some_and(is_late) {
-            self.env.woke = Some(now);
+        if now.since(self.env.now) >= pause_min && self.poll_timeout().is_some_and(is_late) {
+            self.env.resumed_at = Some(now);
         }
         self.env.now = self.env.now.max(now);
         // These inputs only trigger a read or a timer check, and decide nothing about jobs.
@@ -156,11 +159,11 @@ impl DriverProcess {
     /// response.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
-        let heard = self.contact.confirmed();
+        let confirmed = self.contact.confirmed();
         let common = [self.env.store.retry_at(), self.contact.due(&self.env)];
         let restart = match &self.phase {
             Phase::Owning(attempt) => [
-                attempt.life.expiry(),
+                attempt.status.expiry(),
                 attempt.restart_deadline(&self.env),
                 attempt.jobs.backoff_end,
             ],
@@ -169,7 +172,7 @@ impl DriverProcess {
         let own: [Option<Time>; 5] = match &self.phase {
             Phase::Stopped => return None,
             Phase::Taking(_) => [Some(self.take_until()), None, None, None, None],
-            Phase::Owning(attempt) => attempt.timers(heard, &self.env),
+            Phase::Owning(attempt) => attempt.timers(confirmed, &self.env),
             Phase::Fenced { until, .. } => [Some(*until), None, None, None, None],
         };
         let all = common.into_iter().chain(own).chain(restart).flatten();
@@ -196,7 +199,8 @@ impl DriverProcess {
                 }
             }
             Message::DriverHeard { sequence, servers } => {
-                self.contact.heard(from, sequence, &servers, &self.env);
+                self.contact
+                    .on_confirmation(from, sequence, &servers, &self.env);
                 self.env.servers = self.contact.members();
             }
             // These messages are for servers.
@@ -245,11 +249,12 @@ impl DriverProcess {
             .ended(self.env.now, ticket, outcome.is_response(), store_timeout);
         match outcome {
             CommitOutcome::Committed { stamp } => {
-                self.env.store_answered(Call::Commit, Some(*stamp));
+                self.env
+                    .store_answered(StoreOperation::Commit, Some(*stamp));
             }
-            CommitOutcome::Refused { .. } => self.env.store_answered(Call::Commit, None),
+            CommitOutcome::Refused { .. } => self.env.store_answered(StoreOperation::Commit, None),
             CommitOutcome::Unknown | CommitOutcome::NotSent { .. } => {
-                self.env.store_failed(Call::Commit);
+                self.env.store_failed(StoreOperation::Commit);
             }
         }
         match &mut self.phase {
@@ -278,12 +283,12 @@ impl DriverProcess {
         }
     }
 
-    fn taken(&mut self, taken: Taken) {
+    fn taken(&mut self, taken: TakeResult) {
         match taken {
-            Taken::NotYet => {}
-            Taken::Lost(why) => self.lose(why),
-            Taken::Mine(fence, life) => {
-                let attempt = Attempt::begin(fence, *life, &mut self.env);
+            TakeResult::NotYet => {}
+            TakeResult::Lost(why) => self.lose(why),
+            TakeResult::Mine(fence, status) => {
+                let attempt = Attempt::begin(fence, *status, &mut self.env);
                 self.phase = Phase::Owning(Box::new(attempt));
             }
         }
@@ -338,9 +343,9 @@ impl DriverProcess {
             Phase::Stopped => return,
             Phase::Taking(_) => {
                 if self.env.now >= self.take_until() {
-                    let bound = self.env.config.times().driver_take.as_secs();
+                    let limit = self.env.config.times().driver_take.as_secs();
                     let context = &self.env.launch.context;
-                    return self.lose(format!("context {context} was not taken within {bound} s"));
+                    return self.lose(format!("context {context} was not taken within {limit} s"));
                 }
             }
             Phase::Owning(attempt) => {

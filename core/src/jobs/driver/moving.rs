@@ -28,7 +28,7 @@ impl Attempt {
             .deadline
             .is_some_and(|deadline| env.stamp() >= deadline);
         if self.reason.is_none() && (is_late || (is_idle && holds_jobs(env))) {
-            self.life.moving = Some(request.attempt);
+            self.status.moving = Some(request.attempt);
             let message = format!(
                 "Context was moved, because server {} was drained",
                 request.from

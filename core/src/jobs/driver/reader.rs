@@ -6,7 +6,7 @@ use crate::time::Time;
 
 /// A read that is outstanding.
 #[derive(Clone, Copy, Debug)]
-struct Outstanding {
+struct PendingRead {
     ticket: Ticket,
     number: u64,
     sent: Time,
@@ -14,7 +14,7 @@ struct Outstanding {
 
 /// The last read that was answered.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Answered {
+pub(super) struct CompletedRead {
     /// Its number, counted from 1.
     pub(super) number: u64,
     /// When it was sent.
@@ -24,10 +24,10 @@ pub(super) struct Answered {
 /// Reads of one kind. However many events arrive while one is outstanding, one more follows.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reader {
-    outstanding: Option<Outstanding>,
+    outstanding: Option<PendingRead>,
     dirty: bool,
     sent: u64,
-    answered: Option<Answered>,
+    answered: Option<CompletedRead>,
 }
 
 impl Reader {
@@ -51,7 +51,7 @@ impl Reader {
     pub(super) const fn begin(&mut self, ticket: Ticket, now: Time) {
         self.sent = self.sent.saturating_add(1);
         self.dirty = false;
-        self.outstanding = Some(Outstanding {
+        self.outstanding = Some(PendingRead {
             ticket,
             number: self.sent,
             sent: now,
@@ -60,10 +60,10 @@ impl Reader {
 
     /// Handles a response; `None` if it belongs to another read.
     pub(super) fn answer(&mut self, ticket: Ticket, success: bool) -> Option<u64> {
-        let outstanding = self.outstanding.filter(|one| one.ticket == ticket)?;
+        let outstanding = self.outstanding.filter(|read| read.ticket == ticket)?;
         self.outstanding = None;
         if success {
-            self.answered = Some(Answered {
+            self.answered = Some(CompletedRead {
                 number: outstanding.number,
                 sent: outstanding.sent,
             });
@@ -74,7 +74,7 @@ impl Reader {
     }
 
     /// The last read that was answered.
-    pub(super) const fn answered(&self) -> Option<Answered> {
+    pub(super) const fn answered(&self) -> Option<CompletedRead> {
         self.answered
     }
 }

@@ -1,7 +1,7 @@
 //! What a driver reads, and when (rules B1, B2).
 
 use super::echoes::Notification;
-use super::env::{Call, Keys, follow};
+use super::env::{Keys, StoreOperation, follow};
 use super::{DriverProcess, Phase};
 use crate::identity::{ClusterId, ContextId, JobId};
 use crate::input::Ticket;
@@ -10,11 +10,11 @@ use crate::records::layout::{Layout, cluster_key};
 use crate::store::key::Key;
 use crate::store::transaction::{Change, Query, ReadOutcome, Snapshot};
 
-/// The store changes that matter to a driver; its host need not deliver any other.
+/// The keys whose changes a driver watches. Its host need not deliver other changes.
 #[derive(Clone, Debug)]
-pub struct Heeded(Keys);
+pub struct WatchFilter(Keys);
 
-impl Heeded {
+impl WatchFilter {
     /// For the driver of this context.
     #[must_use]
     pub fn new(cluster: &ClusterId, context: &ContextId) -> Self {
@@ -24,7 +24,7 @@ impl Heeded {
     /// The single records that it reads.
     #[must_use]
     pub fn records(&self) -> [Key; 4] {
-        self.0.standing()
+        self.0.ownership()
     }
 
     /// The records that a store should watch for it: its own context's among [`Self::records`], and
@@ -35,7 +35,7 @@ impl Heeded {
         vec![
             keys.context.clone(),
             keys.owner.clone(),
-            keys.life.clone(),
+            keys.status.clone(),
             keys.objects.clone(),
         ]
     }
@@ -52,7 +52,7 @@ impl Heeded {
         match change {
             Change::Everything => true,
             Change::Record(key) => {
-                self.0.are_standing(key) || key.is_in(&self.0.jobs) || *key == self.0.objects
+                self.0.affects_ownership(key) || key.is_in(&self.0.jobs) || *key == self.0.objects
             }
         }
     }
@@ -65,8 +65,10 @@ impl DriverProcess {
             ReadOutcome::Failed { .. } => None,
         };
         match &found {
-            Some(found) => self.env.store_answered(Call::Read, Some(found.stamp)),
-            None => self.env.store_failed(Call::Read),
+            Some(found) => self
+                .env
+                .store_answered(StoreOperation::Read, Some(found.stamp)),
+            None => self.env.store_failed(StoreOperation::Read),
         }
         let success = found.is_some();
         let records = self.env.records.answer(ticket, success);
@@ -139,7 +141,7 @@ impl DriverProcess {
             }
             Change::Record(key) => {
                 let keys = &env.keys;
-                if keys.are_standing(key) {
+                if keys.affects_ownership(key) {
                     env.records.mark();
                 } else if key.is_in(&keys.jobs) {
                     self.job_changed(&JobId::new(key.name()), Notification::Event);
@@ -177,13 +179,13 @@ impl DriverProcess {
             // The page is probably empty, so it does not delay the records.
             let scope = env.listing.wanted();
             let mut query = attempt.listing(&scope, env);
-            query.add_keys(env.keys.standing());
+            query.add_keys(env.keys.ownership());
             let ticket = env.outbox.read(query);
             env.records.begin(ticket, env.now);
             env.listing.begin(scope, ticket, env.now);
         }
         if env.records.is_wanted() {
-            let query = Query::keys(env.keys.standing());
+            let query = Query::keys(env.keys.ownership());
             let ticket = env.outbox.read(query);
             env.records.begin(ticket, env.now);
         }

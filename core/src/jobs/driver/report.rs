@@ -21,7 +21,7 @@ impl Attempt {
             EffectReport::EngineEnded { error, .. } => self.engine_ended(error, env),
             EffectReport::ClientsChanged { has_clients } => self.has_clients = has_clients,
             EffectReport::Compiling { is_running, .. } => {
-                self.life.compilation.note(is_running, env.now);
+                self.status.compilation.note(is_running, env.now);
             }
             EffectReport::JobRunning { job } => {
                 if let Some(job) = self.jobs.table.get_mut(&job)
@@ -40,13 +40,15 @@ impl Attempt {
                 self.failed(&job, error, Some(code), env);
             }
             EffectReport::JobKilled { job, rung } => {
-                let asked = self.jobs.table.get(&job).is_some_and(|one| one.kill_sent);
-                if !asked && self.interrupt(&job, env) {
+                let was_requested = self.jobs.table.get(&job).is_some_and(|job| job.kill_sent);
+                if !was_requested && self.interrupt(&job, env) {
                     return;
                 }
                 let outcome = match &self.reason {
                     // The engine's exit killed the job; no kill was requested.
-                    Some(reason) if !asked => Outcome::failed(reason.job_error(env), env.stamp()),
+                    Some(reason) if !was_requested => {
+                        Outcome::failed(reason.job_error(env), env.stamp())
+                    }
                     Some(_) | None => Outcome::killed(&job, &rung, env.stamp()),
                 };
                 self.end_job(&job, outcome);

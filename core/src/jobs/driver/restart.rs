@@ -30,16 +30,17 @@ impl Reason {
             | Self::ApplicationFailed(_) => true,
             // An ad-hoc context has had its one job.
             Self::JobFailed(_) => {
-                policy.when == RestartWhen::Always && env.context().is_some_and(|one| !one.adhoc)
+                policy.when == RestartWhen::Always
+                    && env.context().is_some_and(|context| !context.adhoc)
             }
-            Self::Asked | Self::AdhocDone | Self::Expired => false,
+            Self::Requested | Self::AdhocDone | Self::Expired => false,
         }
     }
 }
 
 impl Attempt {
     /// Whether this attempt is ending, and leaves its jobs to the next one.
-    pub(super) fn hands_over(&self, env: &Env) -> bool {
+    pub(super) fn leaves_jobs(&self, env: &Env) -> bool {
         let reason = self.reason.as_ref();
         reason.is_some_and(|reason| reason.is_restartable(env))
     }
@@ -47,7 +48,7 @@ impl Attempt {
     /// Reports a renewed lease to the keeper. Returns why this driver must exit without another
     /// write, if it must.
     pub(super) fn keep_lease(&mut self, env: &mut Env) -> Option<String> {
-        let until = self.life.expiry()?;
+        let until = self.status.expiry()?;
         let now = env.now;
         planted!(ExitsBeforeExpiry => let now = now.after(env.policy?.lease().checked_div(2)?));
         if now >= until {
@@ -57,13 +58,13 @@ impl Attempt {
             ));
         }
         planted!(KeeperWithoutLease => let until = Time::from_nanos(u64::MAX));
-        if self.lease_told.replace(until) != Some(until) {
+        if self.keeper_lease.replace(until) != Some(until) {
             env.outbox.push(Output::Effect(Effect::Lease { until }));
         }
         // Reporting its end would start the next attempt while this engine still runs.
         let is_stuck = matches!(self.engine, Engine::Stopping { since }
             if env.now >= since.after(STOP_TIMEOUT));
-        (is_stuck && self.hands_over(env))
+        (is_stuck && self.leaves_jobs(env))
             .then(|| "the engine does not end: the keeper will end it".to_owned())
     }
 
@@ -71,7 +72,7 @@ impl Attempt {
     /// for which a client waits.
     pub(super) fn restart_deadline(&self, env: &Env) -> Option<Time> {
         let restarts = env.context()?.state == ContextState::Restarting;
-        let since = self.life.compilation.timed_from(self.began);
+        let since = self.status.compilation.timed_from(self.began);
         (restarts && self.engine == Engine::Starting)
             .then(|| since.after(env.config.times().context_init))
     }
@@ -79,14 +80,14 @@ impl Attempt {
     /// Ends an attempt whose restart takes too long.
     pub(super) fn time_out_restart(&mut self, env: &mut Env) {
         if self.restart_deadline(env).is_some_and(|at| env.now >= at) {
-            let error = self.life.compilation.start_timeout();
+            let error = self.status.compilation.start_timeout();
             self.stop(Reason::Terminated(error), env);
         }
     }
 
     /// A job died with the engine. True if the job is left to the next attempt.
     pub(super) fn interrupt(&mut self, id: &JobId, env: &Env) -> bool {
-        self.hands_over(env) && self.jobs.table.get_mut(id).is_some_and(Job::interrupt)
+        self.leaves_jobs(env) && self.jobs.table.get_mut(id).is_some_and(Job::interrupt)
     }
 }
 
@@ -110,7 +111,7 @@ impl Job {
 
 impl Jobs {
     /// Whether nothing is left to store: all jobs wait for the next attempt.
-    pub(super) fn are_handed_over(&self) -> bool {
+    pub(super) fn all_await_restart(&self) -> bool {
         let waits = |job: &Job| job.stage == Stage::Waiting && job.write.is_none();
         self.table.values().all(waits)
     }

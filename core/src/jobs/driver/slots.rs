@@ -215,13 +215,13 @@ pub(super) struct Jobs {
     ended: BTreeSet<JobId>,
     ended_order: VecDeque<JobId>,
     /// The jobs whose `done` records the outstanding read asks for.
-    pub(super) asked: BTreeSet<JobId>,
+    pub(super) requested: BTreeSet<JobId>,
     /// There was no room for jobs that events named.
     pub(super) more: bool,
     /// The accepted jobs that wait for a slot.
     pub(super) queue: Queue,
     /// The credits with which servers add to the queue.
-    pub(super) room: QueueCredits,
+    pub(super) credits: QueueCredits,
     /// The order in which users get slots.
     pub(super) turns: Turns,
     pub(super) echoes: Echoes,
@@ -306,7 +306,7 @@ impl Jobs {
         assert!(self.ended.len() <= ENDED_MAX);
         assert_eq!(self.settled, !self.ended.is_empty());
         assert!(self.seen || self.table.is_empty());
-        assert!(self.asked.len() <= IN_DOUBT_MAX, "V2");
+        assert!(self.requested.len() <= IN_DOUBT_MAX, "V2");
         self.echoes.check_invariants();
     }
 }

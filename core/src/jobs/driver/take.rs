@@ -9,7 +9,7 @@
 
 use super::DriverLaunch;
 use super::env::{Env, Keys, read_record};
-use super::life::DriverStatus;
+use super::status::DriverStatus;
 use crate::input::Ticket;
 use crate::planted::planted;
 use crate::records::context::{
@@ -37,7 +37,7 @@ pub(super) enum Ownership {
 ///
 /// # Errors
 /// The record cannot be decoded, which neither grants nor revokes the fence.
-pub(super) fn standing(
+pub(super) fn ownership(
     launch: &DriverLaunch,
     key: &Key,
     found: &Snapshot,
@@ -61,7 +61,7 @@ pub(super) fn standing(
     }
     match &owner.value.owner {
         None => Ok(Ownership::Free(Box::new(owner))),
-        Some(one) if one.driver == launch.identity.incarnation => {
+        Some(own) if own.driver == launch.identity.incarnation => {
             Ok(Ownership::Mine(owner.version))
         }
         Some(other) => {
@@ -73,8 +73,8 @@ pub(super) fn standing(
 
 /// Whether a context is to stop.
 pub(super) fn is_stopping(context: &ContextRecord) -> bool {
-    let told = context.intent.as_ref().map(|intent| &intent.kind);
-    context.state == ContextState::Stopping || matches!(told, Some(IntentKind::Stop))
+    let kind = context.intent.as_ref().map(|intent| &intent.kind);
+    context.state == ContextState::Stopping || matches!(kind, Some(IntentKind::Stop))
 }
 
 /// The next step of a driver that does not own its context yet.
@@ -84,7 +84,7 @@ enum Decision {
     Take {
         context: Version,
         owner: Box<Versioned<OwnerRecord>>,
-        life: Box<Versioned<LifeRecord>>,
+        status: Box<Versioned<LifeRecord>>,
     },
     /// This driver has already taken it.
     Mine(Version, Box<Versioned<LifeRecord>>),
@@ -105,17 +105,17 @@ fn decide(launch: &DriverLaunch, keys: &Keys, found: &Snapshot) -> Result<Decisi
         let state = context.value.state.name();
         return Ok(Decision::Lost(format!("`{key}` is {state} already")));
     }
-    let standing = standing(launch, &keys.owner, found)?;
-    let life = read_record::<LifeRecord>(found, &keys.life, "a driver's status");
-    Ok(match (standing, life) {
+    let ownership = ownership(launch, &keys.owner, found)?;
+    let status = read_record::<LifeRecord>(found, &keys.status, "a driver's status");
+    Ok(match (ownership, status) {
         (Ownership::Lost(why), _) => Decision::Lost(why),
         (_, Err(error)) => return Err(error),
-        (_, Ok(None)) => Decision::Lost(format!("`{}` is not there", keys.life)),
-        (Ownership::Mine(fence), Ok(Some(life))) => Decision::Mine(fence, Box::new(life)),
-        (Ownership::Free(owner), Ok(Some(life))) => Decision::Take {
+        (_, Ok(None)) => Decision::Lost(format!("`{}` is not there", keys.status)),
+        (Ownership::Mine(fence), Ok(Some(status))) => Decision::Mine(fence, Box::new(status)),
+        (Ownership::Free(owner), Ok(Some(status))) => Decision::Take {
             context: context.version,
             owner,
-            life: Box::new(life),
+            status: Box::new(status),
         },
     })
 }
@@ -134,13 +134,13 @@ pub(super) struct Taking {
 struct Write {
     ticket: Ticket,
     owner: Version,
-    life: Version,
+    status: Version,
     record: LifeRecord,
 }
 
 /// The result of trying to take the context.
 #[derive(Clone, Debug)]
-pub(super) enum Taken {
+pub(super) enum TakeResult {
     /// Not yet.
     NotYet,
     /// This driver owns the context, under this fence.
@@ -151,35 +151,39 @@ pub(super) enum Taken {
 
 impl Taking {
     /// Decides from a read.
-    pub(super) fn observe(&mut self, found: &Snapshot, env: &mut Env) -> Taken {
+    pub(super) fn observe(&mut self, found: &Snapshot, env: &mut Env) -> TakeResult {
         if self.write.is_some() {
-            return Taken::NotYet;
+            return TakeResult::NotYet;
         }
         env.policy = env.context().and_then(ContextRecord::restart_policy);
         match decide(&env.launch, &env.keys, found) {
-            Ok(Decision::Lost(why)) => Taken::Lost(why),
-            Ok(Decision::Mine(fence, life)) => {
+            Ok(Decision::Lost(why)) => TakeResult::Lost(why),
+            Ok(Decision::Mine(fence, status)) => {
                 // Any of the tries may be the one that was committed (E7).
                 let first = self.first_sent.filter(|_| env.policy.is_some());
                 planted!(LeaseFromRead => let first = first.map(|_| env.now));
-                let life =
-                    DriverStatus::taken(life.value, life.version, first.unwrap_or(self.sent), env);
-                Taken::Mine(fence, Box::new(life))
+                let status = DriverStatus::taken(
+                    status.value,
+                    status.version,
+                    first.unwrap_or(self.sent),
+                    env,
+                );
+                TakeResult::Mine(fence, Box::new(status))
             }
             Ok(Decision::Take {
                 context,
                 owner,
-                life,
+                status,
             }) => {
-                self.take(context, *owner, *life, env);
-                Taken::NotYet
+                self.take(context, *owner, *status, env);
+                TakeResult::NotYet
             }
             Err(error) => {
                 let key = Key::new(error.key.clone());
                 env.warn_of(&key, error.to_string());
                 env.records.mark();
                 env.store.delay(env.now);
-                Taken::NotYet
+                TakeResult::NotYet
             }
         }
     }
@@ -188,7 +192,7 @@ impl Taking {
         &mut self,
         context: Version,
         owner: Versioned<OwnerRecord>,
-        life: Versioned<LifeRecord>,
+        status: Versioned<LifeRecord>,
         env: &mut Env,
     ) {
         let launch = &env.launch;
@@ -204,9 +208,9 @@ impl Taking {
         let mut record = LifeRecord {
             driver: Some(driver),
             phase: DriverPhase::Starting,
-            count: life.value.count.saturating_add(1),
+            count: status.value.count.saturating_add(1),
             room: 0,
-            rest: life.value.rest,
+            rest: status.value.rest,
         };
         record.set_compiling(false);
         record.set_job_fault(None);
@@ -219,14 +223,14 @@ impl Taking {
             .transaction()
             .check(keys.context.clone(), context)
             .put(keys.owner.clone(), encode(&owned), owner.version)
-            .put(keys.life.clone(), encode(&record), life.version);
+            .put(keys.status.clone(), encode(&record), status.version);
         let ticket = env.outbox.commit(transaction);
         self.sent = env.now;
         self.first_sent.get_or_insert(env.now);
         self.write = Some(Write {
             ticket,
             owner: owner.version.next(),
-            life: life.version.next(),
+            status: status.version.next(),
             record,
         });
     }
@@ -238,14 +242,14 @@ impl Taking {
         ticket: Ticket,
         outcome: &CommitOutcome,
         env: &mut Env,
-    ) -> Taken {
+    ) -> TakeResult {
         let Some(write) = self.write.take_if(|write| write.ticket == ticket) else {
-            return Taken::NotYet;
+            return TakeResult::NotYet;
         };
         match outcome {
             CommitOutcome::Committed { .. } => {
-                let life = DriverStatus::taken(write.record, write.life, self.sent, env);
-                return Taken::Mine(write.owner, Box::new(life));
+                let status = DriverStatus::taken(write.record, write.status, self.sent, env);
+                return TakeResult::Mine(write.owner, Box::new(status));
             }
             CommitOutcome::Refused { .. } => {
                 self.refusals = self.refusals.saturating_add(1);
@@ -256,8 +260,8 @@ impl Taking {
             CommitOutcome::Unknown | CommitOutcome::NotSent { .. } => {}
         }
         planted!(TakeUnknownFails if *outcome == CommitOutcome::Unknown =>
-            return Taken::Lost("the context could not be taken".to_owned()));
+            return TakeResult::Lost("the context could not be taken".to_owned()));
         env.records.mark();
-        Taken::NotYet
+        TakeResult::NotYet
     }
 }

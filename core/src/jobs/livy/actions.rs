@@ -3,7 +3,7 @@
 use super::lifecycle::{self, DELETIONS_MAX, Next, heartbeat_slack};
 use super::operation::{Decide, Decision, OperationError, check_size};
 use super::report::{Report, State, Statement, StatementState};
-use super::scene::{JobStatus, Reader, Reading, Scene};
+use super::view::{JobStatus, ObjectView, ReadResult, Reader};
 use super::writer::Writer;
 use crate::planted::planted;
 use crate::records::layout::Layout;
@@ -36,13 +36,13 @@ pub enum Action {
 }
 
 impl Action {
-    /// The most statements that one request reads: with their jobs they fit into a response of the
-    /// store.
+    /// The maximum number of statements that one request reads: with their jobs they fit into a
+    /// response of the store.
     pub const STATEMENTS_MAX: u32 = 16;
 }
 
 #[derive(Debug)]
-pub(super) struct Acting {
+pub(super) struct ActionRequest {
     action: Action,
     reader: Reader,
     /// The number of the statement that it tried to add last.
@@ -55,7 +55,7 @@ pub(super) struct Acting {
 
 type Decided = Result<Decision, OperationError>;
 
-impl Acting {
+impl ActionRequest {
     pub(super) fn new(id: ObjectId, known: Option<ObjectRecord>, action: Action) -> Self {
         let mut reader = Reader::new(id, known);
         if let Action::Get(Range { start, end }) | Action::Inspect(Range { start, end }) = action {
@@ -72,7 +72,7 @@ impl Acting {
 
     fn post(
         &mut self,
-        scene: &Scene,
+        view: &ObjectView,
         writer: &mut Writer,
         mut report: Box<Report>,
         job: PlannedJob,
@@ -89,7 +89,7 @@ impl Acting {
         if !matches!(report.state, State::Idle | State::Busy) {
             return Err(OperationError::NotReady(report.state));
         }
-        let attempt = scene.attempt().filter(|_| report.state == State::Idle);
+        let attempt = view.attempt().filter(|_| report.state == State::Idle);
         let record = &mut report.object;
         let max = policy.statements_waiting_max;
         let statements = &mut record.statements;
@@ -108,12 +108,12 @@ impl Acting {
         if attempt.is_some() {
             (statements.submitted, record.job) = (number + 1, Some(job.id.clone()));
         }
-        (record.active, record.heartbeat) = (scene.now(), scene.now());
+        (record.active, record.heartbeat) = (view.now(), view.now());
         let key = writer.layout.livy_statement(record.id.number, number);
-        let transaction = writer.replace(scene, record).create(key, encode(&job));
+        let transaction = writer.replace(view, record).create(key, encode(&job));
         let mut transaction = writer.delete_statements(transaction, record.id.number, old);
         if let Some(attempt) = attempt {
-            transaction = writer.submit(transaction, scene, attempt, job.clone());
+            transaction = writer.submit(transaction, view, attempt, job.clone());
         }
         check_size(&transaction)?;
         self.last = Some(number);
@@ -127,7 +127,7 @@ impl Acting {
         Ok(Decision::Commit(transaction, Some(report)))
     }
 
-    fn end(&mut self, scene: &Scene, writer: &mut Writer, report: Box<Report>) -> Decided {
+    fn end(&mut self, view: &ObjectView, writer: &mut Writer, report: Box<Report>) -> Decided {
         let mut record = report.object.clone();
         let deletes = self.action == Action::Delete;
         if !deletes && record.released.is_some() {
@@ -140,7 +140,7 @@ impl Acting {
             } else {
                 "it was stopped"
             };
-            let end = lifecycle::end(scene);
+            let end = lifecycle::end(view);
             if let Some(user) = writer
                 .user
                 .as_ref()
@@ -150,9 +150,9 @@ impl Acting {
             }
             record.end = end.or(Some(End::new(Outcome::Stopped, cause)));
             record.deleted |= deletes;
-            return Ok(Decision::Commit(writer.replace(scene, &record), None));
+            return Ok(Decision::Commit(writer.replace(view, &record), None));
         }
-        Ok(match lifecycle::next(scene, writer, Duration::ZERO)? {
+        Ok(match lifecycle::next(view, writer, Duration::ZERO)? {
             Next::Commit(transaction) => Decision::Commit(transaction, None),
             Next::Wait | Next::Run(_) | Next::Rest(_) => Decision::Pause,
         })
@@ -160,9 +160,9 @@ impl Acting {
 }
 
 /// Stores a heartbeat, unless a recent one is there (L7).
-fn get(scene: &Scene, writer: &mut Writer, mut report: Box<Report>) -> Decision {
+fn get(view: &ObjectView, writer: &mut Writer, mut report: Box<Report>) -> Decision {
     let record = &mut report.object;
-    let age = scene.now().0.abs_diff(record.heartbeat.0);
+    let age = view.now().0.abs_diff(record.heartbeat.0);
     let is_due = record
         .timeouts
         .heartbeat_ms
@@ -170,55 +170,60 @@ fn get(scene: &Scene, writer: &mut Writer, mut report: Box<Report>) -> Decision 
     if !is_due || record.end.is_some() {
         return Decision::Done(report);
     }
-    record.heartbeat = scene.now();
-    Decision::Commit(writer.replace(scene, record), Some(report))
+    record.heartbeat = view.now();
+    Decision::Commit(writer.replace(view, record), Some(report))
 }
 
-fn cancel(scene: &Scene, writer: &mut Writer, mut report: Box<Report>, number: u32) -> Decision {
+fn cancel(
+    view: &ObjectView,
+    writer: &mut Writer,
+    mut report: Box<Report>,
+    number: u32,
+) -> Decision {
     let record = &mut report.object;
     let statements = &mut record.statements;
     let is_waiting = (statements.submitted..statements.next).contains(&number);
     planted!(RunsCancelled => let is_waiting = false);
     if is_waiting && statements.cancelled.insert(number) {
-        (record.active, record.heartbeat) = (scene.now(), scene.now());
-        return Decision::Commit(writer.replace(scene, record), Some(report));
+        (record.active, record.heartbeat) = (view.now(), view.now());
+        return Decision::Commit(writer.replace(view, record), Some(report));
     }
     let is_last = number.checked_add(1) == Some(statements.submitted);
-    match &scene.job {
+    match &view.job {
         JobStatus::Live(job) if is_last && !job.value.kill => {
             let user = writer.user.clone();
             Decision::Commit(writer.kill(job, user.as_deref()), Some(report))
         }
-        _ => get(scene, writer, report),
+        _ => get(view, writer, report),
     }
 }
 
-impl Decide for Acting {
+impl Decide for ActionRequest {
     fn query(&self, layout: &Layout) -> Query {
         self.reader.query(layout)
     }
 
     fn decide(&mut self, found: &Snapshot, writer: &mut Writer) -> Decided {
-        let scene = match self.reader.see(&writer.layout, found)? {
-            Reading::Complete(scene) => scene,
-            Reading::Incomplete => return Ok(Decision::ReadMore),
-            Reading::Absent if self.in_doubt.is_some() => return Err(OperationError::Unknown),
-            Reading::Absent => {
+        let view = match self.reader.see(&writer.layout, found)? {
+            ReadResult::Complete(view) => view,
+            ReadResult::Incomplete => return Ok(Decision::ReadMore),
+            ReadResult::Absent if self.in_doubt.is_some() => return Err(OperationError::Unknown),
+            ReadResult::Absent => {
                 let seen = self.seen.take().map(Decision::Done);
                 return seen.ok_or(OperationError::NotFound);
             }
         };
-        let statements = self.reader.kept(&scene.object.value);
-        let report = Box::new(Report::of(&scene, &writer.layout, statements)?);
+        let statements = self.reader.kept(&view.object.value);
+        let report = Box::new(Report::of(&view, &writer.layout, statements)?);
         match self.action.clone() {
             Action::Look | Action::Inspect(_) => Ok(Decision::Done(report)),
-            Action::Get(_) => Ok(get(&scene, writer, report)),
+            Action::Get(_) => Ok(get(&view, writer, report)),
             Action::Post(_) if self.reader.id.kind != Kind::Session => {
                 Err(OperationError::NotFound)
             }
-            Action::Post(job) => self.post(&scene, writer, report, job),
-            Action::Cancel(number) => Ok(cancel(&scene, writer, report, number)),
-            Action::Stop | Action::Delete => self.end(&scene, writer, report),
+            Action::Post(job) => self.post(&view, writer, report, job),
+            Action::Cancel(number) => Ok(cancel(&view, writer, report, number)),
+            Action::Stop | Action::Delete => self.end(&view, writer, report),
         }
     }
 

@@ -4,7 +4,7 @@
 use super::Policy;
 use super::operation::{Decide, Decision, OperationError, check_size};
 use super::report::{Report, State};
-use super::scene::find;
+use super::view::find;
 use super::writer::Writer;
 use crate::identity::ContextId;
 use crate::planted::planted;

@@ -2,7 +2,7 @@
 
 use super::Policy;
 use super::revocation::is_revoked;
-use super::scene::{ContextStatus, JobStatus, Scene, spare_of};
+use super::view::{ContextStatus, JobStatus, ObjectView, spare_of};
 use super::writer::Writer;
 use crate::identity::{CallId, ContextId, JobId};
 use crate::planted::planted;
@@ -15,7 +15,8 @@ use crate::store::transaction::{Transaction, Version};
 use crate::time::Stamp;
 use std::time::Duration;
 
-/// The most statements that one transaction deletes, below the limit of its operations (W6).
+/// The maximum number of statements that one transaction deletes, below the limit of its operations
+/// (W6).
 pub(super) const DELETIONS_MAX: u32 = 100;
 /// How many times a batch gets a new context after one stopped without running its job.
 const IDLE_CONTEXTS_MAX: u32 = 3;
@@ -35,25 +36,25 @@ pub(super) enum Next {
 /// The object's next step. `observed` is how long this server has reached the store without a
 /// failure.
 pub(super) fn next(
-    scene: &Scene,
+    view: &ObjectView,
     writer: &mut Writer,
     observed: Duration,
 ) -> Result<Next, RecordError> {
-    let mut record = scene.object.value.clone();
+    let mut record = view.object.value.clone();
     if record.released.is_some() {
-        return retire(scene, writer, record);
+        return retire(view, writer, record);
     }
-    if let Some(spare) = scene.creation.as_ref().and_then(spare_of) {
+    if let Some(spare) = view.creation.as_ref().and_then(spare_of) {
         record.context = spare.clone();
-        return Ok(Next::Commit(writer.replace(scene, &record)));
+        return Ok(Next::Commit(writer.replace(view, &record)));
     }
     if record.end.is_some() {
-        return stop(scene, writer, record);
+        return stop(view, writer, record);
     }
-    let expiry = expiry(scene, observed);
+    let expiry = expiry(view, observed);
     let expired = expiry.filter(|(left, _)| left.is_zero());
-    record.end = end(scene).or(expired.map(|(_, cause)| End::new(Outcome::Expired, cause)));
-    if record.end.is_none() && is_revoked(scene, &writer.layout) {
+    record.end = end(view).or(expired.map(|(_, cause)| End::new(Outcome::Expired, cause)));
+    if record.end.is_none() && is_revoked(view, &writer.layout) {
         let cause = format!(
             "the right to use context {} was revoked",
             record.context_name
@@ -62,43 +63,38 @@ pub(super) fn next(
     }
     if record.end.is_some() {
         record.planned = record.planned.filter(|_| !record.owns_context);
-        return Ok(Next::Commit(writer.replace(scene, &record)));
+        return Ok(Next::Commit(writer.replace(view, &record)));
     }
     if record.driver.is_none() {
-        return launch(scene, writer, record);
+        return launch(view, writer, record);
     }
     let Some(number) = record.statements.upcoming() else {
         return Ok(Next::Run(expiry.map(|(left, _)| left)));
     };
-    let is_running = matches!(scene.job, JobStatus::Live(_));
+    let is_running = matches!(view.job, JobStatus::Live(_));
     planted!(StatementsOverlap => let is_running = false);
-    let Some(attempt) = scene.attempt().filter(|_| !is_running) else {
+    let Some(attempt) = view.attempt().filter(|_| !is_running) else {
         return Ok(Next::Wait);
     };
     let key = writer.layout.livy_statement(record.id.number, number);
-    let job = scene.require::<PlannedJob>(&key, "a statement")?.value;
+    let job = view.require::<PlannedJob>(&key, "a statement")?.value;
     (record.statements.submitted, record.job) = (number + 1, Some(job.id.clone()));
-    let transaction = writer.replace(scene, &record);
-    Ok(Next::Commit(writer.submit(
-        transaction,
-        scene,
-        attempt,
-        job,
-    )))
+    let transaction = writer.replace(view, &record);
+    Ok(Next::Commit(writer.submit(transaction, view, attempt, job)))
 }
 
 /// The object's end, as recorded or as derived from its job or context. Neither ever changes.
-pub(super) fn end(scene: &Scene) -> Option<End> {
-    let record = &scene.object.value;
+pub(super) fn end(view: &ObjectView) -> Option<End> {
+    let record = &view.object.value;
     if record.end.is_some() {
         return record.end.clone();
     }
     if record.driver.is_none() {
-        return start_failure(scene).map(|cause| End::new(Outcome::StartFailure, cause));
+        return start_failure(view).map(|cause| End::new(Outcome::StartFailure, cause));
     }
-    match (record.id.kind, &scene.job) {
+    match (record.id.kind, &view.job) {
         (Kind::Session, job) => {
-            let cause = loss(scene).or_else(|| lost_variables(job));
+            let cause = loss(view).or_else(|| lost_variables(job));
             cause.map(|cause| End::new(Outcome::Failure, cause))
         }
         (Kind::Batch, JobStatus::Ended(job)) => Some(end_of_job(job)),
@@ -141,14 +137,14 @@ fn cause_of(context: &ContextRecord) -> String {
 }
 
 /// Why a launched session no longer has its driver.
-fn loss(scene: &Scene) -> Option<String> {
-    match &scene.context {
+fn loss(view: &ObjectView) -> Option<String> {
+    match &view.context {
         // The context's records are being removed: the next read shows the cause.
         ContextStatus::Live(_, None) => None,
         ContextStatus::Live(context, Some(owner)) => {
             let driver = owner.value.owner.as_ref().map(|owner| owner.driver);
             let is_stopping = context.value.state == ContextState::Stopping;
-            (is_stopping || driver != scene.object.value.driver).then(|| cause_of(&context.value))
+            (is_stopping || driver != view.object.value.driver).then(|| cause_of(&context.value))
         }
         ContextStatus::Ended(context) => Some(cause_of(context)),
         ContextStatus::Requested | ContextStatus::Refused | ContextStatus::Gone => {
@@ -166,11 +162,11 @@ fn lost_variables(job: &JobStatus) -> Option<String> {
     (error.error_class == SESSION_LOST).then(|| error.message.clone())
 }
 
-fn start_failure(scene: &Scene) -> Option<String> {
-    if settings_to_repeat(scene).is_some() {
+fn start_failure(view: &ObjectView) -> Option<String> {
+    if settings_to_repeat(view).is_some() {
         return None;
     }
-    match (&scene.context, creation_outcome(scene)) {
+    match (&view.context, creation_outcome(view)) {
         (ContextStatus::Requested | ContextStatus::Live(..), _) => None,
         (ContextStatus::Ended(context), _) => Some(cause_of(context)),
         (ContextStatus::Refused, Some(CallOutcome::TooMany { limit })) => {
@@ -181,8 +177,8 @@ fn start_failure(scene: &Scene) -> Option<String> {
     }
 }
 
-fn creation_outcome(scene: &Scene) -> Option<&CallOutcome> {
-    match &scene.creation.as_ref()?.progress {
+fn creation_outcome(view: &ObjectView) -> Option<&CallOutcome> {
+    match &view.creation.as_ref()?.progress {
         CallState::Settled { outcome } => Some(outcome),
         CallState::Open | CallState::Accepted { .. } => None,
     }
@@ -190,17 +186,17 @@ fn creation_outcome(scene: &Scene) -> Option<&CallOutcome> {
 
 /// The settings of a context that must be requested again because no server acted in time (L3):
 /// none decided the request, or none submitted the job before the ad-hoc context stopped.
-fn settings_to_repeat(scene: &Scene) -> Option<&String> {
+fn settings_to_repeat(view: &ObjectView) -> Option<&String> {
     let CallOperation::CreateContext {
         settings, adhoc, ..
-    } = &scene.creation.as_ref()?.operation
+    } = &view.creation.as_ref()?.operation
     else {
         return None;
     };
-    let repeats = match (&scene.context, creation_outcome(scene)?) {
+    let repeats = match (&view.context, creation_outcome(view)?) {
         (ContextStatus::Refused, CallOutcome::Expired) => true,
         (ContextStatus::Ended(context), CallOutcome::ContextCreated { .. }) => {
-            let may_repeat = scene.object.value.idle_contexts < IDLE_CONTEXTS_MAX;
+            let may_repeat = view.object.value.idle_contexts < IDLE_CONTEXTS_MAX;
             *adhoc && context.state == ContextState::Finished && may_repeat
         }
         _ => false,
@@ -209,26 +205,26 @@ fn settings_to_repeat(scene: &Scene) -> Option<&String> {
 }
 
 fn launch(
-    scene: &Scene,
+    view: &ObjectView,
     writer: &mut Writer,
     mut record: ObjectRecord,
 ) -> Result<Next, RecordError> {
-    if let Some(settings) = settings_to_repeat(scene) {
-        record.idle_contexts += u32::from(matches!(scene.context, ContextStatus::Ended(_)));
-        record.context = ContextId::new(writer.fresh_id(scene.now()));
-        let transaction = writer.replace(scene, &record);
+    if let Some(settings) = settings_to_repeat(view) {
+        record.idle_contexts += u32::from(matches!(view.context, ContextStatus::Ended(_)));
+        record.context = ContextId::new(writer.fresh_id(view.now()));
+        let transaction = writer.replace(view, &record);
         let transaction = writer.create_context(transaction, &record, settings.clone());
         return Ok(Next::Commit(transaction));
     }
-    let Some(attempt) = scene.attempt() else {
+    let Some(attempt) = view.attempt() else {
         return Ok(Next::Wait);
     };
-    (record.driver, record.active) = (Some(attempt.driver), scene.now());
+    (record.driver, record.active) = (Some(attempt.driver), view.now());
     let job = record.planned.take_if(|_| record.id.kind == Kind::Batch);
     record.job = job.as_ref().map(|job| job.id.clone());
-    let transaction = writer.replace_started(scene, record)?;
+    let transaction = writer.replace_started(view, record)?;
     Ok(Next::Commit(match job {
-        Some(job) => writer.submit(transaction, scene, attempt, job),
+        Some(job) => writer.submit(transaction, view, attempt, job),
         None => transaction,
     }))
 }
@@ -239,15 +235,10 @@ pub(super) const fn heartbeat_slack(timeout_ms: u64) -> u64 {
 }
 
 /// The time until a session's earliest timeout, and the cause to report for it.
-fn expiry(scene: &Scene, observed: Duration) -> Option<(Duration, &'static str)> {
-    let record = &scene.object.value;
+fn expiry(view: &ObjectView, observed: Duration) -> Option<(Duration, &'static str)> {
+    let record = &view.object.value;
     let left = |since: Stamp, timeout: u64| {
-        Duration::from_millis(
-            since
-                .0
-                .saturating_add(timeout)
-                .saturating_sub(scene.now().0),
-        )
+        Duration::from_millis(since.0.saturating_add(timeout).saturating_sub(view.now().0))
     };
     // While the store or all servers were unavailable, no heartbeat could be stored.
     let heartbeat = record.timeouts.heartbeat_ms.map(|timeout| {
@@ -256,10 +247,10 @@ fn expiry(scene: &Scene, observed: Duration) -> Option<(Duration, &'static str)>
         let cause = "no request named it within its heartbeat timeout";
         (left(record.heartbeat, timeout).max(unobserved), cause)
     });
-    let is_busy = scene.is_busy() || record.driver.is_none();
+    let is_busy = view.is_busy() || record.driver.is_none();
     planted!(ExpiresBusySession => let is_busy = record.driver.is_none());
-    let active = match &scene.job {
-        _ if is_busy => scene.now(),
+    let active = match &view.job {
+        _ if is_busy => view.now(),
         JobStatus::Ended(job) => record.active.max(job.ended.unwrap_or_default()),
         JobStatus::NotSubmitted | JobStatus::Live(_) | JobStatus::Gone => record.active,
     };
@@ -275,16 +266,20 @@ fn expiry(scene: &Scene, observed: Duration) -> Option<(Duration, &'static str)>
 }
 
 /// Stops the context or job of an object that has ended, and then releases the object (L5).
-fn stop(scene: &Scene, writer: &mut Writer, mut record: ObjectRecord) -> Result<Next, RecordError> {
-    let context = &scene.context;
-    let job = &scene.job;
+fn stop(
+    view: &ObjectView,
+    writer: &mut Writer,
+    mut record: ObjectRecord,
+) -> Result<Next, RecordError> {
+    let context = &view.context;
+    let job = &view.job;
     planted!(ReleasesRequested if matches!(context, ContextStatus::Requested) =>
         let context = &ContextStatus::Gone);
     planted!(LeavesStatement => let job = &JobStatus::Gone);
     match (context, job) {
         (ContextStatus::Requested, _) => return Ok(Next::Wait),
         (ContextStatus::Live(context, _), _) if record.owns_context => {
-            return Ok(stop_context(scene, writer, record, &context.value));
+            return Ok(stop_context(view, writer, record, &context.value));
         }
         (ContextStatus::Live(..), JobStatus::Live(job)) => {
             return Ok(match job.value.kill {
@@ -299,39 +294,39 @@ fn stop(scene: &Scene, writer: &mut Writer, mut record: ObjectRecord) -> Result<
     }
     let is_closed = record.id.kind == Kind::Session && record.driver.is_some();
     let closing = record.planned.take().filter(|_| is_closed);
-    record.released = Some(scene.now());
-    let transaction = writer.replace_started(scene, record)?;
-    Ok(Next::Commit(match closing.zip(scene.attempt()) {
+    record.released = Some(view.now());
+    let transaction = writer.replace_started(view, record)?;
+    Ok(Next::Commit(match closing.zip(view.attempt()) {
         Some((job, attempt)) => {
             // The job needs a fresh id, because its id determines the hour of history that stores
             // it.
-            let id = JobId::new(writer.fresh_id(scene.now()));
-            writer.submit(transaction, scene, attempt, PlannedJob { id, ..job })
+            let id = JobId::new(writer.fresh_id(view.now()));
+            writer.submit(transaction, view, attempt, PlannedJob { id, ..job })
         }
         None => transaction,
     }))
 }
 
 fn stop_context(
-    scene: &Scene,
+    view: &ObjectView,
     writer: &mut Writer,
     mut record: ObjectRecord,
     context: &ContextRecord,
 ) -> Next {
     // An ad-hoc context stops by itself after its job.
-    let is_done = context.adhoc && matches!(scene.job, JobStatus::Ended(_)) && !record.deleted;
+    let is_done = context.adhoc && matches!(view.job, JobStatus::Ended(_)) && !record.deleted;
     let stops = context.state == ContextState::Stopping || context.ending.is_some();
-    let is_recent = scene.now().0.abs_diff(scene.object.modified.0) < STOP_RETRY_MS;
+    let is_recent = view.now().0.abs_diff(view.object.modified.0) < STOP_RETRY_MS;
     let is_requested = record
         .stop_call
         .as_ref()
-        .is_some_and(|call| is_recent || scene.has(&writer.layout.call(call)));
+        .is_some_and(|call| is_recent || view.has(&writer.layout.call(call)));
     if is_done || stops || is_requested {
         return Next::Wait;
     }
-    let call = CallId::new(writer.fresh_id(scene.now()));
+    let call = CallId::new(writer.fresh_id(view.now()));
     record.stop_call = Some(call.clone());
-    let transaction = writer.replace(scene, &record);
+    let transaction = writer.replace(view, &record);
     Next::Commit(writer.stop_context(transaction, &record, call))
 }
 
@@ -351,32 +346,32 @@ pub(super) fn due(record: &ObjectRecord, policy: &Policy) -> Option<Stamp> {
 }
 
 fn retire(
-    scene: &Scene,
+    view: &ObjectView,
     writer: &mut Writer,
     mut record: ObjectRecord,
 ) -> Result<Next, RecordError> {
-    if let Some(due) = due(&record, &writer.policy).filter(|due| scene.now() < *due) {
+    if let Some(due) = due(&record, &writer.policy).filter(|due| view.now() < *due) {
         return Ok(Next::Rest(due));
     }
     let id = record.id;
     if let Some(name) = record.name.clone().filter(|_| record.holds_name) {
         record.holds_name = false;
         let key = writer.layout.livy_name(id.kind, &name);
-        let transaction = writer.replace(scene, &record).delete(key, Version(0));
+        let transaction = writer.replace(view, &record).delete(key, Version(0));
         return Ok(Next::Commit(transaction));
     }
     let first = record.statements.first;
     let next = record.statements.next;
     if first < next {
         record.statements.first = next.min(first + DELETIONS_MAX);
-        let transaction = writer.replace(scene, &record);
+        let transaction = writer.replace(view, &record);
         let numbers = first..record.statements.first;
         let transaction = writer.delete_statements(transaction, id.number, numbers);
         return Ok(Next::Commit(transaction));
     }
     let key = writer.layout.livy_object(id);
-    let transaction = writer.transaction().delete(key, scene.object.version);
-    let transaction = writer.count_down(transaction, scene, |counter| {
+    let transaction = writer.transaction().delete(key, view.object.version);
+    let transaction = writer.count_down(transaction, view, |counter| {
         counter.objects = counter.objects.saturating_sub(1);
         planted!(ReusesNumber if counter.next == id.number + 1 => counter.next = id.number);
     })?;

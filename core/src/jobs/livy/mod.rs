@@ -21,9 +21,9 @@ mod operation;
 mod reconciler;
 mod report;
 mod revocation;
-mod scene;
 #[cfg(test)]
 mod tests;
+mod view;
 mod writer;
 
 pub use actions::Action;
@@ -46,14 +46,14 @@ pub struct Policy {
     pub name_retention: Duration,
     /// The deadline of a context operation (C4).
     pub call_timeout: Duration,
-    /// The most objects of one kind, below the limit of a folder.
+    /// The maximum number of objects of one kind, below the limit of a folder.
     pub objects_max: usize,
     /// The limit on the total settings of starting contexts of one kind: the holder reads them in
     /// one response (C1).
     pub starting_bytes_max: usize,
     /// How many statements of a session are kept after their end.
     pub statements_kept: u32,
-    /// The most statements of a session that may wait.
+    /// The maximum number of statements of a session that may wait.
     pub statements_waiting_max: u32,
     /// How often a server reads the counters.
     pub poll_interval: Duration,

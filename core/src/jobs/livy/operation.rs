@@ -2,7 +2,7 @@
 //! After a refusal, a failure or an unknown outcome it reads and decides again, until its timeout
 //! (W3, W4).
 
-use super::actions::{Acting, Action};
+use super::actions::{Action, ActionRequest};
 use super::creation::{Creation, NewObject};
 use super::report::{Report, State};
 use super::writer::Writer;
@@ -99,7 +99,7 @@ impl Operation {
         action: Action,
         timeout: Duration,
     ) -> Self {
-        Self::of(|host| run(host, writer, Acting::new(id, known, action), timeout))
+        Self::of(|host| run(host, writer, ActionRequest::new(id, known, action), timeout))
     }
 }
 

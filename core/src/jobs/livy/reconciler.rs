@@ -7,7 +7,7 @@
 //! periodically reads the counters and each object that is not released.
 
 use super::lifecycle::{self, Next};
-use super::scene::{Reader, Reading, Scene, context_keys, find};
+use super::view::{ObjectView, ReadResult, Reader, context_keys, find};
 use super::writer::Writer;
 use crate::jobs::task::{Reply, Step, Task, found};
 use crate::planted::planted;
@@ -64,7 +64,7 @@ pub struct Reconciler {
     poll_at: Time,
     /// Since when every read has succeeded.
     observed_since: Option<Time>,
-    followed: BTreeMap<ObjectId, Followed>,
+    followed: BTreeMap<ObjectId, FollowedObject>,
     due: BTreeSet<(Time, ObjectId)>,
     watchers: BTreeMap<Key, BTreeSet<ObjectId>>,
     /// Released objects, by the store's time of their next step.
@@ -82,7 +82,7 @@ enum Stage {
 
 /// An object that is not resting.
 #[derive(Debug)]
-struct Followed {
+struct FollowedObject {
     reader: Reader,
     due: Option<Time>,
     watches: Vec<Key>,
@@ -112,7 +112,7 @@ impl Reconciler {
 
     /// Schedules a read of an object no later than `at`.
     fn plan(&mut self, id: ObjectId, at: Time) {
-        let followed = self.followed.entry(id).or_insert_with(|| Followed {
+        let followed = self.followed.entry(id).or_insert_with(|| FollowedObject {
             reader: Reader::new(id, None),
             due: None,
             watches: Vec::new(),
@@ -247,7 +247,7 @@ impl Reconciler {
         Step::Read(query)
     }
 
-    fn listed(&mut self, now: Time, found: &Snapshot) {
+    fn on_page(&mut self, now: Time, found: &Snapshot) {
         for (key, stored) in found.records.iter() {
             let Some(id) = self.id_of(key) else {
                 continue;
@@ -265,29 +265,29 @@ impl Reconciler {
         let Some(followed) = self.followed.get_mut(&id) else {
             return Ok(self.idle(now));
         };
-        let scene = match followed.reader.see(&self.writer.layout, found)? {
-            Reading::Complete(scene) => scene,
+        let view = match followed.reader.see(&self.writer.layout, found)? {
+            ReadResult::Complete(view) => view,
             // Requeue it behind the other due objects, in case it keeps changing.
-            Reading::Incomplete => {
+            ReadResult::Incomplete => {
                 self.plan(id, now);
                 return Ok(self.idle(now));
             }
-            Reading::Absent => {
+            ReadResult::Absent => {
                 self.forget(id);
                 return Ok(self.idle(now));
             }
         };
         let observed = now.since(self.observed_since.unwrap_or(now));
         let policy = self.writer.policy;
-        match lifecycle::next(&scene, &mut self.writer, observed)? {
+        match lifecycle::next(&view, &mut self.writer, observed)? {
             Next::Commit(transaction) => {
                 self.stage = Stage::Following(id);
                 return Ok(Step::Commit(transaction));
             }
-            Next::Wait => self.wait(now, &scene, true, policy.waiting_interval),
+            Next::Wait => self.wait(now, &view, true, policy.waiting_interval),
             Next::Run(expiry) => {
                 let wait = expiry.unwrap_or(Duration::MAX).min(policy.running_interval);
-                self.wait(now, &scene, id.kind == Kind::Batch, wait);
+                self.wait(now, &view, id.kind == Kind::Batch, wait);
             }
             Next::Rest(due) => {
                 self.forget(id);
@@ -297,9 +297,9 @@ impl Reconciler {
         Ok(self.idle(now))
     }
 
-    fn wait(&mut self, now: Time, scene: &Scene, awaits_job: bool, wait: Duration) {
+    fn wait(&mut self, now: Time, view: &ObjectView, awaits_job: bool, wait: Duration) {
         let layout = &self.writer.layout;
-        let record = &scene.object.value;
+        let record = &view.object.value;
         let mut keys = context_keys(layout, record);
         let job = record.job.as_ref().filter(|_| awaits_job);
         keys.extend(job.map(|job| layout.done(job)));
@@ -321,7 +321,7 @@ impl Reconciler {
             Stage::Idle => Ok(self.idle(now)),
             Stage::Polling => self.polled(now, &found),
             Stage::Listing(query, numbers) => {
-                self.listed(now, &found);
+                self.on_page(now, &found);
                 Ok(self.list(now, query.next_pages(&found), numbers))
             }
             Stage::Following(id) => self

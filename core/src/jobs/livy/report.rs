@@ -1,7 +1,7 @@
 //! The state of an object as it is reported to a client.
 
 use super::lifecycle;
-use super::scene::{ContextStatus, JobStatus, Scene};
+use super::view::{ContextStatus, JobStatus, ObjectView};
 use crate::records::context::ContextRecord;
 use crate::records::job::{JobRecord, JobState};
 use crate::records::layout::Layout;
@@ -88,38 +88,38 @@ impl Report {
     }
 
     pub(super) fn of(
-        scene: &Scene,
+        view: &ObjectView,
         layout: &Layout,
         statements: Range<u32>,
     ) -> Result<Self, RecordError> {
-        let mut report = Self::new(scene.object.value.clone(), state(scene));
-        report.context = match &scene.context {
+        let mut report = Self::new(view.object.value.clone(), state(view));
+        report.context = match &view.context {
             ContextStatus::Live(context, _) => Some(context.value.clone()),
             ContextStatus::Ended(context) => Some(context.clone()),
             ContextStatus::Requested | ContextStatus::Refused | ContextStatus::Gone => None,
         };
-        report.job = record_of(&scene.job);
+        report.job = record_of(&view.job);
         for number in statements {
-            report.statements.extend(statement(scene, layout, number)?);
+            report.statements.extend(statement(view, layout, number)?);
         }
         Ok(report)
     }
 }
 
-fn state(scene: &Scene) -> State {
-    let record = &scene.object.value;
-    if let Some(end) = lifecycle::end(scene) {
-        let is_asked = matches!(end.outcome, Outcome::Stopped | Outcome::Expired);
-        return match is_asked && record.released.is_none() {
+fn state(view: &ObjectView) -> State {
+    let record = &view.object.value;
+    if let Some(end) = lifecycle::end(view) {
+        let is_requested = matches!(end.outcome, Outcome::Stopped | Outcome::Expired);
+        return match is_requested && record.released.is_none() {
             true => State::Stopping,
             false => State::Ended(end),
         };
     }
-    match (record.id.kind, &scene.job) {
+    match (record.id.kind, &view.job) {
         (Kind::Batch, JobStatus::Live(job)) if job.value.state == JobState::Running => State::Busy,
         (Kind::Batch, _) => State::Starting,
         (Kind::Session, _) if record.driver.is_none() => State::Starting,
-        (Kind::Session, _) if scene.is_busy() => State::Busy,
+        (Kind::Session, _) if view.is_busy() => State::Busy,
         (Kind::Session, _) => State::Idle,
     }
 }
@@ -134,18 +134,18 @@ fn record_of(job: &JobStatus) -> Option<JobRecord> {
 
 /// The report of one statement; `None` if it was deleted during the read.
 fn statement(
-    scene: &Scene,
+    view: &ObjectView,
     layout: &Layout,
     number: u32,
 ) -> Result<Option<Statement>, RecordError> {
-    let session = &scene.object.value;
+    let session = &view.object.value;
     let key = layout.livy_statement(session.id.number, number);
-    let Some(planned) = scene.get::<PlannedJob>(&key, "a statement")? else {
+    let Some(planned) = view.get::<PlannedJob>(&key, "a statement")? else {
         return Ok(None);
     };
     let is_cancelled = session.statements.cancelled.contains(&number);
     let job = match number < session.statements.submitted && !is_cancelled {
-        true => scene.job_status(layout, &planned.value.id)?,
+        true => view.job_status(layout, &planned.value.id)?,
         false => JobStatus::NotSubmitted,
     };
     let state = match &job {

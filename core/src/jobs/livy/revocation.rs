@@ -1,6 +1,6 @@
 //! Whether the user of an attached session has lost the right to use its context.
 
-use super::scene::Scene;
+use super::view::ObjectView;
 use crate::records::grants::{ContextGrants, Principal, Right};
 use crate::records::layout::Layout;
 use crate::records::livy::ObjectRecord;
@@ -58,8 +58,8 @@ pub(super) fn grants_key(layout: &Layout, record: &ObjectRecord) -> Option<Key> 
     login(record).map(|_| layout.context_grants(&record.context))
 }
 
-pub(super) fn is_revoked(scene: &Scene, layout: &Layout) -> bool {
-    let record = &scene.object.value;
+pub(super) fn is_revoked(view: &ObjectView, layout: &Layout) -> bool {
+    let record = &view.object.value;
     let login = match login(record) {
         None => return false,
         Some(Ok(login)) => login,
@@ -67,7 +67,7 @@ pub(super) fn is_revoked(scene: &Scene, layout: &Layout) -> bool {
         Some(Err(_)) => return true,
     };
     let key = layout.context_grants(&record.context);
-    match scene.get::<ContextGrants>(&key, "a context's grants") {
+    match view.get::<ContextGrants>(&key, "a context's grants") {
         Ok(Some(shared)) => shared.value.right_of(&login) < Some(Right::Use),
         // The context was never shared, or has ended.
         Ok(None) => false,

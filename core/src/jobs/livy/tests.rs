@@ -441,7 +441,7 @@ fn gone_job_needs_two_misses() {
     let mut site = Site::new();
     let id = site.session(Timeouts::default());
     site.post(id).unwrap();
-    let mut reader = scene::Reader::new(id, site.object(id));
+    let mut reader = view::Reader::new(id, site.object(id));
     let mut completes_without_job = |site: &Site| {
         let mut found = site.store.read(&reader.query(&site.layout), Stamp(0));
         let session = site.object(id).unwrap();
@@ -449,7 +449,7 @@ fn gone_job_needs_two_misses() {
         Arc::make_mut(&mut found.records).remove(&job);
         matches!(
             reader.see(&site.layout, &found),
-            Ok(scene::Reading::Complete(_))
+            Ok(view::ReadResult::Complete(_))
         )
     };
     assert!(!completes_without_job(&site));

@@ -2,7 +2,7 @@
 //! jobs (J1).
 
 use super::Policy;
-use super::scene::{Attempt, Scene};
+use super::view::{Attempt, ObjectView};
 use crate::identity::{CallId, JobId, derived_id};
 use crate::records::Rest;
 use crate::records::call::{CallOperation, CallRecord, CallState, Origin};
@@ -60,24 +60,24 @@ impl Writer {
     }
 
     /// A transaction that replaces the object's record, guarded by the version that was read (L2).
-    pub(super) fn replace(&mut self, scene: &Scene, record: &ObjectRecord) -> Transaction {
+    pub(super) fn replace(&mut self, view: &ObjectView, record: &ObjectRecord) -> Transaction {
         let key = self.layout.livy_object(record.id);
         self.transaction()
-            .put(key, encode(record), scene.object.version)
+            .put(key, encode(record), view.object.version)
     }
 
     /// Like `replace`, and the object no longer counts as starting.
     pub(super) fn replace_started(
         &mut self,
-        scene: &Scene,
+        view: &ObjectView,
         mut record: ObjectRecord,
     ) -> Result<Transaction, RecordError> {
         let bytes = take(&mut record.starting_bytes);
-        let transaction = self.replace(scene, &record);
+        let transaction = self.replace(view, &record);
         if bytes == 0 {
             return Ok(transaction);
         }
-        self.count_down(transaction, scene, |counter| {
+        self.count_down(transaction, view, |counter| {
             counter.starting_bytes = counter.starting_bytes.saturating_sub(bytes);
         })
     }
@@ -85,11 +85,11 @@ impl Writer {
     pub(super) fn count_down(
         &self,
         transaction: Transaction,
-        scene: &Scene,
+        view: &ObjectView,
         change: impl FnOnce(&mut CounterRecord),
     ) -> Result<Transaction, RecordError> {
-        let key = self.layout.livy_counter(scene.object.value.id.kind);
-        let mut counter = scene.require::<CounterRecord>(&key, "a counter")?;
+        let key = self.layout.livy_counter(view.object.value.id.kind);
+        let mut counter = view.require::<CounterRecord>(&key, "a counter")?;
         change(&mut counter.value);
         Ok(transaction.put(key, encode(&counter.value), counter.version))
     }
@@ -137,12 +137,12 @@ impl Writer {
     pub(super) fn submit(
         &self,
         transaction: Transaction,
-        scene: &Scene,
+        view: &ObjectView,
         attempt: Attempt,
         job: PlannedJob,
     ) -> Transaction {
         let layout = &self.layout;
-        let object = &scene.object.value;
+        let object = &view.object.value;
         let context = object.context.clone();
         let name = object.context_name.clone();
         let record = JobRecord {
@@ -151,7 +151,7 @@ impl Writer {
             sync: object.id.kind == Kind::Session,
             user: object.owner.clone(),
             queued: true,
-            ..JobRecord::new(job.id, context.clone(), name, job.main_class, scene.now())
+            ..JobRecord::new(job.id, context.clone(), name, job.main_class, view.now())
         };
         let id: &JobId = &record.id;
         transaction

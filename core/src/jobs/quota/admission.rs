@@ -78,8 +78,8 @@ pub(crate) enum Verdict {
 
 impl Guard {
     fn applies_to(&self, user: &str) -> bool {
-        let is_listed = || self.record.users.contains(user);
-        self.quota.members.contains(user) || self.quota.is_member.unwrap_or_else(is_listed)
+        let is_recorded = || self.record.users.contains(user);
+        self.quota.members.contains(user) || self.quota.is_member.unwrap_or_else(is_recorded)
     }
 
     /// Whether the bound and the index cover all users who count.
@@ -215,7 +215,7 @@ impl Admission {
             account
                 .quotas
                 .iter()
-                .filter_map(move |one| guard(one, demand))
+                .filter_map(move |quota| guard(quota, demand))
         };
         let guards: Vec<Guard> = demands.iter().flat_map(of_demand).collect();
         (!guards.is_empty()).then(|| Self::with_guards(layout, account, generation, guards))
@@ -267,7 +267,10 @@ impl Admission {
             Stage::Refusing(_) => Query::keys(self.operations.iter().map(Operation::key).cloned()),
             Stage::Counting(census) => census.query().unwrap_or_default(),
             Stage::Confirming(_, departures) => {
-                let own = self.operations.iter().map(|one| one.key().clone());
+                let own = self
+                    .operations
+                    .iter()
+                    .map(|operation| operation.key().clone());
                 let adhoc = departures
                     .iter()
                     .filter(|(how, _)| *how == Departure::AfterItsJob);
@@ -378,7 +381,8 @@ impl Admission {
             .guards
             .iter()
             .filter(|guard| guard.applies_to(user) && !guard.has_room(user, generation));
-        let resources: BTreeSet<Resource> = full.clone().map(|one| one.demand.resource).collect();
+        let resources: BTreeSet<Resource> =
+            full.clone().map(|guard| guard.demand.resource).collect();
         if resources.is_empty() {
             return self.see_count(&Census::new(&self.layout, resources, None));
         }
@@ -409,7 +413,11 @@ impl Admission {
     fn see_count(&mut self, census: &Census) -> Option<Verdict> {
         let user = &self.user;
         let generation = self.generation;
-        for guard in self.guards.iter_mut().filter(|one| one.applies_to(user)) {
+        for guard in self
+            .guards
+            .iter_mut()
+            .filter(|guard| guard.applies_to(user))
+        {
             if guard.has_room(user, generation) {
                 guard.record.bound += guard.demand.amount;
                 guard.note_upload(self.now);

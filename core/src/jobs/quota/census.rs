@@ -1,4 +1,4 @@
-//! Counts users' usage from the real records, one bounded read at a time (Q3).
+//! Counts users' usage from the real records, one limited read at a time (Q3).
 //!
 //! The reads are not a snapshot. An item moves from a Livy object to a context operation to a
 //! context, or from a Livy object to a job, and is read in that order under one name. So it is
@@ -98,19 +98,19 @@ struct LivyObject {
     context_name: String,
     owns_context: bool,
     driver: Option<Value>,
-    planned: Option<Planned>,
+    planned: Option<PlannedJobId>,
     statements: Statements,
     end: Option<Value>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Planned {
+struct PlannedJobId {
     id: JobId,
 }
 
 fn pages(folders: impl IntoIterator<Item = Key>) -> Query {
-    folders.into_iter().fold(Query::default(), |all, one| {
-        all.with_page(one, PAGE_RECORDS)
+    folders.into_iter().fold(Query::default(), |all, folder| {
+        all.with_page(folder, PAGE_RECORDS)
     })
 }
 
@@ -120,7 +120,7 @@ impl Census {
         resources: BTreeSet<Resource>,
         users: Option<BTreeSet<String>>,
     ) -> Self {
-        let [contexts, jobs, bytes] = Resource::ALL.map(|one| resources.contains(&one));
+        let [contexts, jobs, bytes] = Resource::ALL.map(|resource| resources.contains(&resource));
         let has_calls = contexts;
         planted!(QuotaIgnoresRequested => let has_calls = false);
         let livy = Kind::ALL.map(|kind| layout.livy_objects(kind));
@@ -205,12 +205,12 @@ impl Census {
             self.reads.push_front((source.clone(), next));
         }
         // A response may be shared with other reads.
-        let is_asked = |key: &Key| {
+        let is_requested = |key: &Key| {
             query.keys.contains(key) || query.pages.keys().any(|folder| key.is_in(folder))
         };
         let mut job_folders = Vec::new();
         let mut missing = BTreeSet::clone(&query.keys);
-        for (key, stored) in found.records.iter().filter(|(key, _)| is_asked(key)) {
+        for (key, stored) in found.records.iter().filter(|(key, _)| is_requested(key)) {
             if self
                 .count(&source, key, &stored.value, found.stamp)
                 .is_some()
@@ -251,8 +251,8 @@ impl Census {
 
     /// One user's usage of a resource.
     pub(super) fn used(&self, user: &str, resource: Resource) -> u64 {
-        let things = self.holdings.get(&(user.to_owned(), resource));
-        let amounts = things.into_iter().flat_map(BTreeMap::values).copied();
+        let items = self.holdings.get(&(user.to_owned(), resource));
+        let amounts = items.into_iter().flat_map(BTreeMap::values).copied();
         let replaced = self.replaced(user).filter(|_| resource == Resource::Bytes);
         amounts.fold(
             replaced.map_or(0, |version| version.bytes),
@@ -263,8 +263,8 @@ impl Census {
     /// The version that is replaced, if it is this user's last copy of its content.
     fn replaced(&self, user: &str) -> Option<&BinaryVersion> {
         let (uploader, version) = self.replaced.as_ref()?;
-        let things = self.holdings.get(&(user.to_owned(), Resource::Bytes));
-        let has_copy = things.is_some_and(|things| things.contains_key(&version.hash));
+        let items = self.holdings.get(&(user.to_owned(), Resource::Bytes));
+        let has_copy = items.is_some_and(|items| items.contains_key(&version.hash));
         (uploader == user && !has_copy).then_some(version)
     }
 
@@ -292,12 +292,12 @@ impl Census {
     /// Whether this user already holds the demanded item. Content that has not arrived yet matches
     /// any item of its size.
     pub(super) fn holds(&self, user: &str, demand: &Demand) -> bool {
-        let things = self.holdings.get(&(user.to_owned(), demand.resource));
-        let things = things.into_iter().flatten();
+        let items = self.holdings.get(&(user.to_owned(), demand.resource));
+        let items = items.into_iter().flatten();
         let replaced = self
             .replaced(user)
             .map(|version| (&version.hash, &version.bytes));
-        things.chain(replaced).any(|(id, amount)| match &demand.id {
+        items.chain(replaced).any(|(id, amount)| match &demand.id {
             Some(wanted) => id == wanted,
             None => *amount == demand.amount,
         })
@@ -312,7 +312,7 @@ impl Census {
         match source {
             Source::LivyObjects => self.count_livy(key, value.read().ok()?),
             Source::Statements(user) => {
-                let job = value.read::<Planned>().ok()?;
+                let job = value.read::<PlannedJobId>().ok()?;
                 self.add(user, Resource::Jobs, job.id.as_str(), 1);
             }
             Source::Calls | Source::SettledCalls => self.count_call(key, &value.read().ok()?),
@@ -437,8 +437,8 @@ impl Census {
 
     fn add(&mut self, user: &str, resource: Resource, id: &str, amount: u64) {
         if self.is_counted(user, resource) {
-            let things = self.holdings.entry((user.to_owned(), resource));
-            things.or_default().insert(id.to_owned(), amount);
+            let items = self.holdings.entry((user.to_owned(), resource));
+            items.or_default().insert(id.to_owned(), amount);
         }
     }
 }

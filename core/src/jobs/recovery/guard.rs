@@ -1,5 +1,5 @@
-//! What a starting server does before it may change the roster: it looks in the store for evidence of
-//! a lost history, and repairs the site if there is any (rules F12, F13).
+//! What a starting server does before it may change the roster: it searches the store for evidence
+//! of a lost history, and repairs the site if there is any (rules F12, F13).
 //!
 //! | the store shows | the server |
 //! | --- | --- |
@@ -14,7 +14,7 @@
 //! served has that record, and a doubt outlasts the server that has found it.
 
 use super::history::{Doubt, HistoryRecord, Lineage, history_key};
-use super::marker::{Automatic, Marker};
+use super::marker::{AutomaticRepair, Marker};
 use super::repair::{RepairOptions, carry_out, plan};
 use super::site::{FolderWalk, Outcome, Site};
 use super::target::Target;
@@ -64,12 +64,12 @@ const REMEDY: &str =
 /// The task that each server runs from its start. It ends if the store has no lineage to follow.
 pub type Guard = Recovery<()>;
 
-/// The result of one look at the store.
+/// The result of one inspection of the store.
 enum Finding {
     /// The server may serve.
     Sound(Suspicion),
     /// Something has changed, or was repaired.
-    LookAgain,
+    InspectAgain,
 }
 
 /// What ends the wait for a process that remembers the site.
@@ -102,7 +102,7 @@ impl Guard {
         })
     }
 
-    /// Begins with the first look at the store.
+    /// Begins with the first inspection of the store.
     #[must_use]
     pub fn guard() -> Self {
         Self::of(|host| async move {
@@ -129,15 +129,16 @@ async fn read_cluster(site: &Site<()>) -> Outcome<(Snapshot, Option<ClusterRecor
     Ok((found, cluster))
 }
 
-/// Returns the record `history` if the server may serve, and `None` if it must look again.
+/// Returns the record `history` if the server may serve, and `None` if it must inspect the store
+/// again.
 async fn admit(site: &Site<()>) -> Outcome<Option<HistoryRecord>> {
-    match look(site).await? {
+    match inspect(site).await? {
         Finding::Sound(suspicion) => note_history(site, suspicion).await,
-        Finding::LookAgain => Ok(None),
+        Finding::InspectAgain => Ok(None),
     }
 }
 
-async fn look(site: &Site<()>) -> Outcome<Finding> {
+async fn inspect(site: &Site<()>) -> Outcome<Finding> {
     let (found, cluster) = read_cluster(site).await?;
     let evidence = site.evidence(cluster.as_ref().map(|it| &it.id)).await?;
     let has_had_cluster = found.records.contains_key(&cluster_key())
@@ -172,11 +173,12 @@ async fn examine(
     if evidence.history.losses == 0 && !is_forgotten {
         return Ok(ordinary);
     }
-    let beat = site.read(Query::keys([layout.pulse()])).await?;
-    let pulse = modified(&beat, &layout.pulse());
-    let is_lost = evidence
-        .history
-        .has_new_loss(record.as_ref(), pulse, beat.stamp);
+    let heartbeat_read = site.read(Query::keys([layout.pulse()])).await?;
+    let store_heartbeat = modified(&heartbeat_read, &layout.pulse());
+    let is_lost =
+        evidence
+            .history
+            .has_new_loss(record.as_ref(), store_heartbeat, heartbeat_read.stamp);
     planted!(LossIgnored => let is_lost = false);
     let cause = if is_lost {
         LOST
@@ -185,7 +187,8 @@ async fn examine(
     } else {
         let leases = restartable_work(site, &layout).await?;
         if leases.is_empty() {
-            let is_old = pulse.after(RestartPolicy::new(RestartWhen::Always).lease()) < beat.stamp;
+            let is_old = store_heartbeat.after(RestartPolicy::new(RestartWhen::Always).lease())
+                < heartbeat_read.stamp;
             return Ok(match is_old {
                 true => Finding::Sound(Suspicion::Forgotten),
                 false => ordinary,
@@ -194,7 +197,7 @@ async fn examine(
         let peers = cluster.roster.listed.len().saturating_sub(1);
         match await_heartbeat(site, &layout, leases, peers).await? {
             Sign::Heartbeat => return Ok(ordinary),
-            Sign::ClusterChanged => return Ok(Finding::LookAgain),
+            Sign::ClusterChanged => return Ok(Finding::InspectAgain),
             Sign::None => {}
         }
         COPY
@@ -295,14 +298,14 @@ async fn begin_repair(
 ) -> Outcome<Finding> {
     site.report(Report::Waiting(format!("{cause}. {AS_REPAIR}")))
         .await;
-    // The server reads the old cluster's secret meanwhile, which it needs to tell that cluster's drivers.
+    // The server reads the old cluster's secret meanwhile, which it needs to notify its drivers.
     site.wait(POLL_INTERVAL).await;
     let options = RepairOptions {
         is_forced: true,
         ..RepairOptions::default()
     };
     let mut repair = plan(site, found, &options).await?;
-    repair.automatic = Some(Automatic {
+    repair.automatic = Some(AutomaticRepair {
         cause: cause.to_owned(),
         take_overs: 0,
     });
@@ -310,7 +313,7 @@ async fn begin_repair(
         restoring: site.draw().await.0.cluster,
         repair: Some(repair),
     };
-    // From here on, one more loss needs one more repair: the new cluster may have run in what it took.
+    // From here on, one more loss needs one more repair: the lost commits may be the new cluster's.
     let record = HistoryRecord::new(Some(marker.restoring.clone()), history);
     let target = Target::claim(site, found, marker, Some(record.write(found))).await?;
     repair_as(target).await
@@ -331,7 +334,7 @@ async fn await_repair(site: &Site<()>, found: &Snapshot, mut marker: Marker) -> 
         site.wait(POLL_INTERVAL).await;
         let (current, _) = read_cluster(site).await?;
         if version(&current, &cluster_key()) != version(found, &cluster_key()) {
-            return Ok(Finding::LookAgain);
+            return Ok(Finding::InspectAgain);
         }
         planted!(RepairAbandoned => continue);
         if site.now() >= due {
@@ -347,7 +350,7 @@ async fn repair_as(target: Target<'_, ()>) -> Outcome<Finding> {
         Err(error) => Report::Retrying(format!("this server's repair has stopped: {error}")),
     };
     site.report(report).await;
-    Ok(Finding::LookAgain)
+    Ok(Finding::InspectAgain)
 }
 
 /// Keeps the record `history` current. A server that lives through a change of the lineage is its

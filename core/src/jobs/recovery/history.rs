@@ -33,7 +33,7 @@ pub struct StoreHistory {
 /// It changes when a standby is promoted, or a dump is loaded into another server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
-    /// PostgreSQL's system identifier; empty if the server does not tell.
+    /// PostgreSQL's system identifier; empty if the server does not report it.
     pub system: String,
     /// Its timeline.
     pub timeline: u32,
@@ -108,18 +108,19 @@ impl HistoryRecord {
 }
 
 impl StoreHistory {
-    /// F12: whether a loss was found since the cluster began. `pulse` is its last store heartbeat.
+    /// F12: whether a loss was found since the cluster began. `store_heartbeat` is its last one.
     pub(super) fn has_new_loss(
         &self,
         record: Option<&HistoryRecord>,
-        pulse: Stamp,
+        store_heartbeat: Stamp,
         now: Stamp,
     ) -> bool {
         match record {
             Some(record) => self.losses > record.losses,
             // The record was lost too, or the servers were of an older release, which went on after a
             // loss. A heartbeat from the future is that of a primary with another clock.
-            None => (self.found_at).is_some_and(|found_at| pulse <= found_at || pulse > now),
+            None => (self.found_at)
+                .is_some_and(|found_at| store_heartbeat <= found_at || store_heartbeat > now),
         }
     }
 }

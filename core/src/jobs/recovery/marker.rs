@@ -16,12 +16,12 @@ pub struct Marker {
     /// The cluster whose records are being written.
     pub(super) restoring: ClusterId,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) repair: Option<Repairing>,
+    pub(super) repair: Option<RepairPlan>,
 }
 
 /// What a repair needs to go on after an interruption.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Repairing {
+pub(super) struct RepairPlan {
     /// The cluster whose records are moved.
     pub(super) from: ClusterId,
     /// Another cluster that the `cluster` record named. It loses only its fences.
@@ -34,12 +34,12 @@ pub(super) struct Repairing {
     pub(super) problems: Vec<String>,
     /// Set while servers carry it out. A person's repair waits for a person.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) automatic: Option<Automatic>,
+    pub(super) automatic: Option<AutomaticRepair>,
 }
 
 /// A repair that a server has begun. That server writes the marker again as its heartbeat.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Automatic {
+pub(super) struct AutomaticRepair {
     pub(super) cause: String,
     /// How often a server has taken over.
     pub(super) take_overs: u32,
@@ -83,7 +83,7 @@ impl Marker {
         }
     }
 
-    pub(super) fn automatic(&self) -> Option<&Automatic> {
+    pub(super) fn automatic(&self) -> Option<&AutomaticRepair> {
         self.repair.as_ref()?.automatic.as_ref()
     }
 }

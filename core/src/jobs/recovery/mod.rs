@@ -52,7 +52,7 @@ pub enum Request {
     Records,
     /// What the store and this server know of this cluster's past, or of any cluster's.
     Evidence(Option<ClusterId>),
-    /// News for people. The response is [`Response::Noted`].
+    /// A message for operators. The response is [`Response::Noted`].
     Report(Report),
 }
 
@@ -70,7 +70,7 @@ pub enum Response {
     Noted,
 }
 
-/// What a task tells its host.
+/// What a task reports to its host.
 #[derive(Clone, Debug)]
 pub enum Report {
     /// This activity has passed so many more records.

@@ -1,4 +1,4 @@
-//! A bounded list of what a site lacks.
+//! The problems of a site, as a list of limited length.
 
 /// More problems than this are counted, not listed.
 pub const PROBLEMS_MAX: usize = 100;
@@ -7,28 +7,28 @@ const PROBLEM_BYTES_MAX: usize = 500;
 /// The problems that a backup or a repair has found so far.
 #[derive(Debug, Default)]
 pub struct Problems {
-    listed: Vec<String>,
-    unlisted: usize,
+    shown: Vec<String>,
+    omitted: usize,
 }
 
 impl Problems {
     /// Lists or counts one more.
     pub fn add(&mut self, text: &str) {
-        if self.listed.len() == PROBLEMS_MAX {
-            self.unlisted = self.unlisted.saturating_add(1);
+        if self.shown.len() == PROBLEMS_MAX {
+            self.omitted = self.omitted.saturating_add(1);
             return;
         }
         let (kept, cut) = text.split_at(text.floor_char_boundary(PROBLEM_BYTES_MAX));
         let ellipsis = if cut.is_empty() { "" } else { "…" };
-        self.listed.push(format!("{kept}{ellipsis}"));
+        self.shown.push(format!("{kept}{ellipsis}"));
     }
 
     /// One line for each, and a last one for those that are not listed.
     #[must_use]
     pub fn lines(mut self) -> Vec<String> {
-        if self.unlisted > 0 {
-            self.listed.push(format!("and {} more", self.unlisted));
+        if self.omitted > 0 {
+            self.shown.push(format!("and {} more", self.omitted));
         }
-        self.listed
+        self.shown
     }
 }

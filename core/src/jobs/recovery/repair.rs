@@ -9,7 +9,7 @@
 //! | the old records are deleted | repeats it |
 //! | the new `cluster` replaces the marker | finds nothing to do |
 
-use super::marker::{Marker, Repairing};
+use super::marker::{Marker, RepairPlan};
 use super::problems::Problems;
 use super::site::{FolderWalk, Outcome, Site, saved};
 use super::target::Target;
@@ -112,7 +112,7 @@ pub(super) async fn plan<O>(
     site: &Site<O>,
     found: &Snapshot,
     options: &RepairOptions,
-) -> Outcome<Repairing> {
+) -> Outcome<RepairPlan> {
     let stored = found.records.get(&cluster_key());
     let is_damaged = stored.is_some_and(|stored| stored.value.read::<ClusterRecord>().is_err());
     let record = stored.and_then(|stored| ClusterRecord::salvage(&stored.value));
@@ -134,7 +134,7 @@ pub(super) async fn plan<O>(
             ));
         }
     }
-    Ok(Repairing {
+    Ok(RepairPlan {
         displaced: current.filter(|id| *id != from),
         from,
         fields: fields.unwrap_or_default(),
@@ -214,7 +214,7 @@ async fn seal<O>(target: &mut Target<'_, O>, layout: &Layout) -> Outcome<()> {
 /// Copies the records of a cluster whose fences have ended.
 async fn copy<O>(
     target: &mut Target<'_, O>,
-    plan: &mut Repairing,
+    plan: &mut RepairPlan,
     options: &RepairOptions,
 ) -> Outcome<Copied> {
     let old = Layout::new(&plan.from);

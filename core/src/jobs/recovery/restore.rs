@@ -20,7 +20,7 @@ pub type Restore = Recovery<Result<Restored, Failure>>;
 /// A backup that was read once, and what is to become of it.
 #[derive(Debug)]
 pub struct Backup {
-    /// Of all its records.
+    /// The survey of all its records.
     pub survey: Survey,
     /// The cluster that it was made of.
     pub cluster: ClusterId,

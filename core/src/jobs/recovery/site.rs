@@ -148,11 +148,11 @@ impl<O> Site<O> {
     pub(super) async fn folders(&self, top: &Key) -> Outcome<Vec<Key>> {
         let mut retries = self.retries();
         loop {
-            let Response::Folders(listed) = self.0.request(Request::Folders(top.clone())).await
+            let Response::Folders(folders) = self.0.request(Request::Folders(top.clone())).await
             else {
                 unreachable!("{UNFIT}");
             };
-            match listed {
+            match folders {
                 Ok(mut folders) => {
                     folders.sort();
                     return Ok(folders);
@@ -203,7 +203,7 @@ impl<O> Site<O> {
         }
     }
 
-    /// Waits before the next attempt, or gives up.
+    /// Waits before the next attempt, or fails after [`RETRY_TIMEOUT`].
     async fn retry(&self, retries: &mut Retries, reason: String) -> Outcome<()> {
         if self.now().since(retries.since) >= RETRY_TIMEOUT {
             return Err(format!("the metadata store failed: {reason}"));

@@ -228,10 +228,10 @@ impl World {
         assert!(layout.own().iter().all(|key| self.store.get(key).is_some()));
         let job: JobRecord = self.get(&layout.done(&JobId::new(JOB))).unwrap();
         assert_eq!(job.state, JobState::Error);
-        let lives = layout.lives();
-        let lives = self.store.records().filter(|(key, _)| key.is_in(&lives));
-        let leases =
-            lives.map(|(_, life)| life.value.read::<LifeRecord>().unwrap().inherited_lease());
+        let statuses = layout.lives();
+        let statuses = self.store.records().filter(|(key, _)| key.is_in(&statuses));
+        let leases = statuses
+            .map(|(_, status)| status.value.read::<LifeRecord>().unwrap().inherited_lease());
         assert!(leases.map(|lease| lease.unwrap().duration()).eq([LEASE]));
         let counter: CounterRecord = self.get(&layout.livy_counter(Kind::Batch)).unwrap();
         assert!(counter.next >= 1_000_000);
@@ -403,7 +403,7 @@ fn f13_repair_is_no_heartbeat() {
 
 #[test]
 fn f13_sign_of_true_history_admits() {
-    let life = || old().life(&ContextId::new(CONTEXT));
+    let status = || old().life(&ContextId::new(CONTEXT));
     let before: [&dyn Fn(&mut World); 3] = [
         &|world| world.evidence.is_remembered = true,
         &|world| world.set_members(0),
@@ -417,7 +417,7 @@ fn f13_sign_of_true_history_admits() {
         world.until_admitted(&mut server());
         assert_eq!(world.cluster().unwrap().as_str(), "old", "{index}");
     }
-    for heartbeat in [life(), old().pulse()] {
+    for heartbeat in [status(), old().pulse()] {
         let mut world = World::running();
         let mut starting = server();
         world.evidence.is_remembered = false;

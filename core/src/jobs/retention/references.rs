@@ -1,4 +1,4 @@
-//! One search of all records that may reference a set of objects, one bounded read at a time.
+//! One search of all records that may reference a set of objects, one limited read at a time.
 
 use crate::planted::planted;
 use crate::records::context::ContextRecord;

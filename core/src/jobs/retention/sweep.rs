@@ -16,7 +16,7 @@ use crate::time::Time;
 use std::mem::take;
 use std::time::Duration;
 
-/// The most pages of objects that one round lists.
+/// The maximum number of pages of objects that one round lists.
 const ROUND_PAGES_MAX: usize = 20;
 
 /// The times and limits of the sweep.
@@ -113,7 +113,7 @@ impl Sweep {
         }
     }
 
-    fn listed(
+    fn on_listing(
         &mut self,
         now: Time,
         objects: Vec<(String, Duration)>,
@@ -194,7 +194,7 @@ impl Sweep {
             StorageResponse::IsHolder(true) => {
                 Step::Request(StorageRequest::List(self.cursor.clone()))
             }
-            StorageResponse::Page(objects, next) => self.listed(now, objects, next),
+            StorageResponse::Page(objects, next) => self.on_listing(now, objects, next),
             StorageResponse::Deleted(is_gone) => {
                 self.round.deleted = self.round.deleted.saturating_add(u32::from(is_gone));
                 self.delete(now)

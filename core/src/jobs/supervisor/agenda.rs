@@ -74,7 +74,7 @@ impl Supervisor {
             let mut contexts = self.view.contexts.keys();
             assert!(
                 contexts.all(|id| self.agenda.contexts.contains(id) || self.may_rest(id, drivers)),
-                "news of a resting context puts it on the agenda"
+                "a change of a resting context puts it on the agenda"
             );
         }
         for context in self.agenda.contexts.clone() {

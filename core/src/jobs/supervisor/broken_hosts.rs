@@ -1,4 +1,4 @@
-//! Learns which hosts are broken, and moves a start that has failed by its host (rule E10).
+//! Learns which hosts are broken, and moves a start that has failed because of its host (rule E10).
 //!
 //! Servers store what they find on their own disks. The marks from failed work are in memory: a new
 //! holder learns them again, at the cost of one move for each. The hosts that a start has tried are
@@ -24,7 +24,7 @@ use std::time::Duration;
 const AVOID_MIN: Duration = Duration::from_secs(10);
 const AVOID_MAX: Duration = Duration::from_secs(60);
 
-/// By the cluster addresses of servers.
+/// What is known about broken hosts, by the cluster addresses of their servers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BrokenHosts {
     marks: BTreeMap<String, Mark>,
@@ -61,7 +61,7 @@ impl BrokenHosts {
     /// Whether this context should stay off that server for now.
     pub(super) fn avoids(&self, server: &str, context: &ContextRecord, now: Time) -> bool {
         planted!(BrokenHostAttracts => return false);
-        // E20: a context that was well until its move is not the one to try a host again.
+        // E20: a context that ran until its move is not used to test a host again.
         let is_tried = |mark: &Mark| !mark.is_avoided(now) && !context.has_just_moved();
         self.reported.contains_key(server)
             || self
@@ -69,7 +69,7 @@ impl BrokenHosts {
                 .is_some_and(|mark| !is_tried(mark))
     }
 
-    /// Whether that server has failed for such a context, and has not proved to be well since.
+    /// Whether that server has failed for such a context, and has not proved to be healthy since.
     pub(super) fn is_broken(&self, server: &str, context: &ContextRecord, now: Time) -> bool {
         self.reported.contains_key(server) || self.mark_of(server, context, now).is_some()
     }
@@ -163,7 +163,7 @@ impl BrokenHosts {
 }
 
 impl Supervisor {
-    /// Ends an attempt, unless it has failed by its host and another host can be tried.
+    /// Ends an attempt, unless its host has caused the failure and another can be tried.
     pub(super) fn move_or_end(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -203,7 +203,7 @@ impl Supervisor {
     ) {
         let progress = self.progress(id);
         let is_own = progress.launch.local == Some(records.owner.value.intent);
-        // Such a driver has read nothing of a user's. But an outage of the store is not its host's.
+        // Such a driver has read no user input, so its host is at fault, unless the store was down.
         let had_store = node
             .store_reachable_since()
             .is_some_and(|at| at <= progress.attempt.since);
@@ -262,10 +262,10 @@ impl Supervisor {
         left.is_some_and(|at| now < at.after(REMEMBERED_FOR))
     }
 
-    /// Learns from a job that has failed by its host, in a context that stays there.
+    /// Learns from a job that has failed because of its host, in a context that stays there.
     pub(super) fn note_job_fault(&mut self, node: &mut NodeHandle<'_>, records: &ContextRecords) {
         let context = &records.context.value;
-        if let Some(found) = records.status().and_then(|status| status.job_fault())
+        if let Some(found) = records.current_status().and_then(|status| status.job_fault())
             && self.progress(&context.id).launch.job_fault.replace(found) != Some(found)
             // A crowded context can use up the descriptors of its own driver.
             && found.fault != HostFault::NoDescriptors
@@ -294,9 +294,11 @@ impl Supervisor {
     fn note_success(&mut self, node: &mut NodeHandle<'_>, records: &ContextRecords) {
         let context = &records.context.value;
         let placed_at = self.progress(&context.id).launch.placement.prove();
-        let (Some(server), Some(placed_at), None) =
-            (context.server(), placed_at, records.life.value.job_fault())
-        else {
+        let (Some(server), Some(placed_at), None) = (
+            context.server(),
+            placed_at,
+            records.status.value.job_fault(),
+        ) else {
             return;
         };
         let broken = &mut self.placer.broken;

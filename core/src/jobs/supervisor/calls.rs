@@ -105,7 +105,11 @@ impl Supervisor {
             return None;
         }
         let max = node.limits().calls_max;
-        let settled = self.busy_calls.values().filter(|one| one.is_none()).count();
+        let settled = self
+            .busy_calls
+            .values()
+            .filter(|name| name.is_none())
+            .count();
         if self.view.calls.live_count().saturating_sub(settled) > max {
             let outcome = CallOutcome::TooMany {
                 limit: format!("{max} open calls"),
@@ -186,7 +190,7 @@ impl Supervisor {
             return Some(ALL_DRAINED.to_owned());
         }
         let max = node.limits().contexts_max;
-        let coming = self.being_made().count() + usize::from(self.spares.is_creating());
+        let coming = self.being_created().count() + usize::from(self.spares.is_creating());
         let count = self.view.contexts.len().saturating_add(coming);
         planted!(ContextTooMany if count == max => let count = 0);
         if count >= max {
@@ -200,7 +204,9 @@ impl Supervisor {
         node: &NodeHandle<'_>,
         creation: &CallOperation,
     ) -> Option<String> {
-        let coming = self.being_made().filter_map(|id| self.view.calls.get(id));
+        let coming = self
+            .being_created()
+            .filter_map(|id| self.view.calls.get(id));
         let coming = coming.map(|call| &call.value.operation).chain([creation]);
         let coming: usize = coming.map(CallOperation::settings_bytes).sum();
         let max = node.limits().settings_mib_max();
@@ -209,7 +215,7 @@ impl Supervisor {
     }
 
     /// The calls whose new context is being committed.
-    fn being_made(&self) -> impl Iterator<Item = &CallId> {
+    fn being_created(&self) -> impl Iterator<Item = &CallId> {
         let busy = self.busy_calls.iter();
         busy.filter_map(|(id, name)| self.view.named(name.as_ref()?).is_none().then_some(id))
     }
@@ -439,7 +445,7 @@ pub(super) fn new_context(
         given_up: None,
         rest: Default::default(),
     };
-    let life = LifeRecord {
+    let status = LifeRecord {
         driver: None,
         phase: DriverPhase::Silent,
         count: 0,
@@ -450,7 +456,7 @@ pub(super) fn new_context(
     take_name(transaction, layout.context_name(&record.name), id)
         .create(layout.context(id), encode(&record))
         .create(layout.owner(id), encode(&owner))
-        .create(layout.life(id), encode(&life))
+        .create(layout.life(id), encode(&status))
 }
 
 /// Adds the write that accepts a creation and assigns it this context.

@@ -52,7 +52,7 @@ use std::time::Duration;
 pub(super) struct ContextRecords {
     pub(super) context: Arc<Versioned<ContextRecord>>,
     pub(super) owner: Arc<Versioned<OwnerRecord>>,
-    pub(super) life: Arc<Versioned<LifeRecord>>,
+    pub(super) status: Arc<Versioned<LifeRecord>>,
 }
 
 /// What a context's records say is to be done.
@@ -98,20 +98,20 @@ impl ContextRecords {
 
     /// The driver status, if the current owner wrote it. A read of several records may show the
     /// status of the previous owner.
-    pub(super) fn status(&self) -> Option<&LifeRecord> {
+    pub(super) fn current_status(&self) -> Option<&LifeRecord> {
         let owner = self.owner.value.owner.as_ref()?;
-        Some(&self.life.value).filter(|life| life.driver == Some(owner.driver))
+        Some(&self.status.value).filter(|status| status.driver == Some(owner.driver))
     }
 
     /// Whether it is a spare, or its driver has not confirmed the hand-out yet (P3).
     fn is_unclaimed(&self) -> bool {
         planted!(SpareRunsUnconfirmed => return self.context.value.is_spare());
-        self.context.value.is_spare() || self.life.value.is_unclaimed()
+        self.context.value.is_spare() || self.status.value.is_unclaimed()
     }
 
     /// The driver of an older release never becomes a ready spare, and gets no extra time.
     fn is_warming_up(&self) -> bool {
-        self.context.value.is_spare() && self.life.value.is_unclaimed()
+        self.context.value.is_spare() && self.status.value.is_unclaimed()
     }
 
     fn start_timeout(&self, node: &NodeHandle<'_>) -> Duration {
@@ -133,12 +133,12 @@ impl ContextRecords {
 
     /// The owner's lease, if it holds one (E7).
     pub(super) fn lease(&self) -> Option<Lease> {
-        self.status()?.lease()
+        self.current_status()?.lease()
     }
 
     /// Notes in the owner record, for this and later holders, that this owner's processes may still
     /// be alive.
-    fn given_up(mut self, owner: Owner) -> Self {
+    fn with_lost_driver(mut self, owner: Owner) -> Self {
         let record = Arc::make_mut(&mut self.owner);
         let intent = record.value.intent;
         record.value.given_up = Some(GivenUp { intent, owner });
@@ -161,17 +161,17 @@ impl Supervisor {
         if node.now() < retry_at {
             return self.wake(retry_at);
         }
-        let (Some(context), Some(owner), Some(life)) = (
+        let (Some(context), Some(owner), Some(status)) = (
             self.view.contexts.get(id).cloned(),
             self.view.owners.get(id).cloned(),
-            self.view.lives.get(id).cloned(),
+            self.view.statuses.get(id).cloned(),
         ) else {
             return;
         };
         let records = ContextRecords {
             context,
             owner,
-            life,
+            status,
         };
         let progress = self.progress(id);
         if records.context.value.ending.is_none() {
@@ -182,10 +182,10 @@ impl Supervisor {
         progress.observe(
             node.now(),
             records.subject(),
-            records.life.version,
+            records.status.version,
             is_spare,
         );
-        if let Some(status) = records.status() {
+        if let Some(status) = records.current_status() {
             let compilation = &mut progress.attempt.compilation;
             compilation.note(status.is_compiling(), node.now());
         }
@@ -197,11 +197,11 @@ impl Supervisor {
             Stage::Owned(owner) => self.step_owned(node, id, &records, owner, drivers),
             Stage::Cancelled => self.end_attempt(node, id, &records, ContextState::Finished, None),
             Stage::Restarting => {
-                self.kill_given_up(node, id, &records);
+                self.kill_lost_driver(node, id, &records);
                 self.relaunch(node, id, &records);
             }
             Stage::Ending => {
-                self.kill_given_up(node, id, &records);
+                self.kill_lost_driver(node, id, &records);
                 self.note_spare_end(node, &records.context.value);
                 self.advance_ending(node, id, &records);
             }
@@ -210,7 +210,7 @@ impl Supervisor {
 
     /// Requests the kill of a driver that was declared lost, once for each holder. A paused driver
     /// does not end its engine, and nothing else would.
-    fn kill_given_up(
+    fn kill_lost_driver(
         &mut self,
         node: &mut NodeHandle<'_>,
         id: &ContextId,
@@ -303,7 +303,7 @@ impl Supervisor {
         owner.intent = number;
         // J5: a driver that has reported its end is cleared under that report.
         let transaction = match owner.owner.take() {
-            Some(_) => transaction.check(layout.life(id), records.life.version),
+            Some(_) => transaction.check(layout.life(id), records.status.version),
             None => transaction,
         };
         let transaction = transaction
@@ -331,8 +331,8 @@ impl Supervisor {
             ContextState::Started | ContextState::Restarting
         );
         match records
-            .status()
-            .map_or(&DriverPhase::Silent, |life| &life.phase)
+            .current_status()
+            .map_or(&DriverPhase::Silent, |status| &status.phase)
         {
             DriverPhase::Ended { orderly, error } => {
                 if self.is_lost_spare(records) {
@@ -357,17 +357,17 @@ impl Supervisor {
         if is_stopping && self.is_forced(id) {
             // E13: fence the driver at once, and kill it when it can be reached.
             let (state, error) = ended_as(&records.context.value, true, None);
-            let records = records.clone().given_up(owner.clone());
+            let records = records.clone().with_lost_driver(owner.clone());
             self.end_attempt(node, id, &records, state, error);
             return;
         }
         let contact = drivers.get(owner.driver);
         let linked = contact.is_some_and(|contact| contact.linked);
-        let heartbeat = contact.map(|contact| contact.heard);
+        let heartbeat = contact.map(|contact| contact.last_heartbeat);
         let (lost, why) = loss_of(node, records, self.progress(id), heartbeat);
         if node.now() >= lost {
             let error = JobError::new("java.lang.RuntimeException", why);
-            let records = records.clone().given_up(owner.clone());
+            let records = records.clone().with_lost_driver(owner.clone());
             self.end_attempt(node, id, &records, ContextState::Killed, Some(error));
             return;
         }
@@ -376,7 +376,7 @@ impl Supervisor {
         if !linked {
             self.verify(node, id, Some(owner.clone()), attempt.verify_at);
         }
-        if !records.context.value.is_ready_spare(&records.life.value) {
+        if !records.context.value.is_ready_spare(&records.status.value) {
             self.time_out(node, id, records);
         }
         if self.progress(id).commit.is_in_flight() {
@@ -523,7 +523,7 @@ impl Supervisor {
         let mut context = stopping(node, &records.context.value, &records.owner.value);
         context.error = Some(records.late_start(compilation));
         let transaction = transaction
-            .check(layout.life(id), records.life.version)
+            .check(layout.life(id), records.status.version)
             .put(
                 layout.context(id),
                 encode(&context),
@@ -625,8 +625,9 @@ impl Supervisor {
     }
 }
 
-/// When an accepted call is settled although its context lives. A compilation may have used up the
-/// time of a creation (E16). Its driver still gets the time to stop, which frees the context's name.
+/// When an accepted call is settled although its context is live. A compilation may have used up
+/// the time of a creation (E16). Its driver still gets the time to stop, which frees the context's
+/// name.
 fn settle_at(
     node: &NodeHandle<'_>,
     context: &ContextRecord,

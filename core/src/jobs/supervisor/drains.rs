@@ -3,7 +3,7 @@
 //! | on a drained server | with another server available | without one |
 //! |---|---|---|
 //! | a launch that no driver has taken | is superseded | waits, until its timeout |
-//! | a running context with a restart policy | is asked to move, once a host is well | stays |
+//! | a running context with a restart policy | is asked to move, once a host is healthy | stays |
 //! | a spare | is replaced | is stopped |
 
 use super::contexts::ContextRecords;
@@ -146,13 +146,13 @@ impl Supervisor {
     ) -> MoveState {
         let context = &records.context.value;
         let requested = context.current_move().and_then(|request| request.deadline);
-        // Past its deadline a request is final, since a kill may be on its way.
+        // Past its deadline a request cannot be withdrawn, since a kill may be on its way.
         if let Some(deadline) = requested.filter(|deadline| node.store_time() >= *deadline) {
             // A driver that follows it limits the stop itself, after its applications' grace period.
             // One that has not written since may hold results for the store, and is left to its lease.
-            let has_store = records.life.modified >= deadline;
+            let has_store = records.status.modified >= deadline;
             planted!(MoveKillsInOutage => let has_store = true);
-            if has_store && !records.life.value.is_moving(context.attempt()) {
+            if has_store && !records.status.value.is_moving(context.attempt()) {
                 self.kill_unmoved(node, &context.id, records, owner);
             }
             return MoveState::Pending;
@@ -161,7 +161,7 @@ impl Supervisor {
         let timeout = Duration::from_millis(drain.and_then(|it| it.timeout_ms).unwrap_or(0));
         let wanted = drain.and_then(|drain| drain.deadline);
         let wanted = wanted.filter(|_| !self.drains.covers_all && context.may_move());
-        let is_blocked = wanted.is_some() && !self.has_well_host(node, context);
+        let is_blocked = wanted.is_some() && !self.has_healthy_host(node, context);
         planted!(MovesToBrokenHost => let is_blocked = false);
         if is_blocked {
             // A mark can expire.
@@ -222,7 +222,7 @@ pub(super) fn conclude_move(
     error: Option<&JobError>,
     now: Stamp,
 ) -> Option<String> {
-    // The context was well until it was moved, so a host that cannot start it costs no restart.
+    // The context ran until it was moved, so a host that cannot start it costs no restart.
     if context.state == ContextState::Restarting && context.has_just_moved() {
         let error = error.filter(|error| HostFault::of(error).is_some())?;
         let mut request = context
@@ -238,7 +238,7 @@ pub(super) fn conclude_move(
     }
     let mut request = context.current_move()?;
     let mut cause = format!("Server {} was drained", request.from);
-    if !records.life.value.is_moving(request.attempt) {
+    if !records.status.value.is_moving(request.attempt) {
         request.deadline.filter(|deadline| now >= *deadline)?;
         cause.push_str(", and the driver was killed or lost after the deadline");
     }

@@ -22,7 +22,7 @@ use crate::store::transaction::{Operation, Query, ReadOutcome, Snapshot, Transac
 use crate::store::{RecordError, Versioned, decode};
 use std::sync::Arc;
 
-/// The most jobs that one transaction ends, if they fit into it (W6).
+/// The maximum number of jobs that one transaction ends, if they fit into it (W6).
 const JOBS_AT_ONCE: usize = 16;
 /// The number of jobs that one read requests.
 const JOBS_PER_READ: usize = 32;
@@ -50,7 +50,7 @@ impl Supervisor {
         owner.owner = None;
         let mut context = records.context.value.clone();
         let why = conclude_attempt(&mut context, records, state, error, node.store_time());
-        let transaction = transaction.check(layout.life(id), records.life.version);
+        let transaction = transaction.check(layout.life(id), records.status.version);
         planted!(EndsLivingAttempt => let transaction = transaction.unguarded(&layout.life(id)));
         let transaction = transaction
             .put(layout.owner(id), encode(&owner), records.owner.version)
@@ -101,7 +101,7 @@ impl Supervisor {
         let transaction = transaction.check(layout.owner(id), records.owner.version);
         planted!(JobsLeftBehind => let jobs = Vec::new());
         let mut transaction = if jobs.is_empty() {
-            self.finish_within_bounds(node, &transaction, &layout, records, &found)
+            self.finish_within_limits(node, &transaction, &layout, records, &found)
         } else {
             end_jobs(node, transaction, &layout, records, jobs)
         };
@@ -162,7 +162,7 @@ impl Supervisor {
 
     /// Builds the last step. Omits the engine's output if the record would be too large with it
     /// (W6).
-    fn finish_within_bounds(
+    fn finish_within_limits(
         &self,
         node: &mut NodeHandle<'_>,
         transaction: &Transaction,
@@ -181,7 +181,7 @@ impl Supervisor {
         let short = ContextRecords {
             context: Arc::new(context),
             owner: Arc::clone(&records.owner),
-            life: Arc::clone(&records.life),
+            status: Arc::clone(&records.status),
         };
         self.finish(node, transaction.clone(), layout, &short, found)
     }
@@ -227,7 +227,7 @@ impl Supervisor {
         let mut transaction = create_final(transaction, layout, ended, &context, context.ended)
             .delete(layout.context(id), records.context.version)
             .delete(layout.owner(id), records.owner.version)
-            .delete(layout.life(id), records.life.version);
+            .delete(layout.life(id), records.status.version);
         let mut created = true;
         for call in self.accepted_calls(id) {
             let operation = &call.value.operation;
@@ -281,8 +281,8 @@ fn unended(
         .map(|(key, stored)| decode(key, "a job", stored).map(|job| (key.clone(), job)))
         .collect();
     let mut jobs: Vec<(Key, Versioned<JobRecord>)> = Vec::new();
-    for one in read {
-        match one {
+    for decoded in read {
+        match decoded {
             Ok(job) if !job.1.value.state.is_final() => jobs.push(job),
             Ok(_) => {}
             Err(error) => node.warn(&error),
@@ -343,7 +343,7 @@ fn ended(node: &NodeHandle<'_>, records: &ContextRecords, job: &JobRecord) -> Jo
     record.ended = Some(node.store_time());
     // A job starts before its driver stores it as running. A driver that reported its own end has
     // stored every job that it started, except those that it left to a restart (J6).
-    let driver_concluded = matches!(records.life.value.phase, DriverPhase::Ended { .. });
+    let driver_concluded = matches!(records.status.value.phase, DriverPhase::Ended { .. });
     let may_have_run = !driver_concluded || record.attempt().is_some();
     // E10: no host could prepare it.
     let by_host = records.context.value.error.as_ref().and_then(|error| {

@@ -1,4 +1,4 @@
-//! What holds for the supervisor after each step of a tenure.
+//! The supervisor's invariants, checked after each step while it holds the singleton.
 
 use super::Supervisor;
 use crate::invariants::SCANNED_MAX;

@@ -341,32 +341,33 @@ impl Supervisor {
         };
         // An idempotency key or index entry that is already deleted must not keep a call from being
         // settled, or a context from ending.
-        let gone = refused.filter(|operation| matches!(operation, Operation::Delete { .. }));
-        let gone_in = |part| {
-            gone.map(Operation::key)
+        let deleted = refused.filter(|operation| matches!(operation, Operation::Delete { .. }));
+        let deleted_in = |part| {
+            deleted
+                .map(Operation::key)
                 .filter(|key| key.as_str().contains(part))
         };
         match op {
             SupervisorOp::Call(_, id) => {
                 self.busy_calls.remove(id);
-                self.keyless.extend(gone_in("/key/").map(|_| id.clone()));
-                let news = self.spares.answered(id);
+                self.keyless.extend(deleted_in("/key/").map(|_| id.clone()));
+                let event = self.spares.answered(id);
                 if matches!(outcome, CommitOutcome::Committed { .. }) {
-                    news.into_iter().for_each(|event| node.event(event));
+                    event.into_iter().for_each(|event| node.event(event));
                 } else {
                     self.call_retries.insert(id.clone(), retry);
                 }
             }
             SupervisorOp::Expire(_) => {
                 let cause = self.expiry.answered(node.now(), transaction, outcome);
-                self.keyless.extend(gone_in("/key/").and(cause));
+                self.keyless.extend(deleted_in("/key/").and(cause));
             }
             SupervisorOp::Context(_, id) => {
                 let progress = self.progress(id);
-                let gone = gone_in("/key/").or_else(|| gone_in("/job-context/"));
-                progress.ending.deleted.extend(gone.cloned());
-                let news = progress.on_commit_outcome(outcome, retry);
-                news.into_iter().for_each(|event| node.event(event));
+                let deleted = deleted_in("/key/").or_else(|| deleted_in("/job-context/"));
+                progress.ending.deleted.extend(deleted.cloned());
+                let event = progress.on_commit_outcome(outcome, retry);
+                event.into_iter().for_each(|event| node.event(event));
             }
             SupervisorOp::ConfirmDrains(_) => self.drains.is_confirming = false,
             SupervisorOp::CleanupDelete(_) => return self.cleanup_committed(node, outcome),

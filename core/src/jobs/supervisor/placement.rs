@@ -96,7 +96,7 @@ impl Supervisor {
             .members()
             .iter()
             .filter(|member| self.takes_drivers(node, member));
-        let is_well = |member: &&Identity| {
+        let is_healthy = |member: &&Identity| {
             !self.placer.avoided.contains_key(member)
                 && !has_failed(&failed, member)
                 && !self.has_left(&context.id, &member.address.to_string(), node.now())
@@ -110,9 +110,9 @@ impl Supervisor {
             "local" if self.keeps_local(node) => Some(node.me()),
             "pack" => open
                 .clone()
-                .filter(is_well)
+                .filter(is_healthy)
                 .min_by_key(|member| Reverse(load(member))),
-            _ => open.clone().filter(is_well).min_by_key(load),
+            _ => open.clone().filter(is_healthy).min_by_key(load),
         };
         // An avoided host may have recovered. The holder comes first: it waits longest for a driver.
         chosen
@@ -152,7 +152,7 @@ impl Supervisor {
     }
 
     /// Whether the context may go to a host that is not known to be broken.
-    pub(super) fn has_well_host(&self, node: &NodeHandle<'_>, context: &ContextRecord) -> bool {
+    pub(super) fn has_healthy_host(&self, node: &NodeHandle<'_>, context: &ContextRecord) -> bool {
         self.has_host(node, context, |member| {
             let server = member.address.to_string();
             !self.placer.broken.is_broken(&server, context, node.now())

@@ -1,4 +1,4 @@
-//! Keeps the holder's view current with one bounded read at a time (rules C8, S9, S10).
+//! Keeps the holder's view current with one limited read at a time (rules C8, S9, S10).
 //!
 //! | kind of read | when |
 //! |---|---|
@@ -27,15 +27,15 @@ use crate::time::{Stamp, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-/// The most operations that one read requests. A failed read halves the page size, and a successful
-/// page doubles it.
+/// The maximum number of operations that one read requests. A failed read halves the page size, and
+/// a successful page doubles it.
 const PAGE_RECORDS_MAX: usize = 256;
 const PAGE_HALVINGS_MAX: u32 = 4;
 /// Beyond this count the oldest events are dropped; the page reads find their operations later.
 const ANNOUNCED_MAX: usize = 10_000;
 /// So many settled operations are remembered until their event arrives.
 const SETTLED_MAX: usize = 256;
-/// The most changed records that one read requests. It is halved like a page.
+/// The maximum number of changed records that one read requests. It is halved like a page.
 const DIRTY_RECORDS_MAX: usize = 1_024;
 /// The active contexts that are read again with a store heartbeat, if not all contexts fit a page.
 const ACTIVE_CONTEXTS_MAX: usize = 64;

@@ -2,7 +2,7 @@
 //!
 //! | the context's record | the holder |
 //! |---|---|
-//! | `RUNNING` or `RESTARTING`; the attempt ends | clears the owner; `RESTARTING`, or gives up |
+//! | `RUNNING` or `RESTARTING`; the attempt ends | clears the owner; `RESTARTING`, or `ERROR` at the limit |
 //! | `RESTARTING`, no intent | awaits the back-off and a lost driver's kill; records a launch |
 //! | `RESTARTING`, a launch | as for a new context; `RUNNING` once the driver is ready |
 
@@ -31,7 +31,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The decision after an attempt has ended.
 #[derive(Debug, PartialEq, Eq)]
-enum Sequel {
+enum RestartDecision {
     Restart(Restarts),
     /// The policy's limit is reached, after this many consecutive restarts.
     GiveUp(u32),
@@ -61,10 +61,10 @@ pub(super) fn conclude_attempt(
     let past = context.restarts();
     let (next, why) = match conclude_move(context, records, error.as_ref(), now) {
         Some(cause) => (after_move(&policy, past, &cause, now), cause),
-        None => (sequel(&policy, &past, &why, now), why),
+        None => (decide_restart(&policy, &past, &why, now), why),
     };
     match next {
-        Sequel::Restart(mut restarts) => {
+        RestartDecision::Restart(mut restarts) => {
             restarts.application_id = context.application_id.take().or(restarts.application_id);
             context.state = ContextState::Restarting;
             context.add_past_attempt(now, &why);
@@ -75,7 +75,7 @@ pub(super) fn conclude_attempt(
             let delay = backoff(context);
             format!("{why}; attempt {attempt} starts in {delay:?}")
         }
-        Sequel::GiveUp(restarts) => {
+        RestartDecision::GiveUp(restarts) => {
             let message = format!(
                 "Context failed after {restarts} consecutive restarts \
                  (doyen.restart.max-restarts): {why}"
@@ -105,15 +105,20 @@ fn applicable_policy(records: &ContextRecords, end: ContextState) -> Option<Rest
     context.restart_policy()
 }
 
-fn sequel(policy: &RestartPolicy, past: &Restarts, why: &str, now: Stamp) -> Sequel {
+fn decide_restart(
+    policy: &RestartPolicy,
+    past: &Restarts,
+    why: &str,
+    now: Stamp,
+) -> RestartDecision {
     let consecutive = policy.counted(past, now);
     let is_spent = policy.is_spent(consecutive);
     planted!(RestartsForEver => let is_spent = false);
     if is_spent {
-        return Sequel::GiveUp(consecutive);
+        return RestartDecision::GiveUp(consecutive);
     }
     let cause = why.get(..why.floor_char_boundary(CAUSE_BYTES_MAX));
-    Sequel::Restart(Restarts {
+    RestartDecision::Restart(Restarts {
         total: past.total.saturating_add(1),
         consecutive: consecutive.saturating_add(1),
         cause: cause.unwrap_or_default().to_owned(),
@@ -123,10 +128,10 @@ fn sequel(policy: &RestartPolicy, past: &Restarts, why: &str, now: Stamp) -> Seq
 }
 
 /// E20: a move is no failure, so it does not count against the policy's limit.
-fn after_move(policy: &RestartPolicy, past: Restarts, cause: &str, now: Stamp) -> Sequel {
-    planted!(MoveIsCounted => return sequel(policy, &past, cause, now));
+fn after_move(policy: &RestartPolicy, past: Restarts, cause: &str, now: Stamp) -> RestartDecision {
+    planted!(MoveIsCounted => return decide_restart(policy, &past, cause, now));
     let cause = cause.get(..cause.floor_char_boundary(CAUSE_BYTES_MAX));
-    Sequel::Restart(Restarts {
+    RestartDecision::Restart(Restarts {
         total: past.total.saturating_add(1),
         consecutive: policy.counted(&past, now),
         cause: cause.unwrap_or_default().to_owned(),
@@ -158,12 +163,16 @@ pub(super) fn note_ready(context: &mut ContextRecord, now: Stamp) {
 impl Supervisor {
     /// How often a driver without a connection is checked.
     pub(super) fn verify_interval(&self, id: &ContextId) -> Duration {
-        let lease = self.view.lives.get(id).and_then(|life| life.value.lease());
+        let lease = self
+            .view
+            .statuses
+            .get(id)
+            .and_then(|status| status.value.lease());
         lease.map_or(super::VERIFY_EVERY, |_| LEASED_VERIFY_INTERVAL)
     }
 
     /// Names the lease in the error of a driver that was found dead at its expiry: such a driver
-    /// cannot store why it exits (E7). The store's timestamps choose only these words.
+    /// cannot store why it exits (E7). The store's timestamps affect only the message.
     pub(super) fn explain_death(
         &mut self,
         node: &NodeHandle<'_>,
@@ -181,7 +190,7 @@ impl Supervisor {
         // If the response to the last renewal was lost, the driver counts from the one before.
         let unconfirmed =
             Lease::renewal_interval(lease).saturating_add(node.times().store_timeout());
-        if proven.after(unconfirmed) >= records.life.modified.after(lease) {
+        if proven.after(unconfirmed) >= records.status.modified.after(lease) {
             error.message = format!(
                 "Context's driver did not renew its lease of {} s and was found dead: it could not \
                  reach the store, or its host was down",
@@ -205,7 +214,7 @@ impl Supervisor {
             delay = delay.max(KILL_TIMEOUT);
         }
         let is_first_launch = records.owner.value.intent == IntentNumber(0);
-        let inherited = records.life.value.inherited_lease();
+        let inherited = records.status.value.inherited_lease();
         planted!(OldLeaseIgnored => let inherited = None);
         if let Some(lease) = inherited.filter(|_| is_first_launch) {
             delay = delay.max(lease.duration().saturating_add(Lease::MARGIN));
@@ -258,9 +267,9 @@ mod tests {
                 ready: ready.map(Stamp),
                 ..Restarts::default()
             };
-            match sequel(&policy, &past, "died", Stamp(5_000)) {
-                Sequel::Restart(next) => Ok((next.total, next.consecutive)),
-                Sequel::GiveUp(restarts) => Err(restarts),
+            match decide_restart(&policy, &past, "died", Stamp(5_000)) {
+                RestartDecision::Restart(next) => Ok((next.total, next.consecutive)),
+                RestartDecision::GiveUp(restarts) => Err(restarts),
             }
         };
         assert_eq!(after(1, None), Ok((8, 2)));

@@ -14,7 +14,8 @@ use std::time::Duration;
 
 /// How many heartbeats a healthy driver may miss.
 const MISSED_HEARTBEATS_MAX: u32 = 5;
-/// A holder that wakes later than this was stalled, and may have heartbeats that it has not read.
+/// A holder whose timer fires later than this was stalled, and may have heartbeats that it has not
+/// read.
 const LATENESS_MAX: Duration = Duration::from_secs(1);
 
 /// The result of the last search.
@@ -38,7 +39,7 @@ impl Supervisor {
         self.silences.list.as_ref()
     }
 
-    /// Runs when `relist_at` has come.
+    /// Runs with each periodic read, at `relist_at`.
     pub(super) fn find_silent_drivers(&mut self, node: &NodeHandle<'_>, drivers: &Contacts) {
         let find = |id: &ContextId| {
             let finding = self.silence_of(node, id, drivers)?;
@@ -63,7 +64,7 @@ impl Supervisor {
     ) -> Option<Finding> {
         let now = node.now();
         let driver = self.view.owners.get(id)?.value.owner.as_ref()?.driver;
-        let heartbeat = drivers.get(driver).map(|contact| contact.heard);
+        let heartbeat = drivers.get(driver).map(|contact| contact.last_heartbeat);
         planted!(SilenceUnnoticed => return None);
         let slack = node
             .times()
@@ -71,42 +72,42 @@ impl Supervisor {
             .saturating_mul(MISSED_HEARTBEATS_MAX);
         // A driver that reaches only other servers is reported at this interval.
         let mut timeout = REPORT_INTERVAL.saturating_add(slack);
-        let is_heard = heartbeat.is_some_and(|at| now.since(at) < timeout);
-        planted!(SilentDespiteHeartbeats => let is_heard = false);
-        if is_heard {
+        let has_heartbeat = heartbeat.is_some_and(|at| now.since(at) < timeout);
+        planted!(SilentDespiteHeartbeats => let has_heartbeat = false);
+        if has_heartbeat {
             return None;
         }
         let context = &self.view.contexts.get(id)?.value;
-        let life = self.view.lives.get(id)?;
-        let has_ended = matches!(life.value.phase, DriverPhase::Ended { .. });
-        if life.value.driver != Some(driver) || has_ended || context.is_spare() {
+        let status = self.view.statuses.get(id)?;
+        let has_ended = matches!(status.value.phase, DriverPhase::Ended { .. });
+        if status.value.driver != Some(driver) || has_ended || context.is_spare() {
             return None;
         }
         if let Some(known) = self.silences.findings.get(id)
             && known.heartbeat == heartbeat
-            && known.status == life.version
+            && known.status == status.version
         {
             return Some(*known);
         }
         let heartbeat_stamp = heartbeat.map(|at| stamp_of(node, at));
-        if heartbeat_stamp.is_none_or(|stamp| life.modified > stamp.after(timeout)) {
+        if heartbeat_stamp.is_none_or(|stamp| status.modified > stamp.after(timeout)) {
             // It reaches no server, so only its store heartbeats can be missed (E8).
             timeout = timeout.saturating_add(node.times().driver_store_heartbeat_interval());
         }
         let progress = self.progress.get(id)?;
         let (_, status_seen) = progress
             .status_seen
-            .filter(|(seen, _)| *seen == life.version)?;
+            .filter(|(seen, _)| *seen == status.version)?;
         let watched_since = status_seen
             .max(progress.attempt.since)
             .max(node.store_reachable_since()?);
         let was_stalled = now.since(self.relist_at) > LATENESS_MAX;
         (now.since(watched_since) >= timeout && !was_stalled).then(|| Finding {
             heartbeat,
-            status: life.version,
+            status: status.version,
             silence: Silence {
                 attempt: context.attempt(),
-                since: life.modified.max(heartbeat_stamp.unwrap_or_default()),
+                since: status.modified.max(heartbeat_stamp.unwrap_or_default()),
             },
         })
     }

@@ -55,7 +55,7 @@ pub(super) struct Spares {
     /// The spares that could be handed out when this step began, oldest first.
     ready: Vec<(Spare, Context)>,
     /// The event to emit once the decision about a creation is committed.
-    news: BTreeMap<CallId, ClusterEvent>,
+    events: BTreeMap<CallId, ClusterEvent>,
     /// The spare created last, until it is read back or the given time has passed.
     unread: Option<(ContextId, Time)>,
 }
@@ -83,7 +83,7 @@ impl Slot {
 impl Spares {
     /// Handles the outcome of this call's decision. Returns the event to emit if it was committed.
     pub(super) fn answered(&mut self, call: &CallId) -> Option<ClusterEvent> {
-        self.news.remove(call)
+        self.events.remove(call)
     }
 
     /// Whether a spare is being created, and so missing from the holder's view.
@@ -92,8 +92,9 @@ impl Spares {
     }
 
     fn is_promised(&self, id: &ContextId) -> bool {
-        let mut news = self.news.values();
-        news.any(|event| matches!(event, ClusterEvent::SpareTaken { context, .. } if context == id))
+        let mut events = self.events.values();
+        events
+            .any(|event| matches!(event, ClusterEvent::SpareTaken { context, .. } if context == id))
     }
 
     /// Resets the back-off of a slot whose spare did not fail, and delays its refill until
@@ -130,11 +131,11 @@ impl Supervisor {
                 Some(Spare { pool, fit })
             }));
             let spare = spare.filter(|_| self.drains.of(&context.value).is_none())?;
-            let status = &self.view.lives.get(id)?.value;
+            let status = &self.view.statuses.get(id)?.value;
             let driver = self.view.owners.get(id)?.value.owner.as_ref()?.driver;
             let contact = drivers.get(driver)?;
             let progress = self.progress.get(id)?;
-            let is_alive = contact.linked && node.now() < contact.heard.after(silence);
+            let is_alive = contact.linked && node.now() < contact.last_heartbeat.after(silence);
             let is_avoided = |server| self.placer.broken.avoids(server, &context.value, node.now());
             if context.value.server().is_some_and(is_avoided) {
                 return None;
@@ -165,7 +166,7 @@ impl Supervisor {
                 context: ContextId::new(call.id.as_str()),
                 pool: pool.map(|pool| pool.name.clone()),
             };
-            self.spares.news.insert(call.id.clone(), event);
+            self.spares.events.insert(call.id.clone(), event);
         }
     }
 
@@ -209,7 +210,7 @@ impl Supervisor {
             context: id.clone(),
             pool,
         };
-        self.spares.news.insert(call.value.id.clone(), event);
+        self.spares.events.insert(call.value.id.clone(), event);
         self.spares
             .vacate(&spare.value.name, node.now().after(REFILL_DELAY));
         Some(accept_creation(node, transaction, layout, call, id.clone()))
@@ -237,7 +238,7 @@ impl Supervisor {
         self.supersede(node, id, &records, Some(ClusterEvent::Warning { text }));
     }
 
-    /// Counts the refusals of a name's spares (P7). It may be told of one end several times.
+    /// Counts the refusals of a name's spares (P7). It may be called several times for one end.
     pub(super) fn note_spare_end(&mut self, node: &mut NodeHandle<'_>, context: &ContextRecord) {
         let Some(spare) = context.spare() else {
             return;
@@ -416,7 +417,7 @@ fn fit_of_creation(operation: &CallOperation) -> Option<String> {
 #[cfg(debug_assertions)]
 impl Spares {
     pub(super) fn awaited_calls(&self) -> impl Iterator<Item = &CallId> {
-        self.news.keys()
+        self.events.keys()
     }
 }
 

@@ -11,13 +11,13 @@ const GRACE: Duration = Duration::from_secs(5);
 /// Each outage starts the grace period again, so the sum of its parts has a limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StartGrace {
-    /// The time with the store since the start's timeout.
+    /// How long the store has been reachable since the start's timeout.
     used: Duration,
     counted_until: Time,
 }
 
 impl StartGrace {
-    /// When to look at the start again; not after `now` if it has timed out. `back` is the end of
+    /// When to check the start again; not after `now` if it has timed out. `back` is the end of
     /// the last outage, and `None` during one.
     pub(super) fn next_check(&mut self, now: Time, timeout: Time, back: Option<Time>) -> Time {
         if now < timeout {

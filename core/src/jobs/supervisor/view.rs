@@ -21,7 +21,7 @@ pub(super) struct View {
     pub(super) calls: KnownCalls,
     pub(super) contexts: Records<ContextId, ContextRecord>,
     pub(super) owners: Records<ContextId, OwnerRecord>,
-    pub(super) lives: Records<ContextId, LifeRecord>,
+    pub(super) statuses: Records<ContextId, LifeRecord>,
     /// The contexts that are unclaimed spares, so that a step need not scan all contexts.
     pub(super) spares: BTreeSet<ContextId>,
     /// The contexts by name. A name has two while the end of the earlier one is unread.
@@ -53,7 +53,7 @@ impl View {
         } else if *folder == layout.owners() {
             differences(&self.owners, folder, names, found)
         } else {
-            differences(&self.lives, folder, names, found)
+            differences(&self.statuses, folder, names, found)
         }
     }
 
@@ -101,7 +101,7 @@ impl View {
         stored: Option<&Stored>,
     ) -> Result<(), RecordError> {
         let id = ContextId::new(key.name());
-        let [calls, contexts, owners, lives] = layout.decided_from();
+        let [calls, contexts, owners, statuses] = layout.decided_from();
         if key.is_in(calls) {
             self.take_call(key, stored)
         } else if key.is_in(contexts) {
@@ -111,8 +111,8 @@ impl View {
             taken
         } else if key.is_in(owners) {
             put(&mut self.owners, id, key, "an owner", stored)
-        } else if key.is_in(lives) {
-            put(&mut self.lives, id, key, "a driver's status", stored)
+        } else if key.is_in(statuses) {
+            put(&mut self.statuses, id, key, "a driver's status", stored)
         } else {
             Ok(())
         }
@@ -138,7 +138,7 @@ impl View {
         } else if key.is_in(owners) {
             version(&self.owners, &context)
         } else {
-            version(&self.lives, &context)
+            version(&self.statuses, &context)
         };
         wrote.is_some_and(|wrote| match known {
             Some(known) => known > wrote.version,
@@ -196,7 +196,7 @@ impl View {
     pub(super) fn has_all_records(&self, id: &ContextId) -> bool {
         self.contexts.contains_key(id)
             && self.owners.contains_key(id)
-            && self.lives.contains_key(id)
+            && self.statuses.contains_key(id)
     }
 }
 

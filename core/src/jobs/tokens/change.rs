@@ -9,7 +9,8 @@ use crate::time::Stamp;
 use std::convert::Infallible;
 use std::time::Duration;
 
-/// The most tokens of a site, with those that are kept after their end. It refuses no revocation.
+/// The maximum number of tokens of a site, with those that are kept after their end. It refuses no
+/// revocation.
 pub const TOKENS_MAX: usize = 10_000;
 /// The same for one user.
 pub const USER_TOKENS_MAX: usize = 1_000;
@@ -22,7 +23,7 @@ pub enum TokenEdit {
     Add(TokenRecord),
     /// Revokes tokens.
     Revoke {
-        /// Which of them.
+        /// The tokens to revoke.
         selection: Selection,
         /// The server's token file. The store gets a revoked record for each that is selected.
         file: Vec<TokenRecord>,

@@ -12,7 +12,7 @@ use crate::time::Stamp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The most tokens that one transaction writes or deletes (W6).
+/// The maximum number of tokens that one transaction writes or deletes (W6).
 pub(super) const BATCH_MAX: usize = 16;
 const PAGE_RECORDS: usize = 500;
 

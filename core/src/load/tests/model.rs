@@ -234,11 +234,11 @@ impl Site {
     }
 
     /// A linear congruential generator.
-    fn below(&mut self, bound: u64) -> u64 {
+    fn below(&mut self, limit: u64) -> u64 {
         self.random = self
             .random
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1);
-        (self.random >> 33) % bound
+        (self.random >> 33) % limit
     }
 }

@@ -143,7 +143,7 @@ pub async fn transfer(
         });
     }
     check_known(service, to).await?;
-    let edit = Edit::hand_over(found.object, Box::new(caller.clone()), to.clone());
+    let edit = Edit::transfer(found.object, Box::new(caller.clone()), to.clone());
     let changed = change(service, edit, timeout).await?;
     changed
         .map(|_| warning)

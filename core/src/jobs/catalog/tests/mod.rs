@@ -86,7 +86,11 @@ fn doubtful_upload_keeps_later_one() {
         .value
         .read()
         .unwrap();
-    let hashes: Vec<_> = record.versions.iter().map(|one| &one.hash).collect();
+    let hashes: Vec<_> = record
+        .versions
+        .iter()
+        .map(|version| &version.hash)
+        .collect();
     assert_eq!(hashes, ["later", "first"]);
 }
 

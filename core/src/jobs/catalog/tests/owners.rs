@@ -203,15 +203,15 @@ fn uploads_fit_transaction_and_expire() {
     assert_eq!(record.files.len(), 1);
 }
 
-fn hand_to_team(object: Shareable, user: &'static str) -> Edit {
-    Edit::hand_over(object, Box::new(User(user)), Grantee::Role("team".into()))
+fn transfer_to_team(object: Shareable, user: &'static str) -> Edit {
+    Edit::transfer(object, Box::new(User(user)), Grantee::Role("team".into()))
 }
 
 #[test]
 fn doubtful_transfer_succeeds() {
     let mut store = StoreModel::new();
     run(&mut store, upload_as("alice", Private), None).unwrap();
-    let edit = || hand_to_team(Shareable::Binary("b".into()), "alice");
+    let edit = || transfer_to_team(Shareable::Binary("b".into()), "alice");
     let committed: Doubt<'_> = &|store, late| drop(store.commit(late, Stamp(1)));
     run(&mut store, edit(), Some(committed)).unwrap();
     for edit in [edit(), upload_as("alice", Private), delete_as("alice")] {
@@ -230,7 +230,7 @@ fn doubtful_transfer_of_deleted_object() {
         store.commit(late, Stamp(1));
         run(store, delete_as("bob"), None).unwrap();
     };
-    let edit = hand_to_team(Shareable::Binary("b".into()), "alice");
+    let edit = transfer_to_team(Shareable::Binary("b".into()), "alice");
     let outcome = run(&mut store, edit, Some(deleted));
     assert!(
         matches!(outcome, Err(ChangeError::Uncommitted(_))),
@@ -242,7 +242,7 @@ fn doubtful_transfer_of_deleted_object() {
 fn ownerless_transfer_needs_administrator() {
     let mut store = StoreModel::new();
     run(&mut store, upload("imported"), None).unwrap();
-    let edit = |user| hand_to_team(Shareable::Binary("b".into()), user);
+    let edit = |user| transfer_to_team(Shareable::Binary("b".into()), user);
     assert_eq!(
         run(&mut store, edit("bob"), None),
         Err(ChangeError::NotOwner)
@@ -255,21 +255,21 @@ fn ownerless_transfer_needs_administrator() {
 fn owner_lasts_as_long_as_history() {
     let mut store = StoreModel::new();
     let [old, second, third] = ["a", "b", "c"].map(ContextId::new);
-    let create_and_hand_over = |store: &mut StoreModel, id: &ContextId| {
+    let create_and_transfer = |store: &mut StoreModel, id: &ContextId| {
         create_context(store, id);
-        let edit = hand_to_team(Shareable::Context(id.clone()), "alice");
+        let edit = transfer_to_team(Shareable::Context(id.clone()), "alice");
         run(store, edit, None).unwrap();
     };
-    create_and_hand_over(&mut store, &old);
+    create_and_transfer(&mut store, &old);
     let end = transaction()
         .delete_any(layout().context(&old))
         .delete_any(layout().life(&old))
         .create(layout().ended(&old), Content::from("{}"));
     store.commit(&end, Stamp(1));
-    create_and_hand_over(&mut store, &second);
+    create_and_transfer(&mut store, &second);
     assert!(store.get(&layout().context_grants(&old)).is_some());
     store.commit(&transaction().delete_any(layout().ended(&old)), Stamp(1));
-    create_and_hand_over(&mut store, &third);
+    create_and_transfer(&mut store, &third);
     assert!(store.get(&layout().context_grants(&old)).is_none());
     assert!(store.get(&layout().context_grants(&second)).is_some());
 }

@@ -13,16 +13,16 @@ use crate::wire::Message;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-fn last_beat(world: &World) -> u64 {
-    let beat = |(_, message): &(_, Message)| match message {
+fn last_heartbeat(world: &World) -> u64 {
+    let sequence_of = |(_, message): &(_, Message)| match message {
         Message::DriverBeat { sequence, .. } => Some(*sequence),
         _ => None,
     };
-    world.sent.iter().rev().find_map(beat).unwrap()
+    world.sent.iter().rev().find_map(sequence_of).unwrap()
 }
 
-fn heard(world: &mut World, port: u16, sequence: u64) {
-    world.tell(Input::Message {
+fn confirm(world: &mut World, port: u16, sequence: u64) {
+    world.handle(Input::Message {
         from: server(port),
         message: Message::DriverHeard {
             sequence,
@@ -52,7 +52,7 @@ fn heartbeat_every_second() {
         (context, context_name.as_str(), *owns),
         (&context_id(), "etl", true)
     );
-    world.tell(Input::Link(LinkEvent::Down { peer: server(1) }));
+    world.handle(Input::Link(LinkEvent::Down { peer: server(1) }));
     world.sent.clear();
     world.pass(Duration::from_secs(3));
     assert_eq!(world.sent.len(), 3);
@@ -61,7 +61,7 @@ fn heartbeat_every_second() {
 #[test]
 fn ownership_is_announced_immediately() {
     let mut world = World::launched(&context());
-    world.answers = Answers::Away;
+    world.answers = Answers::Unavailable;
     world.run();
     world.link(1);
     world.answers = Answers::AtOnce;
@@ -77,7 +77,7 @@ fn ownership_is_announced_immediately() {
 #[test]
 fn isolation_stops_engine() {
     let mut world = World::ready(&context());
-    world.answers = Answers::Away;
+    world.answers = Answers::Unavailable;
     world.pass(Duration::from_secs(239));
     assert_eq!(world.count(&Effect::StopEngine), 0);
     world.pass(Duration::from_secs(1));
@@ -88,11 +88,11 @@ fn isolation_stops_engine() {
 
 #[test]
 fn long_pause_gets_grace() {
-    for (answers, kept) in [(Answers::AtOnce, true), (Answers::Away, false)] {
+    for (answers, kept) in [(Answers::AtOnce, true), (Answers::Unavailable, false)] {
         let mut world = World::ready(&context());
         world.answers = answers;
         world.now = world.now.after(Duration::from_secs(8 * 3600));
-        world.tell(Input::Timeout);
+        world.handle(Input::Timeout);
         world.pass(Duration::from_secs(9));
         assert_eq!(world.count(&Effect::StopEngine), 0);
         world.pass(Duration::from_secs(60));
@@ -112,7 +112,7 @@ fn short_timeout_gets_grace_too() {
         url: None,
     });
     world.now = world.now.after(Duration::from_millis(11_500));
-    world.tell(Input::Timeout);
+    world.handle(Input::Timeout);
     world.pass(Duration::from_secs(5));
     assert_eq!(world.count(&Effect::StopEngine), 0);
 }
@@ -121,19 +121,19 @@ fn short_timeout_gets_grace_too() {
 fn server_confirmation_replaces_store() {
     let mut world = World::ready(&context());
     world.link(1);
-    world.answers = Answers::Away;
+    world.answers = Answers::Unavailable;
     for _ in 0..60 {
         world.pass(Duration::from_secs(10));
-        let last = last_beat(&world);
-        heard(&mut world, 1, last);
+        let last = last_heartbeat(&world);
+        confirm(&mut world, 1, last);
     }
     // The timeout runs from when the confirmed heartbeat was sent, not from its confirmation. The
     // confirmation of a heartbeat that was never sent is ignored.
     assert!((0..4).any(|_| heartbeats(&mut world, 1, &[]) == 1));
-    let last = last_beat(&world);
+    let last = last_heartbeat(&world);
     world.pass(Duration::from_secs(100));
-    heard(&mut world, 1, last);
-    heard(&mut world, 1, 1_000_000);
+    confirm(&mut world, 1, last);
+    confirm(&mut world, 1, 1_000_000);
     world.pass(Duration::from_secs(139));
     assert_eq!(world.count(&Effect::StopEngine), 0);
     world.pass(Duration::from_secs(1));
@@ -147,8 +147,8 @@ fn store_heartbeat_counts_from_sending() {
     world.answers = Answers::Held;
     world.pass(Duration::from_secs(41));
     world.release();
-    assert_eq!(world.life().count, 3, "taken, ready, one stamp");
-    world.answers = Answers::Away;
+    assert_eq!(world.status().count, 3, "taken, ready, one store heartbeat");
+    world.answers = Answers::Unavailable;
     world.pass(Duration::from_secs(199));
     assert_eq!(world.count(&Effect::StopEngine), 0);
     world.pass(Duration::from_secs(1));
@@ -158,10 +158,14 @@ fn store_heartbeat_counts_from_sending() {
 #[test]
 fn only_store_writes_confirm() {
     let mut world = World::ready(&context());
-    let before = world.life().count;
+    let before = world.status().count;
     world.pass(Duration::from_secs(600));
     assert_eq!(world.stop, None);
-    assert_eq!(world.life().count - before, 10, "a stamp every 60 s");
+    assert_eq!(
+        world.status().count - before,
+        10,
+        "a store heartbeat every 60 s"
+    );
     // Store heartbeats get no more responses. Reads still succeed, but confirm nothing.
     let reads = world.reads;
     world.answers = Answers::Held;
@@ -176,7 +180,7 @@ fn only_store_writes_confirm() {
 fn survives_without_servers() {
     let mut world = World::ready(&context());
     world.link(1);
-    world.tell(Input::Link(LinkEvent::Down { peer: server(1) }));
+    world.handle(Input::Link(LinkEvent::Down { peer: server(1) }));
     world.change_cluster(|cluster| {
         cluster.roster.generation = cluster.roster.generation.next();
         cluster.roster.listed.clear();
@@ -198,8 +202,8 @@ fn dials_new_servers() {
         servers: vec![server(1), server(2), server(3)],
     };
     let from = server(1);
-    world.tell(Input::Message { from, message });
-    heard(&mut world, 2, 0);
+    world.handle(Input::Message { from, message });
+    confirm(&mut world, 2, 0);
     assert_eq!(world.dials.len(), before + 1);
     let ports: BTreeSet<u16> = world.dials[before]
         .iter()
@@ -232,7 +236,7 @@ fn e9_failover_needs_no_read() {
         world.server_names(port, &[1, 2]);
     }
     let reads = world.reads;
-    world.tell(Input::Link(LinkEvent::Down { peer: server(1) }));
+    world.handle(Input::Link(LinkEvent::Down { peer: server(1) }));
     world.change_cluster(|cluster| cluster.roster.listed = vec![server(2), server(3)]);
     world.server_names(2, &[2, 3]);
     assert_eq!((dialled(&world), world.reads), (vec![2, 3], reads));
@@ -250,7 +254,7 @@ fn e9_disconnect_or_rejection_rereads_roster() {
         world.link(1);
         world.change_cluster(|cluster| cluster.roster.listed = vec![server(3)]);
         assert_eq!(dialled(&world), [1, 2]);
-        world.tell(Input::Link(event));
+        world.handle(Input::Link(event));
         assert_eq!(dialled(&world), [3]);
     }
 }
@@ -269,7 +273,14 @@ fn view_shows_connected_servers() {
     let shown: Vec<_> = view
         .members
         .iter()
-        .map(|one| (one.role, one.status, one.age, one.identity.address.port()))
+        .map(|member| {
+            (
+                member.role,
+                member.status,
+                member.age,
+                member.identity.address.port(),
+            )
+        })
         .collect();
     assert_eq!(
         shown,
@@ -299,7 +310,9 @@ fn e9_only_own_secrets_reach_transport() {
     });
     world.pass(Duration::from_secs(10));
     let given = world.credentials.iter().flatten();
-    let secrets: Vec<&str> = given.map(|one| one.secret.0.as_str()).collect();
+    let secrets: Vec<&str> = given
+        .map(|credentials| credentials.secret.0.as_str())
+        .collect();
     assert_eq!(secrets, ["secret", "new"]);
     let warning = "`cluster` is of cluster two, this driver is of one";
     assert_eq!(world.warnings(), [warning]);
@@ -311,8 +324,8 @@ fn new_link_gets_heartbeat_immediately() {
     for port in [1, 2, 2] {
         world.link(port);
     }
-    let beaten: Vec<_> = world.sent.iter().map(|(to, _)| to.clone()).collect();
-    assert_eq!(beaten, [server(1), server(2)]);
+    let receivers: Vec<_> = world.sent.iter().map(|(to, _)| to.clone()).collect();
+    assert_eq!(receivers, [server(1), server(2)]);
 }
 
 #[test]
@@ -321,7 +334,7 @@ fn rejection_is_logged_once() {
     let rejects = |world: &mut World, port, reason: &str| {
         let address = server(port).address;
         let reason = reason.to_owned();
-        world.tell(Input::Link(LinkEvent::Rejected { address, reason }));
+        world.handle(Input::Link(LinkEvent::Rejected { address, reason }));
     };
     for (port, reason) in [(1, "old"), (1, "old"), (9, "not dialled"), (1, "foreign")] {
         rejects(&mut world, port, reason);
@@ -349,15 +362,15 @@ fn full_cluster_replacement_is_dialled() {
 
 /// Counts the heartbeats of this time, which these servers confirm.
 fn heartbeats(world: &mut World, seconds: u32, confirming: &[u16]) -> u64 {
-    let before = last_beat(world);
+    let before = last_heartbeat(world);
     for _ in 0..seconds {
         world.pass(Duration::from_secs(1));
-        let last = last_beat(world);
+        let last = last_heartbeat(world);
         for port in confirming {
-            heard(world, *port, last);
+            confirm(world, *port, last);
         }
     }
-    last_beat(world) - before
+    last_heartbeat(world) - before
 }
 
 fn idle() -> World {
@@ -408,16 +421,16 @@ fn e21_lost_server_is_dialled_later() {
     let causes: [fn(&mut World); 3] = [
         |world| assert_eq!(heartbeats(world, 4, &[1]), 1),
         |world| world.submit(&job(1)),
-        |world| world.tell(Input::Link(LinkEvent::Down { peer: server(1) })),
+        |world| world.handle(Input::Link(LinkEvent::Down { peer: server(1) })),
     ];
     for (cause, stays_idle) in causes.into_iter().zip([true, false, false]) {
         let mut world = idle();
-        world.tell(Input::Link(LinkEvent::Down { peer: server(2) }));
+        world.handle(Input::Link(LinkEvent::Down { peer: server(2) }));
         assert_eq!(dialled(&world), [1]);
         cause(&mut world);
         assert_eq!(dialled(&world), [1, 2]);
         let address = server(2).address;
-        world.tell(Input::Link(LinkEvent::Refused { address }));
+        world.handle(Input::Link(LinkEvent::Refused { address }));
         assert_eq!(dialled(&world) == [1], stays_idle);
     }
 }
@@ -425,10 +438,10 @@ fn e21_lost_server_is_dialled_later() {
 #[test]
 fn e21_starting_server_is_dialled_later() {
     let mut world = idle();
-    world.tell(Input::Link(LinkEvent::Down { peer: server(2) }));
+    world.handle(Input::Link(LinkEvent::Down { peer: server(2) }));
     heartbeats(&mut world, 4, &[1]);
     let address = server(2).address;
-    world.tell(Input::Link(LinkEvent::Silent { address }));
+    world.handle(Input::Link(LinkEvent::Silent { address }));
     assert_eq!(dialled(&world), [1]);
 }
 

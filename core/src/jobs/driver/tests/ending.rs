@@ -13,7 +13,7 @@ use std::time::Duration;
 fn ended(orderly: bool, message: Option<&str>, phase: &DriverPhase) -> bool {
     match phase {
         DriverPhase::Ended { orderly: o, error } => {
-            *o == orderly && error.as_ref().map(|one| one.message.as_str()) == message
+            *o == orderly && error.as_ref().map(|error| error.message.as_str()) == message
         }
         _ => false,
     }
@@ -25,7 +25,7 @@ fn stop_ends_running_jobs() {
     world.submit(&job(1));
     world.submit(&job(2));
     world.running(1);
-    world.change_context(|one| one.state = ContextState::Stopping);
+    world.change_context(|context| context.state = ContextState::Stopping);
     assert_eq!(world.count(&Effect::StopEngine), 1);
     world.submit(&job(3));
     let refusal = JobRefusal::ContextStopping;
@@ -43,7 +43,7 @@ fn stop_ends_running_jobs() {
     let words = JobError::new("", "Context (etl) for this job was terminated");
     assert_eq!(done.error, Some(words));
     assert_eq!(world.open(2).unwrap().state, refused);
-    assert!(ended(true, None, &world.life().phase));
+    assert!(ended(true, None, &world.status().phase));
     assert_eq!(world.stop, Some(StopReason::DriverDone));
     assert_eq!(world.started().len(), 2);
 }
@@ -58,7 +58,7 @@ fn dead_engine_ends_its_jobs() {
     assert_eq!(error.message, "Unexpected termination of context ctx");
     assert_eq!(error.error_class, "doyen.EngineDied");
     assert_eq!(error.stack, "out of memory");
-    assert!(ended(false, Some("exit code 137"), &world.life().phase));
+    assert!(ended(false, Some("exit code 137"), &world.status().phase));
     assert_eq!(world.stop, Some(StopReason::DriverDone));
 }
 
@@ -68,7 +68,7 @@ fn failed_start_reports_cause() {
     world.run();
     world.submit(&job(1));
     world.engine_ended(false);
-    assert!(ended(false, Some("exit code 137"), &world.life().phase));
+    assert!(ended(false, Some("exit code 137"), &world.status().phase));
     let refusal = JobRefusal::ContextGone;
     assert_eq!(world.open(1).unwrap().state, JobState::Refused { refusal });
     assert_eq!(world.stop, Some(StopReason::DriverDone));
@@ -79,7 +79,7 @@ fn exit_waits_for_store() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.running(1);
-    world.answers = Answers::Away;
+    world.answers = Answers::Unavailable;
     world.engine_ended(false);
     world.pass(Duration::from_secs(100));
     assert_eq!(world.stop, None);
@@ -92,7 +92,7 @@ fn exit_waits_for_store() {
 #[test]
 fn lost_final_response_is_done() {
     let mut world = World::ready(&context());
-    world.change_context(|one| one.state = ContextState::Stopping);
+    world.change_context(|context| context.state = ContextState::Stopping);
     world.answers = Answers::Lost;
     world.engine_ended(true);
     world.answers = Answers::AtOnce;
@@ -103,11 +103,11 @@ fn lost_final_response_is_done() {
 #[test]
 fn cleared_owner_after_end_is_done() {
     let mut world = World::ready(&context());
-    world.change_context(|one| one.state = ContextState::Stopping);
+    world.change_context(|context| context.state = ContextState::Stopping);
     world.answers = Answers::Held;
     world.engine_ended(true);
     assert_eq!(world.stop, None);
-    world.change_owner(|one| one.owner = None);
+    world.change_owner(|record| record.owner = None);
     assert_eq!(world.stop, Some(StopReason::DriverDone));
 }
 
@@ -127,7 +127,7 @@ fn adhoc_stops_after_job() {
     world.finish(1, "1");
     assert_eq!(world.count(&Effect::StopEngine), 1);
     world.engine_ended(true);
-    assert!(ended(true, None, &world.life().phase));
+    assert!(ended(true, None, &world.status().phase));
     assert_eq!(world.stop, Some(StopReason::DriverDone));
 }
 
@@ -171,7 +171,11 @@ fn adhoc_stops_when_idle() {
     world.pass(Duration::from_millis(59_900));
     world.submit(&job(1));
     world.pass(Duration::from_secs(1));
-    assert_eq!(world.started(), [job_id(1)], "it looks before it leaves");
+    assert_eq!(
+        world.started(),
+        [job_id(1)],
+        "it reads its jobs before it stops"
+    );
     assert_eq!(world.count(&Effect::StopEngine), 0);
 }
 
@@ -207,9 +211,9 @@ fn failed_validation_stops_on_error() {
     let why = format!("Job {job} failed, and `stop-context-on-job-error` is set: no input");
     world.report(EffectReport::JobRefused { job, refusal });
     assert_eq!(world.count(&Effect::StopEngine), 1);
-    world.change_context(|one| one.state = ContextState::Stopping);
+    world.change_context(|context| context.state = ContextState::Stopping);
     world.engine_ended(true);
-    assert!(ended(false, Some(&why), &world.life().phase));
+    assert!(ended(false, Some(&why), &world.status().phase));
 }
 
 #[test]
@@ -244,7 +248,7 @@ fn job_error_stops_on_error() {
         "Job {} failed, and `stop-context-on-job-error` is set: threw",
         job_id(1)
     );
-    assert!(ended(false, Some(&why), &world.life().phase));
+    assert!(ended(false, Some(&why), &world.status().phase));
 }
 
 #[test]
@@ -252,16 +256,16 @@ fn fenced_driver_stops_engine() {
     type Change = fn(&mut World);
     let cases: [(&str, Change); 4] = [
         ("ended by the holder", |world| {
-            world.change_owner(|one| one.owner = None);
+            world.change_owner(|record| record.owner = None);
         }),
         ("intent raised", |world| {
-            world.change_owner(|one| one.intent = IntentNumber(2));
+            world.change_owner(|record| record.intent = IntentNumber(2));
         }),
         ("another owner", |world| {
-            world.change_owner(|one| one.owner.as_mut().unwrap().driver = Incarnation(9));
+            world.change_owner(|record| record.owner.as_mut().unwrap().driver = Incarnation(9));
         }),
-        ("context final", |world| {
-            world.change_context(|one| one.state = ContextState::Error);
+        ("context ended", |world| {
+            world.change_context(|context| context.state = ContextState::Error);
         }),
     ];
     for (what, change) in cases {
@@ -287,7 +291,7 @@ fn fenced_driver_stops_engine() {
 #[test]
 fn fenced_driver_waits_five_seconds() {
     let mut world = World::ready(&context());
-    world.change_owner(|one| one.owner = None);
+    world.change_owner(|record| record.owner = None);
     world.pass(Duration::from_millis(4_999));
     assert_eq!(world.stop, None);
     world.pass(Duration::from_millis(1));
@@ -299,7 +303,7 @@ fn read_confirms_lost_fence() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.watched = false;
-    world.change_owner(|one| one.owner = None);
+    world.change_owner(|record| record.owner = None);
     world.running(1);
     let (_, outcome) = world.commits.last().unwrap();
     assert_eq!(*outcome, CommitOutcome::Refused { operation: 0 });
@@ -319,7 +323,7 @@ fn termination_signal_is_a_failure() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.running(1);
-    world.tell(Input::Command(Command::Leave));
+    world.handle(Input::Command(Command::Leave));
     assert_eq!(world.count(&Effect::StopEngine), 1);
     world.engine_ended(true);
     let message = world.done(1).unwrap().error.unwrap().message;
@@ -327,7 +331,7 @@ fn termination_signal_is_a_failure() {
     assert!(ended(
         false,
         Some("The driver was told to end"),
-        &world.life().phase
+        &world.status().phase
     ));
 }
 
@@ -336,7 +340,7 @@ fn hung_engine_times_out() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.running(1);
-    world.change_context(|one| one.state = ContextState::Stopping);
+    world.change_context(|context| context.state = ContextState::Stopping);
     world.pass(Duration::from_secs(61));
     assert_eq!(world.done(1).unwrap().state, JobState::Error);
     assert_eq!(world.stop, Some(StopReason::DriverDone));
@@ -346,7 +350,7 @@ fn hung_engine_times_out() {
 fn job_in_hung_engine_fails() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
-    world.change_context(|one| one.state = ContextState::Stopping);
+    world.change_context(|context| context.state = ContextState::Stopping);
     world.pass(Duration::from_secs(61));
     assert_eq!(world.done(1).unwrap().state, JobState::Error);
 }
@@ -377,9 +381,9 @@ fn unannounced_job_ends_before_status() {
     world.answers = Answers::Held;
     world.engine_ended(false);
     assert!(world.open(1).unwrap().state.is_final());
-    assert!(matches!(world.life().phase, DriverPhase::Ready { .. }));
+    assert!(matches!(world.status().phase, DriverPhase::Ready { .. }));
     world.release();
-    assert!(matches!(world.life().phase, DriverPhase::Ended { .. }));
+    assert!(matches!(world.status().phase, DriverPhase::Ended { .. }));
 }
 
 #[test]
@@ -390,7 +394,7 @@ fn second_exit_report_delays_nothing() {
         (0..reports).for_each(|_| world.engine_ended(false));
         world.release();
         assert!(world.stop.is_some());
-        (world.listings, world.life())
+        (world.listings, world.status())
     });
     assert_eq!(once, twice);
 }

@@ -194,7 +194,7 @@ fn record_says_whether_it_ran() {
     world.report(failed(4));
     world.release();
     // Job 5 ends before it is stored as running.
-    world.answers = Answers::Away;
+    world.answers = Answers::Unavailable;
     world.running(5);
     world.report(failed(5));
     world.answers = Answers::AtOnce;
@@ -388,7 +388,7 @@ fn hint(world: &mut World, number: u16) {
         context: context_id(),
         job: job_id(number),
     };
-    world.tell(Input::Message {
+    world.handle(Input::Message {
         from: server(1),
         message,
     });
@@ -422,7 +422,7 @@ fn b1_late_echoes_cause_no_read() {
     world.finish(1, "1");
     let key = world.layout.job(&context().id, &job_id(1));
     for _ in 0..3 {
-        world.tell(Input::StoreChanged(Change::Record(key.clone())));
+        world.handle(Input::StoreChanged(Change::Record(key.clone())));
     }
     world.release();
     world.pass(Duration::from_secs(2));
@@ -454,7 +454,7 @@ fn job_beyond_first_page_stays() {
             world.submit(&job);
         }
         let reads_by_name = world.reads - world.listings;
-        world.tell(Input::StoreChanged(Change::Everything));
+        world.handle(Input::StoreChanged(Change::Everything));
         world.reads - world.listings - reads_by_name
     });
     assert_eq!(one_page, two_pages);
@@ -465,7 +465,7 @@ fn read_respects_waiting_limit() {
     let mut world = World::launched(&context());
     world.watched = false;
     (0..100).for_each(|number| world.submit(&job(number)));
-    world.tell(Input::StoreChanged(Change::Everything));
+    world.handle(Input::StoreChanged(Change::Everything));
     let Phase::Owning(attempt) = &world.driver.phase else {
         panic!("it has not taken its context");
     };
@@ -505,5 +505,5 @@ fn spare_adopts_settings_once() {
         }),
         1
     );
-    assert!(!world.life().is_unclaimed());
+    assert!(!world.status().is_unclaimed());
 }

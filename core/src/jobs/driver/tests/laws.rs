@@ -38,7 +38,7 @@ enum Step {
     Failed(u16),
     Killed(u16),
     Link(u16, bool),
-    Heard(u64),
+    Confirm(u64),
     Hint(u16),
     Everything,
     Again(prop::sample::Index),
@@ -55,7 +55,7 @@ fn one_job() -> impl Strategy<Value = u16> {
 fn step() -> impl Strategy<Value = Step> {
     let answers = prop_oneof![
         Just(Answers::AtOnce),
-        Just(Answers::Away),
+        Just(Answers::Unavailable),
         Just(Answers::Lost),
         Just(Answers::Held),
         Just(Answers::Late),
@@ -76,7 +76,7 @@ fn step() -> impl Strategy<Value = Step> {
     let reports = prop_oneof![
         2 => Just(Step::EngineReady),
         4 => one_job().prop_map(Step::Running),
-        1 => (one_job(), any::<bool>()).prop_map(|(one, valid)| Step::Refused(one, valid)),
+        1 => (one_job(), any::<bool>()).prop_map(|(number, valid)| Step::Refused(number, valid)),
         4 => one_job().prop_map(Step::Finished),
         2 => one_job().prop_map(Step::Failed),
         2 => one_job().prop_map(Step::Killed),
@@ -94,7 +94,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => one_job().prop_map(Step::Kill),
         6 => (1..70_000_u64).prop_map(Step::Pass),
         1 => (1..4_u16, any::<bool>()).prop_map(|(port, up)| Step::Link(port, up)),
-        1 => (0..50_u64).prop_map(Step::Heard),
+        1 => (0..50_u64).prop_map(Step::Confirm),
         1 => one_job().prop_map(Step::Hint),
         1 => ends,
     ]
@@ -109,12 +109,12 @@ struct Run {
     /// The first reported end of each job. It is checked only if no other process removed or
     /// damaged the record.
     results: BTreeMap<JobId, JobState>,
-    spoilt: BTreeSet<JobId>,
+    tampered: BTreeSet<JobId>,
     submitted: BTreeSet<u16>,
     fence_lost: bool,
     engine_gone: bool,
     /// When the engine was asked to stop. After 60 s the driver continues without it.
-    told_to_end: Option<Time>,
+    stop_requested: Option<Time>,
     before: Time,
 }
 
@@ -130,22 +130,22 @@ impl Run {
             seen_effects: 0,
             open: BTreeSet::new(),
             results: BTreeMap::new(),
-            spoilt: BTreeSet::new(),
+            tampered: BTreeSet::new(),
             submitted: BTreeSet::new(),
             fence_lost: false,
             engine_gone: false,
-            told_to_end: None,
+            stop_requested: None,
             before: Time::ZERO,
         }
     }
 
     fn end(&mut self, number: u16, state: JobState, report: EffectReport) {
         let id = job_id(number);
-        let bound = Duration::from_secs(60);
-        let given_up = self
-            .told_to_end
-            .is_some_and(|at| self.world.now.since(at) >= bound);
-        if self.open.remove(&id) && !self.engine_gone && !given_up {
+        let timeout = Duration::from_secs(60);
+        let is_overdue = self
+            .stop_requested
+            .is_some_and(|at| self.world.now.since(at) >= timeout);
+        if self.open.remove(&id) && !self.engine_gone && !is_overdue {
             self.results.insert(id, state);
         }
         self.world.report(report);
@@ -211,12 +211,12 @@ impl Run {
             Step::Touch(2) => layout.life(&context_id()),
             Step::Touch(number) => layout.job(&context_id(), &job_id(number - 2)),
             Step::Remove(number) | Step::Damage(number) => {
-                self.spoilt.insert(job_id(number));
+                self.tampered.insert(job_id(number));
                 layout.job(&context_id(), &job_id(number))
             }
             _ => unreachable!("{step:?} changes no record"),
         };
-        let found = self.world.store.records().find(|(one, _)| **one == key);
+        let found = self.world.store.records().find(|(other, _)| **other == key);
         let Some(value) = found.map(|(_, stored)| stored.value.clone()) else {
             return;
         };
@@ -240,7 +240,7 @@ impl Run {
                 }
             }
             Step::Kill(number) => {
-                let damaged = self.spoilt.contains(&job_id(number));
+                let damaged = self.tampered.contains(&job_id(number));
                 if !damaged && self.world.open(number).is_some() {
                     self.world.kill(number);
                 }
@@ -249,31 +249,31 @@ impl Run {
             Step::Link(port, true) => self.world.link(port),
             Step::Link(port, false) => {
                 let peer = server(port);
-                self.world.tell(Input::Link(LinkEvent::Down { peer }));
+                self.world.handle(Input::Link(LinkEvent::Down { peer }));
             }
-            Step::Heard(sequence) => {
+            Step::Confirm(sequence) => {
                 let servers = vec![server(1), server(3)];
                 let message = Message::DriverHeard { sequence, servers };
                 let from = server(1);
-                self.world.tell(Input::Message { from, message });
+                self.world.handle(Input::Message { from, message });
             }
             Step::Hint(number) => {
                 let context = context_id();
                 let job = job_id(number);
                 let message = Message::JobHint { context, job };
                 let from = server(2);
-                self.world.tell(Input::Message { from, message });
+                self.world.handle(Input::Message { from, message });
             }
-            Step::Everything => self.world.tell(Input::StoreChanged(Change::Everything)),
+            Step::Everything => self.world.handle(Input::StoreChanged(Change::Everything)),
             Step::Again(index) => self.again(index),
             Step::Nonsense(ticket) => self.nonsense(Ticket(1_000_000 + ticket)),
             Step::Stop => self
                 .world
-                .change_context(|one| one.state = ContextState::Stopping),
-            Step::Leave => self.world.tell(Input::Command(Command::Leave)),
+                .change_context(|context| context.state = ContextState::Stopping),
+            Step::Leave => self.world.handle(Input::Command(Command::Leave)),
             Step::LoseFence => {
                 self.fence_lost = true;
-                self.world.change_owner(|one| one.owner = None);
+                self.world.change_owner(|record| record.owner = None);
             }
             report => self.report(report),
         }
@@ -288,15 +288,15 @@ impl Run {
         }
         let input = (*index.get(&past)).clone();
         if !matches!(input, Input::EffectReport(_) | Input::Command(_)) {
-            self.world.tell(input);
+            self.world.handle(input);
         }
     }
 
     fn nonsense(&mut self, ticket: Ticket) {
         let outcome = CommitOutcome::Committed { stamp: Stamp(1) };
-        self.world.tell(Input::Committed { ticket, outcome });
+        self.world.handle(Input::Committed { ticket, outcome });
         let outcome = ReadOutcome::Snapshot(Snapshot::default());
-        self.world.tell(Input::Read { ticket, outcome });
+        self.world.handle(Input::Read { ticket, outcome });
     }
 
     fn check(&mut self) {
@@ -314,12 +314,12 @@ impl Run {
         let started = world.started();
         let distinct: BTreeSet<&JobId> = started.iter().collect();
         assert_eq!(distinct.len(), started.len(), "a job started twice");
-        let stop = |one: &Effect| *one == Effect::StopEngine;
+        let stop = |effect: &Effect| *effect == Effect::StopEngine;
         if let Some(at) = world.effects.iter().position(stop) {
             assert_eq!(at + 1, world.effects.len(), "after StopEngine: nothing");
             // Use the step's start: the stop may have been requested early in a step that took
             // time.
-            self.told_to_end.get_or_insert(before);
+            self.stop_requested.get_or_insert(before);
         }
         if world.stop.is_some() {
             assert_eq!(world.driver.poll_timeout(), None);
@@ -335,7 +335,7 @@ impl Run {
         for (transaction, outcome) in &self.world.commits {
             assert!(transaction.id.0.starts_with(&driver));
             let takes = transaction.operations.iter().any(
-                |one| matches!(one, Operation::Put { key, version: Some(_), .. } if *key == owner),
+                |operation| matches!(operation, Operation::Put { key, version: Some(_), .. } if *key == owner),
             );
             let first = transaction.operations.first().unwrap();
             let fenced = matches!(first, Operation::Check { key, .. } if *key == owner);
@@ -375,13 +375,13 @@ impl Run {
         }
         for number in &self.submitted {
             let id = job_id(*number);
-            if self.spoilt.contains(&id) {
+            if self.tampered.contains(&id) {
                 continue;
             }
             if let Some(state) = self.results.get(&id)
                 && *state == JobState::Finished
             {
-                let done = self.world.done(*number).map(|one| one.state);
+                let done = self.world.done(*number).map(|job| job.state);
                 let stopped_first = self.world.stop.is_some() && done.is_none();
                 assert!(
                     done == Some(JobState::Finished) || stopped_first && self.alone(),
@@ -397,7 +397,7 @@ impl Run {
     /// Whether the driver exited for lack of confirmation, which leaves its jobs to the holder's
     /// clean-up (E8).
     fn alone(&self) -> bool {
-        let fenced = |one: &crate::output::StopReason| match one {
+        let fenced = |reason: &crate::output::StopReason| match reason {
             crate::output::StopReason::DriverFenced { what } => what.contains("confirmed"),
             _ => false,
         };

@@ -28,7 +28,7 @@ fn world(queue: u32) -> World {
 fn keeps_order_and_limit() {
     let mut world = world(2);
     (1..=4).for_each(|number| world.submit(&job(number)));
-    let queued = |world: &World, number| world.open(number).is_some_and(|one| one.queued);
+    let queued = |world: &World, number| world.open(number).is_some_and(|job| job.queued);
     assert_eq!([1, 2, 3].map(|n| queued(&world, n)), [false, true, true]);
     let refusal = JobRefusal::NoSlots { max: 1 };
     assert_eq!(world.open(4).unwrap().state, JobState::Refused { refusal });
@@ -54,7 +54,7 @@ fn b1_backlog_exceeds_one_response() {
         (1..=1_200).for_each(|number| world.submit(&job(number)));
         world.watched = true;
         assert_eq!(world.started(), []);
-        world.tell(Input::StoreChanged(Change::Everything));
+        world.handle(Input::StoreChanged(Change::Everything));
         assert_eq!(world.started(), [job_id(1)]);
         let refusal = JobRefusal::NoSlots { max: 1 };
         let refused = JobState::Refused { refusal };
@@ -90,7 +90,7 @@ fn kill_and_stop_end_queued_jobs() {
     (1..=3).for_each(|number| world.submit(&job(number)));
     world.kill(3);
     assert_eq!(world.done(3).unwrap().state, JobState::Killed);
-    world.change_context(|one| one.state = ContextState::Stopping);
+    world.change_context(|context| context.state = ContextState::Stopping);
     world.report(EffectReport::EngineEnded {
         orderly: true,
         error: None,
@@ -118,8 +118,8 @@ fn job_starts_while_being_queued() {
 }
 
 /// The queue credits that the driver status offers to each of the two servers.
-fn room(world: &World) -> u32 {
-    world.life().room
+fn credits(world: &World) -> u32 {
+    world.status().room
 }
 
 #[test]
@@ -136,12 +136,12 @@ fn stop_on_error_revokes_credits() {
         url: None,
     });
     (1..=2).for_each(|number| world.submit(&job(number)));
-    assert!(room(&world) > 0);
+    assert!(credits(&world) > 0);
     world.running(1);
     let error = JobError::new("E", "threw");
     let job = job_id(1);
     world.report(EffectReport::JobFailed { job, error });
-    assert_eq!(room(&world), 0);
+    assert_eq!(credits(&world), 0);
 }
 
 fn submit_queued(world: &mut World, number: u16) {
@@ -156,28 +156,28 @@ fn submit_queued(world: &mut World, number: u16) {
 fn credits_offered_while_jobs_wait() {
     let mut world = world(100);
     world.submit(&job(1));
-    assert_eq!(room(&world), 0, "nothing waits");
+    assert_eq!(credits(&world), 0, "nothing waits");
     world.submit(&job(2));
-    assert_eq!(room(&world), 49);
-    let writes = world.life().count;
+    assert_eq!(credits(&world), 49);
+    let writes = world.status().count;
     (3..=60).for_each(|number| submit_queued(&mut world, number));
-    assert_eq!(world.life().count, writes, "40 of 98 places are left");
+    assert_eq!(world.status().count, writes, "40 of 98 places are left");
     (1..=59).for_each(|number| world.finish(number, "1"));
-    assert!(world.life().count > writes, "there is much more room now");
-    assert!(world.life().count < writes + 5);
+    assert!(world.status().count > writes, "there is much more room now");
+    assert!(world.status().count < writes + 5);
     world.finish(60, "1");
     assert_eq!(world.started().len(), 60);
     world.pass(Duration::from_secs(61));
-    assert_eq!(room(&world), 0);
+    assert_eq!(credits(&world), 0);
 }
 
 #[test]
 fn new_server_shares_credits() {
     let mut world = world(100);
     (1..=2).for_each(|number| world.submit(&job(number)));
-    assert_eq!(room(&world), 49);
+    assert_eq!(credits(&world), 49);
     world.server_names(1, &[1, 2, 9]);
-    assert_eq!(room(&world), 33);
+    assert_eq!(credits(&world), 33);
 }
 
 /// Near the queue's limit the driver decides about each job, and keeps the jobs that servers added
@@ -186,10 +186,10 @@ fn new_server_shares_credits() {
 fn full_queue_offers_no_credits() {
     let mut world = world(16);
     (1..=2).for_each(|number| world.submit(&job(number)));
-    assert_eq!(room(&world), 7);
+    assert_eq!(credits(&world), 7);
     (3..=20).for_each(|number| submit_queued(&mut world, number));
     world.pass(Duration::from_secs(61));
-    assert_eq!(room(&world), 0);
+    assert_eq!(credits(&world), 0);
     world.submit(&job(21));
     let refusal = JobRefusal::NoSlots { max: 1 };
     assert_eq!(world.open(21).unwrap().state, JobState::Refused { refusal });
@@ -201,26 +201,26 @@ fn full_queue_offers_no_credits() {
 fn ending_context_offers_no_credits() {
     let mut world = world(100);
     (1..=2).for_each(|number| world.submit(&job(number)));
-    assert_eq!(room(&world), 49);
-    world.change_context(|one| one.state = ContextState::Stopping);
+    assert_eq!(credits(&world), 49);
+    world.change_context(|context| context.state = ContextState::Stopping);
     world.report(EffectReport::EngineEnded {
         orderly: true,
         error: None,
     });
-    assert_eq!(room(&world), 0);
+    assert_eq!(credits(&world), 0);
 }
 
 /// A host need not deliver the changes that a driver ignores.
 #[test]
 fn watch_filter_passes_own_context() {
     use crate::identity::ContextId;
-    use crate::jobs::driver::Heeded;
+    use crate::jobs::driver::WatchFilter;
     let world = world(1);
     let layout = &world.layout;
     let own = super::world::context_id();
-    let heeded = Heeded::new(&super::world::launch().cluster, &own);
+    let filter = WatchFilter::new(&super::world::launch().cluster, &own);
     let other = ContextId::new("other");
-    for (key, is_heeded) in [
+    for (key, is_watched) in [
         (cluster_key(), false),
         (layout.context(&own), true),
         (layout.owner(&own), true),
@@ -233,10 +233,14 @@ fn watch_filter_passes_own_context() {
         (layout.log("ctx"), false),
         (layout.pulse(), false),
     ] {
-        assert_eq!(heeded.has(&Change::Record(key.clone())), is_heeded, "{key}");
+        assert_eq!(
+            filter.has(&Change::Record(key.clone())),
+            is_watched,
+            "{key}"
+        );
     }
     assert_eq!(
-        heeded.watched(),
+        filter.watched(),
         [
             layout.context(&own),
             layout.owner(&own),
@@ -244,7 +248,7 @@ fn watch_filter_passes_own_context() {
             layout.report("ctx", "objects")
         ]
     );
-    assert!(heeded.has(&Change::Everything));
+    assert!(filter.has(&Change::Everything));
 }
 
 /// Otherwise jobs that servers queued with these credits would be acknowledged, and never run.
@@ -255,11 +259,11 @@ fn offer_in_flight_is_revoked() {
         world.submit(&job(1));
         world.answers = answers;
         world.submit(&job(2));
-        assert_eq!(room(&world), 49);
-        world.tell(Input::Command(Command::Leave));
+        assert_eq!(credits(&world), 49);
+        world.handle(Input::Command(Command::Leave));
         world.release();
         world.pass(Duration::from_secs(1));
-        assert_eq!(room(&world), 0, "{answers:?}");
+        assert_eq!(credits(&world), 0, "{answers:?}");
     }
 }
 

@@ -41,7 +41,7 @@ fn keeper_learns_every_lease() {
 
     let mut plain = World::ready(&context());
     plain.pass(Duration::from_secs(120));
-    assert!(leases(&plain).is_empty() && plain.life().rest.is_empty());
+    assert!(leases(&plain).is_empty() && plain.status().rest.is_empty());
 }
 
 #[test]
@@ -57,11 +57,11 @@ fn hung_start_times_out() {
     world.pass(Duration::from_secs(1));
     assert_eq!(world.count(&Effect::StopEngine), 1);
     world.engine_ended(true);
-    let DriverPhase::Ended { orderly, error } = world.life().phase else {
-        panic!("{:?}", world.life());
+    let DriverPhase::Ended { orderly, error } = world.status().phase else {
+        panic!("{:?}", world.status());
     };
     assert!(!orderly && error.unwrap().message.contains("context-init-timeout"));
-    assert!(!world.life().lease().unwrap().declines_restart);
+    assert!(!world.status().lease().unwrap().declines_restart);
     assert_eq!(world.open(1).unwrap().state, JobState::Running);
 }
 
@@ -71,7 +71,7 @@ fn hung_engine_reports_no_end() {
     world.run();
     world.pass(Duration::from_secs(130));
     assert!(matches!(world.stop, Some(StopReason::DriverFenced { .. })));
-    assert_eq!(world.life().phase, DriverPhase::Starting);
+    assert_eq!(world.status().phase, DriverPhase::Starting);
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn only_async_jobs_resume() {
         });
         assert_eq!(world.done(1).is_some(), sync);
         world.engine_ended(false);
-        assert!(matches!(world.life().phase, DriverPhase::Ended { .. }));
+        assert!(matches!(world.status().phase, DriverPhase::Ended { .. }));
         assert_eq!(
             world.done(1).map(|job| job.state),
             sync.then_some(JobState::Error)
@@ -116,9 +116,9 @@ fn end_awaits_stored_results() {
     world.answers = Answers::Held;
     world.finish(1, "42");
     world.engine_ended(false);
-    assert!(matches!(world.life().phase, DriverPhase::Ready { .. }));
+    assert!(matches!(world.status().phase, DriverPhase::Ready { .. }));
     world.release();
-    assert!(matches!(world.life().phase, DriverPhase::Ended { .. }));
+    assert!(matches!(world.status().phase, DriverPhase::Ended { .. }));
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn timeout_excludes_compilation() {
             is_running,
         });
         world.run();
-        assert_eq!(world.life().is_compiling(), is_running);
+        assert_eq!(world.status().is_compiling(), is_running);
         world.pass(Duration::from_secs(seconds));
         assert_eq!(world.count(&Effect::StopEngine), 0);
     }

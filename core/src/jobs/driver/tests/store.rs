@@ -20,7 +20,10 @@ fn lost_response_finishes_job_once() {
     world.pass(Duration::from_secs(2));
     let done = world.layout.done(&job_id(1));
     let ends = |operation: &&crate::store::transaction::Operation| *operation.key() == done;
-    let all = world.commits.iter().flat_map(|(one, _)| &one.operations);
+    let all = world
+        .commits
+        .iter()
+        .flat_map(|(transaction, _)| &transaction.operations);
     assert_eq!(all.filter(ends).count(), 1);
     assert_eq!(world.done(1).unwrap().state, JobState::Finished);
     (2..=9).for_each(|number| world.submit(&job(number)));
@@ -61,7 +64,7 @@ fn outage_of_a_minute() {
     world.submit(&job(2));
     world.running(1);
     world.running(2);
-    world.answers = Answers::Away;
+    world.answers = Answers::Unavailable;
     world.finish(1, "one");
     world.pass(Duration::from_secs(60));
     let tries = world
@@ -122,10 +125,10 @@ fn lost_event_is_recovered() {
     world.pass(Duration::from_secs(10));
     assert_eq!(world.started(), [job_id(1)]);
     world.submit(&job(2));
-    world.tell(Input::StoreChanged(Change::Everything));
+    world.handle(Input::StoreChanged(Change::Everything));
     assert_eq!(world.started().len(), 2);
     world.submit(&job(3));
-    world.tell(Input::Message {
+    world.handle(Input::Message {
         from: super::world::server(1),
         message: crate::wire::Message::JobHint {
             context: super::world::context_id(),
@@ -140,7 +143,7 @@ fn stale_listing_revives_no_job() {
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.slow_reads = true;
-    world.tell(Input::StoreChanged(Change::Everything));
+    world.handle(Input::StoreChanged(Change::Everything));
     world.finish(1, "1");
     assert!(world.done(1).is_some());
     world.release();
@@ -162,7 +165,10 @@ fn late_transaction_finishes_job_once() {
     let done = world.layout.done(&job_id(1));
     let created = world.commits.iter().filter(|(transaction, outcome)| {
         matches!(outcome, CommitOutcome::Committed { .. })
-            && transaction.operations.iter().any(|one| *one.key() == done)
+            && transaction
+                .operations
+                .iter()
+                .any(|operation| *operation.key() == done)
     });
     assert_eq!(created.count(), 1);
     assert_eq!(world.done(1).unwrap().state, JobState::Finished);
@@ -195,7 +201,7 @@ fn only_changed_jobs_are_read() {
     world.kill(2);
     assert_eq!(world.listings, before);
     assert_eq!(world.started().len(), 5);
-    world.tell(Input::StoreChanged(Change::Everything));
+    world.handle(Input::StoreChanged(Change::Everything));
     assert_eq!(world.listings, before + 1);
 }
 
@@ -208,19 +214,19 @@ fn w4_dropped_final_status_is_resent() {
     assert_eq!(world.stop, None);
     world.answers = Answers::AtOnce;
     world.pass(Duration::from_secs(2));
-    assert!(matches!(world.life().phase, DriverPhase::Ended { .. }));
+    assert!(matches!(world.status().phase, DriverPhase::Ended { .. }));
     assert!(world.stop.is_some());
 }
 
-/// E8: a driver that reaches no server would give up after four minutes without a confirmed store
+/// E8: a driver that reaches no server would exit after four minutes without a confirmed store
 /// heartbeat.
 #[test]
 fn w4_read_confirms_lost_store_heartbeat() {
     let mut world = World::ready(&context());
-    let before = world.life().count;
+    let before = world.status().count;
     world.answers = Answers::Lost;
     world.pass(Duration::from_secs(330));
-    assert_eq!(world.life().count, before + 5);
+    assert_eq!(world.status().count, before + 5);
     assert_eq!(world.stop, None);
 }
 
@@ -250,10 +256,10 @@ fn f9_rollback_stops_driver() {
     let mut copy = World::ready(&context());
     copy.submit(&job(1));
     let singleton = copy.layout.singleton();
-    copy.other(|one| one.create(singleton.clone(), "{}".into()));
+    copy.other(|write| write.create(singleton.clone(), "{}".into()));
     world.pass(Duration::from_secs(61));
     world.store = copy.store;
-    world.tell(Input::StoreChanged(Change::Everything));
+    world.handle(Input::StoreChanged(Change::Everything));
     assert_eq!(world.started(), []);
     assert_eq!(world.count(&crate::output::Effect::StopEngine), 1);
     assert!(world.store.get(&singleton).is_none());

@@ -17,8 +17,8 @@ fn ownership_precedes_engine_start() {
     let owner = world.owner().owner.unwrap();
     assert_eq!(owner.driver, DRIVER);
     assert_eq!(owner.process, launch().process);
-    assert_eq!(world.life().phase, DriverPhase::Starting);
-    assert_eq!(world.life().driver, Some(DRIVER));
+    assert_eq!(world.status().phase, DriverPhase::Starting);
+    assert_eq!(world.status().driver, Some(DRIVER));
     assert_eq!(
         world.effects,
         [Effect::StartEngine {
@@ -33,7 +33,7 @@ fn ownership_precedes_engine_start() {
         url: Some("http://10.0.0.1:4040".into()),
     });
     assert_eq!(
-        world.life().phase,
+        world.status().phase,
         DriverPhase::Ready {
             application_id: Some("app-1".into()),
             url: Some("http://10.0.0.1:4040".into()),
@@ -46,16 +46,16 @@ fn ownership_precedes_engine_start() {
 fn late_driver_stops() {
     type Change = fn(&mut World);
     let cases: [(&str, Change); 4] = [
-        ("final", |world| {
-            world.change_context(|one| one.state = ContextState::Error);
+        ("ended", |world| {
+            world.change_context(|context| context.state = ContextState::Error);
         }),
         ("another intent", |world| {
-            world.change_owner(|one| one.intent = IntentNumber(2));
+            world.change_owner(|record| record.intent = IntentNumber(2));
         }),
         ("another driver", |world| {
             let process = launch().process;
             let driver = Incarnation(8);
-            world.change_owner(|one| one.owner = Some(Owner { driver, process }));
+            world.change_owner(|record| record.owner = Some(Owner { driver, process }));
         }),
         ("gone", |world| {
             let key = world.layout.context(&super::world::context_id());
@@ -90,17 +90,17 @@ fn read_confirms_lost_response() {
         application_id: None,
         url: None,
     });
-    assert!(matches!(world.life().phase, DriverPhase::Ready { .. }));
+    assert!(matches!(world.status().phase, DriverPhase::Ready { .. }));
 }
 
 #[test]
 fn changed_context_is_read_again() {
     let mut world = World::launched(&context());
     world.watched = false;
-    world.answers = Answers::Away;
+    world.answers = Answers::Unavailable;
     world.run();
     world.answers = Answers::AtOnce;
-    world.change_context(|one| one.user = "somebody".into());
+    world.change_context(|context| context.user = "somebody".into());
     world.pass(Duration::from_millis(200));
     let Effect::StartEngine { context } = &world.effects[0] else {
         panic!("{:?}", world.effects)
@@ -111,21 +111,21 @@ fn changed_context_is_read_again() {
 #[test]
 fn times_out_without_store() {
     let mut world = World::launched(&context());
-    world.answers = Answers::Away;
+    world.answers = Answers::Unavailable;
     world.run();
     world.pass(Duration::from_secs(29));
     assert_eq!(world.stop, None);
     assert!((20..50).contains(&world.reads), "{} reads", world.reads);
     world.pass(Duration::from_secs(1));
     assert!(matches!(world.stop, Some(StopReason::DriverFenced { .. })));
-    let away = ClusterEvent::StoreReachable { reachable: false };
-    assert_eq!(world.events, [away]);
+    let outage = ClusterEvent::StoreReachable { reachable: false };
+    assert_eq!(world.events, [outage]);
 }
 
 #[test]
 fn stopping_context_starts_no_engine() {
     let mut world = World::launched(&context());
-    world.change_context(|one| one.state = ContextState::Stopping);
+    world.change_context(|context| context.state = ContextState::Stopping);
     world.run();
     assert_eq!(world.effects, []);
     assert_eq!(world.stop, Some(StopReason::DriverDone));
@@ -133,7 +133,7 @@ fn stopping_context_starts_no_engine() {
         orderly: true,
         error: None,
     };
-    assert_eq!(world.life().phase, ended);
+    assert_eq!(world.status().phase, ended);
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn stale_read_does_not_fence() {
     // The first read is answered. A second one begins before the response to the transaction that
     // takes the context.
     world.answers = Answers::Held;
-    world.tell(Input::StoreChanged(Change::Everything));
+    world.handle(Input::StoreChanged(Change::Everything));
     let (reads, commits) = world.split_held();
     let Input::Read {
         outcome: before, ..
@@ -161,7 +161,7 @@ fn stale_read_does_not_fence() {
     else {
         panic!("{reads:?}")
     };
-    world.tell(reads.into_iter().next().unwrap());
+    world.handle(reads.into_iter().next().unwrap());
     assert!(commits.is_empty());
     let (mut later, mut taken) = world.split_held();
     assert_eq!((later.len(), taken.len()), (1, 1));
@@ -176,8 +176,8 @@ fn stale_read_does_not_fence() {
     };
     world.answers = Answers::AtOnce;
     world.slow_reads = false;
-    world.tell(taken.remove(0));
-    world.tell(later.remove(0));
+    world.handle(taken.remove(0));
+    world.handle(later.remove(0));
     assert_eq!(world.stop, None);
     assert_eq!(world.effects.len(), 1, "{:?}", world.effects);
 }
@@ -188,14 +188,17 @@ fn unknown_fields_are_kept() {
     let newer = || [("newer".to_owned(), serde_json::json!([1]))].into();
     let mut world = World::launched(&context());
     world.change_owner(|owner| owner.rest = newer());
-    world.change_life(|life| life.rest = newer());
+    world.change_status(|status| status.rest = newer());
     world.run();
     world.report(EffectReport::EngineReady {
         application_id: None,
         url: None,
     });
-    assert!(matches!(world.life().phase, DriverPhase::Ready { .. }));
-    assert_eq!((world.owner().rest, world.life().rest), (newer(), newer()));
+    assert!(matches!(world.status().phase, DriverPhase::Ready { .. }));
+    assert_eq!(
+        (world.owner().rest, world.status().rest),
+        (newer(), newer())
+    );
     let mut job = super::world::job(1);
     job.rest = newer();
     world.submit(&job);

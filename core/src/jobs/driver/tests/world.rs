@@ -31,7 +31,7 @@ pub(super) enum Answers {
     /// At once.
     AtOnce,
     /// The store is unreachable.
-    Away,
+    Unavailable,
     /// Commits are applied, and their responses are lost.
     Lost,
     /// Commits are applied, and their responses wait for [`World::release`].
@@ -156,7 +156,7 @@ impl World {
             given_up: None,
             rest: Rest::new(),
         };
-        let life = LifeRecord {
+        let status = LifeRecord {
             driver: None,
             phase: DriverPhase::Silent,
             count: 0,
@@ -168,7 +168,7 @@ impl World {
             .create(cluster_key(), encode(&cluster))
             .create(layout.context(&context_id()), encode(context))
             .create(layout.owner(&context_id()), encode(&owner))
-            .create(layout.life(&context_id()), encode(&life));
+            .create(layout.life(&context_id()), encode(&status));
         store.commit(&fill, Stamp(1_000_000));
         Self {
             driver: DriverProcess::new(config.validate().unwrap(), launch, Time::ZERO),
@@ -230,13 +230,13 @@ impl World {
         panic!("the driver does not get quiet");
     }
 
-    pub(super) fn tell(&mut self, input: Input) {
+    pub(super) fn handle(&mut self, input: Input) {
         self.queue.push_back(input);
         self.run();
     }
 
     pub(super) fn report(&mut self, report: EffectReport) {
-        self.tell(Input::EffectReport(report));
+        self.handle(Input::EffectReport(report));
     }
 
     /// Advances the clock, and fires each timeout at its time.
@@ -245,7 +245,7 @@ impl World {
         while let Some(at) = self.driver.poll_timeout().filter(|at| *at <= end) {
             assert!(at > self.now, "a time-out that is due already at {at}");
             self.now = at;
-            self.tell(Input::Timeout);
+            self.handle(Input::Timeout);
         }
         self.now = end;
     }
@@ -259,9 +259,9 @@ impl World {
             Output::Read { ticket, query } => {
                 self.reads += 1;
                 self.listings += query.pages.len();
-                let outcome = if self.answers == Answers::Away {
+                let outcome = if self.answers == Answers::Unavailable {
                     ReadOutcome::Failed {
-                        reason: "away".into(),
+                        reason: "unavailable".into(),
                     }
                 } else {
                     ReadOutcome::Snapshot(self.store.read(&query, self.stamp()))
@@ -280,17 +280,17 @@ impl World {
             Output::Stop(reason) => self.stop = Some(reason),
             Output::Credentials(credentials) => self.credentials.push(credentials),
             Output::Answer { .. } => {}
-            Output::Beat(_) => panic!("a driver has no beats of servers"),
+            Output::Beat(_) => panic!("a driver has no heartbeats of servers"),
         }
     }
 
     fn commit(&mut self, ticket: crate::input::Ticket, transaction: &Transaction) {
-        let reason = || "away".to_owned();
+        let reason = || "unavailable".to_owned();
         let (outcome, changed) = match self.answers {
             Answers::AtOnce | Answers::Held | Answers::Lost => {
                 self.store.commit(transaction, self.stamp())
             }
-            Answers::Away => (CommitOutcome::NotSent { reason: reason() }, BTreeSet::new()),
+            Answers::Unavailable => (CommitOutcome::NotSent { reason: reason() }, BTreeSet::new()),
             Answers::Late | Answers::Dropped => (CommitOutcome::Unknown, BTreeSet::new()),
         };
         self.commits.push((transaction.clone(), outcome.clone()));
@@ -307,10 +307,10 @@ impl World {
         if self.answers == Answers::Late {
             self.late.push_back(transaction.clone());
         }
-        self.tell_changes(changed);
+        self.notify(changed);
     }
 
-    fn tell_changes(&mut self, changed: impl IntoIterator<Item = Key>) {
+    fn notify(&mut self, changed: impl IntoIterator<Item = Key>) {
         if self.watched {
             let changes = changed.into_iter().map(Change::Record);
             self.queue.extend(changes.map(Input::StoreChanged));
@@ -324,7 +324,7 @@ impl World {
         while let Some(transaction) = self.late.pop_front() {
             let (outcome, changed) = self.store.commit(&transaction, self.stamp());
             self.commits.push((transaction, outcome));
-            self.tell_changes(changed);
+            self.notify(changed);
         }
         self.queue.append(&mut self.held);
         self.run();
@@ -344,7 +344,7 @@ impl World {
             .store
             .commit(&change(Transaction::new(id)), self.stamp());
         assert!(matches!(outcome, CommitOutcome::Committed { .. }));
-        self.tell_changes(changed);
+        self.notify(changed);
         self.run();
     }
 
@@ -390,7 +390,7 @@ impl World {
     /// A server names these members in a confirmation.
     pub(super) fn server_names(&mut self, port: u16, members: &[u16]) {
         let servers = members.iter().copied().map(server).collect();
-        self.tell(Input::Message {
+        self.handle(Input::Message {
             from: server(port),
             message: Message::DriverHeard {
                 sequence: 0,
@@ -406,9 +406,9 @@ impl World {
         self.other(|transaction| transaction.put_any(key, encode(&record)));
     }
 
-    pub(super) fn change_life(&mut self, change: impl FnOnce(&mut LifeRecord)) {
+    pub(super) fn change_status(&mut self, change: impl FnOnce(&mut LifeRecord)) {
         let key = self.layout.life(&context_id());
-        let mut record = self.life();
+        let mut record = self.status();
         change(&mut record);
         self.other(|transaction| transaction.put_any(key, encode(&record)));
     }
@@ -425,7 +425,7 @@ impl World {
         self.get(&self.layout.owner(&context_id())).unwrap().value
     }
 
-    pub(super) fn life(&self) -> LifeRecord {
+    pub(super) fn status(&self) -> LifeRecord {
         self.get(&self.layout.life(&context_id())).unwrap().value
     }
 
@@ -458,7 +458,7 @@ impl World {
     }
 
     pub(super) fn count(&self, effect: &Effect) -> usize {
-        self.effects.iter().filter(|one| *one == effect).count()
+        self.effects.iter().filter(|other| *other == effect).count()
     }
 
     pub(super) fn finish(&mut self, number: u16, result: &str) {
@@ -484,6 +484,6 @@ impl World {
 
     pub(super) fn link(&mut self, port: u16) {
         let peer = server(port);
-        self.tell(Input::Link(LinkEvent::Up { peer }));
+        self.handle(Input::Link(LinkEvent::Up { peer }));
     }
 }

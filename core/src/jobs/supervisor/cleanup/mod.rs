@@ -11,15 +11,15 @@
 //!
 //! | stage | waits for |
 //! |---|---|
-//! | looking | a page of each folder of an hour |
-//! | linking | the idempotency keys, last names and jobs linked to a batch of expired records |
-//! | deleting | the commit that deletes the batch, under the singleton's fence (W2) |
-//! | doubting | a read that shows whether a commit with an unknown outcome was applied (W4) |
+//! | `Scanning` | a page of each folder of an hour |
+//! | `ReadingLinks` | the idempotency keys, last names and jobs linked to a batch of expired records |
+//! | `Deleting` | the commit that deletes the batch, under the singleton's fence (W2) |
+//! | `Confirming` | a read that shows whether a commit with an unknown outcome was applied (W4) |
 //!
 //! The holder's host sweeps the objects of the binary store that no record references, because it
 //! can list them: see [`crate::records::orphans`].
 
-mod past;
+mod expired;
 
 use super::{Supervisor, SupervisorOp};
 use crate::jobs::purpose::{NodeHandle, Purpose};
@@ -33,15 +33,15 @@ use crate::store::key::Key;
 use crate::store::own::encode;
 use crate::store::transaction::{CommitOutcome, Query, ReadOutcome, Snapshot, Transaction};
 use crate::time::Time;
-use past::{Item, Rules};
+use expired::{Item, Rules};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// This, [`FAR_EVERY`] and [`LOOK_PACE`] shrink with the interval of the passes.
+/// This, [`FAR_EVERY`] and [`SCAN_PACE`] shrink with the interval of the passes.
 const FIRST_AFTER: Duration = Duration::from_secs(120);
 const FAR_EVERY: Duration = Duration::from_secs(24 * 3_600);
 /// The pauses between the scans of two hours, and between two transactions.
-const LOOK_PACE: Duration = Duration::from_secs(1);
+const SCAN_PACE: Duration = Duration::from_secs(1);
 const DELETE_PACE: Duration = Duration::from_millis(100);
 /// The items per transaction. Each deletes at most three records, which stays below the limit on
 /// operations (W6).
@@ -52,10 +52,10 @@ const ITEMS_AT_ONCE: usize = 40;
 enum Stage {
     #[default]
     Idle,
-    Looking(u64, Query),
-    Linking(Vec<Item>),
+    Scanning(u64, Query),
+    ReadingLinks(Vec<Item>),
     Deleting(Vec<Item>),
-    Doubting(Vec<Item>),
+    Confirming(Vec<Item>),
 }
 
 /// The progress of the current pass.
@@ -72,7 +72,7 @@ pub(super) struct Cleanup {
     /// The expired items of the pages read last; the page size limits their number.
     items: VecDeque<Item>,
     /// This many items are deleted one by one, because the store refused a transaction with them.
-    alone: usize,
+    retried_singly: usize,
     stage: Stage,
 }
 
@@ -88,7 +88,7 @@ impl Supervisor {
         }
         let Some(layout) = node.layout() else {
             self.cleanup
-                .rest(now, node.cleanup_times().scale(LOOK_PACE));
+                .rest(now, node.cleanup_times().scale(SCAN_PACE));
             return;
         };
         if !self.cleanup.items.is_empty() {
@@ -96,7 +96,7 @@ impl Supervisor {
             return;
         }
         if let Some((hour, query)) = self.cleanup.unread.take() {
-            self.look(node, hour, query);
+            self.scan(node, hour, query);
             return;
         }
         let rules = rules(node);
@@ -121,7 +121,7 @@ impl Supervisor {
             let far = std::mem::replace(&mut self.cleanup.hours, near);
             self.cleanup.hours.extend(far);
         }
-        self.look(node, hour, rules.look(&layout, hour));
+        self.scan(node, hour, rules.scan(&layout, hour));
     }
 
     pub(super) fn cleanup_deadline(&self) -> Option<Time> {
@@ -133,30 +133,30 @@ impl Supervisor {
     pub(super) fn cleanup_was_read(&mut self, node: &mut NodeHandle<'_>, outcome: &ReadOutcome) {
         let stage = std::mem::take(&mut self.cleanup.stage);
         self.cleanup
-            .rest(node.now(), node.cleanup_times().scale(LOOK_PACE));
+            .rest(node.now(), node.cleanup_times().scale(SCAN_PACE));
         let (Some(layout), ReadOutcome::Snapshot(found)) = (node.layout(), outcome) else {
             // The store is unavailable, or the pages were too large.
-            if let Stage::Looking(hour, query) = stage {
+            if let Stage::Scanning(hour, query) = stage {
                 self.cleanup.unread = in_smaller_pages(query).map(|query| (hour, query));
             }
             return;
         };
         match stage {
             Stage::Idle | Stage::Deleting(_) => {}
-            Stage::Looking(hour, query) => {
+            Stage::Scanning(hour, query) => {
                 self.cleanup.unread = query.next_pages(found).map(|next| (hour, next));
-                let (items, damaged) = rules(node).past(&layout, hour, found);
+                let (items, damaged) = rules(node).expired(&layout, hour, found);
                 if let Some(error) = damaged {
                     node.warn(&error);
                 }
                 self.cleanup.items = items;
-                self.cleanup.alone = 0;
+                self.cleanup.retried_singly = 0;
                 if !self.cleanup.items.is_empty() {
                     self.link(node);
                 }
             }
-            Stage::Linking(items) => self.delete(node, &layout, items, found),
-            Stage::Doubting(mut items) => {
+            Stage::ReadingLinks(items) => self.delete(node, &layout, items, found),
+            Stage::Confirming(mut items) => {
                 // The read does not show whether expiries were applied. The sweep deletes their
                 // objects.
                 items.retain(|item| item.expiry.is_none());
@@ -185,26 +185,26 @@ impl Supervisor {
             CommitOutcome::Unknown => {
                 let query = Query::keys(items.iter().flat_map(removed).cloned());
                 if !query.keys.is_empty() {
-                    self.cleanup.stage = Stage::Doubting(items);
+                    self.cleanup.stage = Stage::Confirming(items);
                     self.read(node, query);
                 }
             }
             // A record changed meanwhile. Retry one by one, so that it does not block the others.
             CommitOutcome::Refused { operation } if *operation > 0 && items.len() > 1 => {
-                self.cleanup.alone = items.len();
+                self.cleanup.retried_singly = items.len();
                 for item in items.into_iter().rev() {
                     self.cleanup.items.push_front(item);
                 }
             }
             CommitOutcome::Refused { .. } | CommitOutcome::NotSent { .. } => {
                 self.cleanup
-                    .rest(node.now(), node.cleanup_times().scale(LOOK_PACE));
+                    .rest(node.now(), node.cleanup_times().scale(SCAN_PACE));
             }
         }
     }
 
-    fn look(&mut self, node: &mut NodeHandle<'_>, hour: u64, query: Query) {
-        self.cleanup.stage = Stage::Looking(hour, query.clone());
+    fn scan(&mut self, node: &mut NodeHandle<'_>, hour: u64, query: Query) {
+        self.cleanup.stage = Stage::Scanning(hour, query.clone());
         self.read(node, query);
     }
 
@@ -218,7 +218,7 @@ impl Supervisor {
             }
             return;
         }
-        self.cleanup.stage = Stage::Linking(items);
+        self.cleanup.stage = Stage::ReadingLinks(items);
         self.read(node, query);
     }
 
@@ -244,7 +244,7 @@ impl Supervisor {
             let item = if item.place.is_some() {
                 match rules.placed(layout, &item, found) {
                     None => {
-                        self.cleanup.look_at(item.hour);
+                        self.cleanup.add_hour(item.hour);
                         continue;
                     }
                     // The job's idempotency key has not been read yet.
@@ -289,14 +289,18 @@ impl Cleanup {
     }
 
     /// Adds this hour to the current pass.
-    fn look_at(&mut self, hour: Option<u64>) {
+    fn add_hour(&mut self, hour: Option<u64>) {
         let new = hour.filter(|hour| !self.hours.contains(hour));
         self.hours.extend(new);
     }
 
     fn take_some(&mut self) -> Vec<Item> {
-        let count = if self.alone > 0 { 1 } else { ITEMS_AT_ONCE };
-        self.alone = self.alone.saturating_sub(1);
+        let count = if self.retried_singly > 0 {
+            1
+        } else {
+            ITEMS_AT_ONCE
+        };
+        self.retried_singly = self.retried_singly.saturating_sub(1);
         let count = count.min(self.items.len());
         self.items.drain(..count).collect()
     }
@@ -307,8 +311,8 @@ fn in_smaller_pages(mut query: Query) -> Option<Query> {
     for page in query.pages.values_mut() {
         page.records /= 4;
     }
-    let least = query.pages.values().map(|page| page.records).min();
-    least.is_some_and(|least| least > 0).then_some(query)
+    let min = query.pages.values().map(|page| page.records).min();
+    min.is_some_and(|min| min > 0).then_some(query)
 }
 
 fn rules(node: &NodeHandle<'_>) -> Rules {
@@ -346,7 +350,8 @@ fn remove(mut transaction: Transaction, item: &Item, found: &Snapshot) -> Transa
     });
     let last = item.last.as_ref().filter(|(key, context)| {
         let stored = found.records.get(key);
-        let record = stored.and_then(|one| decode::<NameRecord>(key, "a last name", one).ok());
+        let record =
+            stored.and_then(|stored| decode::<NameRecord>(key, "a last name", stored).ok());
         record.is_some_and(|record| record.value.context == *context)
     });
     let linked = key.map(|(key, _)| key).into_iter();

@@ -33,16 +33,16 @@ pub(super) struct Reader {
 }
 
 /// The result of one read.
-pub(super) enum Reading {
+pub(super) enum ReadResult {
     /// There is no such object.
     Absent,
     /// Another read is needed.
     Incomplete,
-    Complete(Box<Scene>),
+    Complete(Box<ObjectView>),
 }
 
 /// An object with its context and its last job. These two are not read for a released object.
-pub(super) struct Scene {
+pub(super) struct ObjectView {
     pub(super) object: Versioned<ObjectRecord>,
     pub(super) context: ContextStatus,
     pub(super) job: JobStatus,
@@ -110,12 +110,12 @@ impl Reader {
         &mut self,
         layout: &Layout,
         found: &Snapshot,
-    ) -> Result<Reading, RecordError> {
+    ) -> Result<ReadResult, RecordError> {
         let key = layout.livy_object(self.id);
         let Some(object) = find::<ObjectRecord>(found, &key, "a batch or session")? else {
-            return Ok(Reading::Absent);
+            return Ok(ReadResult::Absent);
         };
-        let asked = self.keys(layout);
+        let requested = self.keys(layout);
         let before = self.known.replace(object.value.clone());
         for number in self.kept(&object.value) {
             let key = layout.livy_statement(self.id.number, number);
@@ -125,18 +125,18 @@ impl Reader {
         }
         let has_same_driver = before.is_some_and(|before| before.driver == object.value.driver);
         let is_released = object.value.released.is_some();
-        if !self.keys(layout).is_subset(&asked) || !(has_same_driver || is_released) {
+        if !self.keys(layout).is_subset(&requested) || !(has_same_driver || is_released) {
             self.has_missed = false;
-            return Ok(Reading::Incomplete);
+            return Ok(ReadResult::Incomplete);
         }
-        let scene = Scene::new(layout, object, found)?;
+        let view = ObjectView::new(layout, object, found)?;
         let is_missed =
-            matches!(scene.context, ContextStatus::Gone) || matches!(scene.job, JobStatus::Gone);
+            matches!(view.context, ContextStatus::Gone) || matches!(view.job, JobStatus::Gone);
         if is_missed && !is_released && !replace(&mut self.has_missed, true) {
-            return Ok(Reading::Incomplete);
+            return Ok(ReadResult::Incomplete);
         }
         self.has_missed = false;
-        Ok(Reading::Complete(Box::new(scene)))
+        Ok(ReadResult::Complete(Box::new(view)))
     }
 
     /// The requested statements that the session still has.
@@ -182,22 +182,22 @@ pub(super) fn context_keys(layout: &Layout, record: &ObjectRecord) -> Vec<Key> {
     keys
 }
 
-impl Scene {
+impl ObjectView {
     fn new(
         layout: &Layout,
         object: Versioned<ObjectRecord>,
         found: &Snapshot,
     ) -> Result<Self, RecordError> {
-        let mut scene = Self {
+        let mut view = Self {
             object,
             context: ContextStatus::Gone,
             job: JobStatus::Gone,
             creation: None,
             found: found.clone(),
         };
-        let record = &scene.object.value;
+        let record = &view.object.value;
         if record.released.is_some() {
-            return Ok(scene);
+            return Ok(view);
         }
         let id = &record.context;
         let call = CallId::new(record.context.as_str());
@@ -211,7 +211,7 @@ impl Scene {
                 ContextStatus::Live(live, owner.map(Box::new))
             }
             _ if creation.as_ref().is_some_and(made_no_context) => ContextStatus::Refused,
-            _ if scene.has(&layout.call(&call))
+            _ if view.has(&layout.call(&call))
                 || creation.as_ref().and_then(spare_of).is_some() =>
             {
                 ContextStatus::Requested
@@ -219,11 +219,11 @@ impl Scene {
             _ => ContextStatus::Gone,
         };
         let job = match &record.job {
-            Some(job) => scene.job_status(layout, job)?,
+            Some(job) => view.job_status(layout, job)?,
             None => JobStatus::NotSubmitted,
         };
-        (scene.context, scene.job, scene.creation) = (context, job, creation);
-        Ok(scene)
+        (view.context, view.job, view.creation) = (context, job, creation);
+        Ok(view)
     }
 
     /// The store's time of the read.

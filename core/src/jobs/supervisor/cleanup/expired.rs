@@ -95,7 +95,7 @@ impl Rules {
         Stamp(self.now.0.saturating_sub(age))
     }
 
-    fn is_past(&self, stored: &Stored, after: Duration) -> bool {
+    fn has_expired(&self, stored: &Stored, after: Duration) -> bool {
         last_written(stored) <= self.ago(after)
     }
 
@@ -116,11 +116,11 @@ impl Rules {
 
     /// The query for an hour's first pages; further pages follow until the hour is read. It
     /// includes records in a terminal state only if any of them may have expired.
-    pub(super) fn look(&self, layout: &Layout, hour: u64) -> Query {
-        let past = hour <= self.ago(self.grace.min(self.keep)).hour();
+    pub(super) fn scan(&self, layout: &Layout, hour: u64) -> Query {
+        let may_have_expired = hour <= self.ago(self.grace.min(self.keep)).hour();
         let finals = ["done", "ended", "settled", "long-lived"]
             .into_iter()
-            .filter(|_| past)
+            .filter(|_| may_have_expired)
             .chain(["job-context"]);
         finals.fold(Query::default(), |query, what| {
             query.with_page(layout.hour(what, hour), PAGE_RECORDS)
@@ -129,7 +129,7 @@ impl Rules {
 
     /// The expired items among an hour's records. Unreadable records are left in place, and the
     /// first one's error is returned.
-    pub(super) fn past(
+    pub(super) fn expired(
         &self,
         layout: &Layout,
         hour: u64,
@@ -181,8 +181,8 @@ impl Rules {
         } else {
             self.keep
         };
-        let gone = self.is_past(stored, keep);
-        let key_gone = idempotency.is_some() && self.is_past(stored, self.grace);
+        let gone = self.has_expired(stored, keep);
+        let key_gone = idempotency.is_some() && self.has_expired(stored, self.grace);
         (gone || key_gone).then(|| Item {
             record: gone.then(|| (key.clone(), stored.version)),
             key: idempotency,
@@ -201,8 +201,8 @@ impl Rules {
         if job.imported().is_some() {
             // An imported job's record was written after its end, and passes scan only the hours
             // near its end.
-            let is_past = job.ended.unwrap_or(job.started) <= self.ago(self.keep);
-            return is_past.then(|| Item {
+            let has_expired = job.ended.unwrap_or(job.started) <= self.ago(self.keep);
+            return has_expired.then(|| Item {
                 record: Some((key.clone(), stored.version)),
                 pointer: Some(layout.imported(&job.id)),
                 objects: objects(&job),
@@ -217,7 +217,7 @@ impl Rules {
             });
         }
         let Some(mut item) = self.item(key, stored, job_key(layout, &job)) else {
-            return self.is_past(stored, self.keep).then(|| Item {
+            return self.has_expired(stored, self.keep).then(|| Item {
                 objects: objects(&job),
                 expiry: Some(Expiry {
                     record: (key.clone(), stored.version),
@@ -240,7 +240,7 @@ impl Rules {
         stored: &Stored,
         call: &Versioned<CallRecord>,
     ) -> Option<Item> {
-        if call.value.is_short_lived() && self.is_past(stored, self.grace) {
+        if call.value.is_short_lived() && self.has_expired(stored, self.grace) {
             // Its key was deleted when it was settled.
             return Some(Item {
                 record: Some((key.clone(), stored.version)),
@@ -277,11 +277,12 @@ impl Rules {
     ) -> Option<Item> {
         // A job's id consists of letters, digits and dashes, so its name in the path equals the id.
         let job = JobId::new(key.name());
-        self.is_past(stored, self.refused_after()).then(|| Item {
-            record: Some((key.clone(), stored.version)),
-            place: Some(layout.job(&place.value.context, &job)),
-            ..Item::default()
-        })
+        self.has_expired(stored, self.refused_after())
+            .then(|| Item {
+                record: Some((key.clone(), stored.version)),
+                place: Some(layout.job(&place.value.context, &job)),
+                ..Item::default()
+            })
     }
 
     /// An index entry is deleted after the record that it points to, which a scan of that record's
@@ -293,7 +294,7 @@ impl Rules {
         named: Versioned<LongLivedRecord>,
     ) -> Option<Item> {
         let place = named.value.record;
-        self.is_past(stored, self.keep).then(|| Item {
+        self.has_expired(stored, self.keep).then(|| Item {
             record: Some((key.clone(), stored.version)),
             hour: hour_of(place.name()),
             place: Some(place),
@@ -315,7 +316,7 @@ impl Rules {
         let job = decode::<JobRecord>(&place, "a job", stored).ok()?.value;
         let refused = matches!(job.state, JobState::Refused { .. });
         planted!(WaitingIsRefused if job.state == JobState::Submitted => let refused = true);
-        (refused && self.is_past(stored, self.refused_after())).then(|| Item {
+        (refused && self.has_expired(stored, self.refused_after())).then(|| Item {
             record: item.record.clone(),
             key: job_key(layout, &job),
             job: Some((place, stored.version)),
@@ -387,7 +388,7 @@ mod tests {
         let layout = Layout::new(&crate::identity::ClusterId::new("k"));
         let rules = rules(72);
         let hour = rules.now.hour();
-        assert_eq!(rules.look(&layout, hour - 23).pages.len(), 1);
-        assert_eq!(rules.look(&layout, hour - 24).pages.len(), 5);
+        assert_eq!(rules.scan(&layout, hour - 23).pages.len(), 1);
+        assert_eq!(rules.scan(&layout, hour - 24).pages.len(), 5);
     }
 }

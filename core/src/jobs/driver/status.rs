@@ -81,12 +81,12 @@ impl DriverStatus {
     }
 
     /// Sets the phase that later writes report.
-    pub(super) fn say(&mut self, phase: DriverPhase) {
+    pub(super) fn set_phase(&mut self, phase: DriverPhase) {
         self.wanted = phase;
     }
 
     /// Whether the phase to report is that the driver is about to exit.
-    pub(super) const fn says_ended(&self) -> bool {
+    pub(super) const fn reports_end(&self) -> bool {
         matches!(self.wanted, DriverPhase::Ended { .. })
     }
 
@@ -138,13 +138,13 @@ impl DriverStatus {
         &mut self,
         fence: Version,
         queue: Option<Queue>,
-        room: &mut QueueCredits,
+        credits: &mut QueueCredits,
         env: &mut Env,
     ) {
         let places = queue.map_or(0, |queue| QueueCredits::places(queue, env));
         let is_compiling =
             self.compilation == Compilation::Running && self.wanted == DriverPhase::Starting;
-        let news = self.record.phase != self.wanted
+        let must_write = self.record.phase != self.wanted
             || self.record.is_compiling() != is_compiling
             || self.record.job_fault() != self.job_fault
             || self.record.is_unclaimed() != self.is_unclaimed
@@ -153,8 +153,8 @@ impl DriverStatus {
                 .is_some_and(|attempt| !self.record.is_moving(attempt))
             || env.now >= self.heartbeat_at
             || (queue.is_none() && self.record.room > 0)
-            || room.is_past(places, env);
-        if !news || self.due().is_none() || !env.store.is_open() {
+            || credits.is_past(places, env);
+        if !must_write || self.due().is_none() || !env.store.is_open() {
             return;
         }
         let mut record = self.record.clone();
@@ -171,12 +171,12 @@ impl DriverStatus {
         if let Some(lease) = &self.lease {
             record.set_lease(lease);
         }
-        room.offered(places, env);
+        credits.offered(places, env);
         let transaction = env
             .outbox
             .transaction()
             .check(env.keys.owner.clone(), fence)
-            .put(env.keys.life.clone(), encode(&record), self.version);
+            .put(env.keys.status.clone(), encode(&record), self.version);
         let id = transaction.id.clone();
         let ticket = env.outbox.commit(transaction);
         self.write = Some(Write {
@@ -239,7 +239,7 @@ impl DriverStatus {
         self.record.room = found.value.room;
         self.record.rest = found.value.rest;
         let mine = found.value.driver == Some(env.launch.identity.incarnation);
-        if mine && self.says_ended() && self.record.phase == self.wanted {
+        if mine && self.reports_end() && self.record.phase == self.wanted {
             WriteResult::Ended
         } else {
             WriteResult::Other
