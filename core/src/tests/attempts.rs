@@ -99,6 +99,7 @@ fn e8_restart_awaits_reachable_servers_kill() {
     }
 }
 
+/// A death during a store outage is attributed to the lease only at its expiry.
 #[test]
 fn e7_death_blames_only_expired_lease() {
     for (dies_after, cause) in [

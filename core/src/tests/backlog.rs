@@ -94,6 +94,7 @@ fn c8_accepted_creation_behind_backlog_settles() {
     assert!(left(&world) > 1_000);
 }
 
+/// A decision that has failed reads only its own records again.
 #[test]
 fn c8_decisions_in_flight_are_limited() {
     let mut world = World::member(2, &[1, 2], 1);
@@ -119,6 +120,7 @@ fn c8_decisions_in_flight_are_limited() {
     assert_eq!(left(&world), 31, "the others pass through the free place");
 }
 
+/// The record keeps out a late write, and is then deleted in a batch.
 #[test]
 fn c9_refusal_kept_fifteen_minutes() {
     let mut world = World::with_context();
@@ -174,6 +176,7 @@ fn leave_stuck_backlog(world: &mut World) {
     (100..1_000).for_each(|n| world.hold(layout().settled(&call_id(n))));
 }
 
+/// An unknown creation of a starting context is read by name only behind a backlog.
 #[test]
 fn c8_backlog_makes_creation_read_directly() {
     let mut world = World::holder();

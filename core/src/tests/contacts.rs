@@ -30,6 +30,7 @@ fn f1_disconnect_forgets_answer() {
     assert_eq!(joins(&world), [(1, 3)]);
 }
 
+/// A member that cannot write declines joiners only if the holder is unreachable.
 #[test]
 fn f1_read_only_member_needs_holder() {
     for (holder, peer_is_alive, accepts) in [(1, true, true), (2, true, true), (2, false, false)] {

@@ -38,6 +38,7 @@ fn r3_removed_member_is_not_reachable() {
     assert_eq!(*world.plan.beat.unwrap().hears, [s(2)].into());
 }
 
+/// Any input, not only a timeout, finds a member unreachable.
 #[test]
 fn r3_heartbeat_reverses_unreachability() {
     let mut world = World::member(1, &[1, 2, 3], 3);

@@ -13,6 +13,7 @@ fn with_job(state: JobState) -> World {
     world
 }
 
+/// Both clients learn that the kill is in progress.
 #[test]
 fn j3_two_kills_share_one_write() {
     let mut world = with_job(JobState::Running);

@@ -400,6 +400,7 @@ fn says_that_it_exits(world: &mut World, n: u16) {
     });
 }
 
+/// A server drains if another is joining, or is still leaving.
 #[test]
 fn s3_drain_lasts_exactly_its_delay() {
     let mut with_joiner = World::member(1, &[1], 1);
@@ -416,6 +417,7 @@ fn s3_drain_lasts_exactly_its_delay() {
     }
 }
 
+/// The leaver also removes no member but itself.
 #[test]
 fn s8_exiting_member_is_no_successor() {
     let mut world = World::member(3, &[1, 2, 3, 4], 3);

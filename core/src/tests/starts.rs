@@ -78,6 +78,7 @@ fn assert_failed(world: &World, request: u64, text: &str) {
     assert!(error.message.contains(text), "{text}: {error:?}");
 }
 
+/// A failure between two requests goes to the second, and only then frees the key.
 #[test]
 fn c12_unreported_failure_keeps_key() {
     for request in REQUESTS {
@@ -101,6 +102,7 @@ fn c12_unreported_failure_keeps_key() {
     }
 }
 
+/// A failure waits for a client that hung up, but not if another body uses the key.
 #[test]
 fn c12_unreported_failure_yields_to_correction() {
     for request in REQUESTS {

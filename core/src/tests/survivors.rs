@@ -26,6 +26,7 @@ pub(super) fn assert_acts_after(world: &mut World, millis: u64, side: &[u16]) {
     assert_eq!(world.members(), Vec::from_iter(side.iter().copied().map(s)));
 }
 
+/// A side yields to a larger or preferred one.
 #[test]
 fn r9_lower_side_yields_then_announces() {
     for (gone, rival, side) in [
@@ -41,6 +42,7 @@ fn r9_lower_side_yields_then_announces() {
     }
 }
 
+/// An answer to a lower side costs no time.
 #[test]
 fn r9_equal_ignored_lower_answered() {
     for (rival, writes) in [(&[2, 3][..], 1), (&[2], 2)] {

@@ -245,6 +245,7 @@ fn o6_small_store_is_left_alone() {
     assert_eq!((site.reads, site.objects.len()), (reads, 0));
 }
 
+/// It expires only if no accountant runs.
 #[test]
 fn o6_full_level_survives_failover() {
     let mut site = Site::new(0);

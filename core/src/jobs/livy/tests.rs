@@ -436,6 +436,7 @@ fn report_includes_context() {
     );
 }
 
+/// Both reads must have missed the same job.
 #[test]
 fn gone_job_needs_two_misses() {
     let mut site = Site::new();

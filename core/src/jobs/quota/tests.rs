@@ -98,6 +98,7 @@ fn q2_unmetered_writes_count_after_restart() {
     assert_eq!(site.upload("ann", own(3), 0), Err(10));
 }
 
+/// A user counts for a role from the first request with it until one without.
 #[test]
 fn q4_role_membership_follows_requests() {
     let mut site = Site::default();
@@ -244,6 +245,7 @@ impl Site {
     }
 }
 
+/// A count reads only its user's jobs, until an earlier release admits one.
 #[test]
 fn q7_index_limits_reads_until_invalidated() {
     let mut site = Site::with_jobs_of_bob();

@@ -324,6 +324,7 @@ fn f12_slow_clock_hides_no_loss() {
     }
 }
 
+/// A loss is old if the site has written a store heartbeat since.
 #[test]
 fn f12_upgrade_ignores_old_loss() {
     let mut world = World::after_loss();

@@ -126,6 +126,7 @@ fn interruption_defers_refusals() {
     }
 }
 
+/// A kill needs no free seat.
 #[test]
 fn fewest_seats_go_first() {
     let (mut server, seated) = Server::full();
@@ -182,6 +183,7 @@ fn deferred_writes_yield_to_new() {
     assert_eq!(server.count(&old, Some(Ok(()))), 200);
 }
 
+/// Four requests get a seat during the outage.
 #[test]
 fn outage_prefers_newest_impatient_request() {
     let (mut server, seated) = Server::full();
