@@ -7,3 +7,4 @@ pub(crate) mod import;
 pub(crate) mod ownership;
 pub(crate) mod preflight;
 pub(crate) mod space;
+pub(crate) mod stores;

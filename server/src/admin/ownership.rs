@@ -3,7 +3,8 @@
 //! The stores make their files private. What root creates in the folder of the service's user, that
 //! user cannot open, and the servers then fail long after the command that caused it.
 
-use doyen_config::{BinaryKind, Settings, StoreKind};
+use super::stores::backend;
+use doyen_config::{BinaryKind, Settings};
 use doyen_support::exit::Failure;
 use rustix::fs::{Access, access};
 use rustix::process::geteuid;
@@ -44,7 +45,7 @@ pub(crate) fn check_restore(settings: &Settings) -> Result<(), Failure> {
 }
 
 fn records(settings: &Settings) -> Option<PathBuf> {
-    (settings.store == StoreKind::Embedded).then(|| settings.data_dir.join("store"))
+    Some(backend(&settings.store).local_files(settings)?.folder)
 }
 
 fn binaries(settings: &Settings) -> Option<PathBuf> {

@@ -4,11 +4,11 @@
 //! only reads are checked with the configuration.
 
 use super::ownership;
+use super::stores::backend;
 use anyhow::anyhow;
 use doyen_auth::engine_user::EngineUser;
 use doyen_config::features::engine_user;
-use doyen_config::{BinaryKind, Configuration, Problem, Settings, StoreKind};
-use doyen_metadata::embedded;
+use doyen_config::{BinaryKind, Configuration, Problem, Settings};
 use doyen_stores::binaries::cache;
 use doyen_support::exit;
 use doyen_support::exit::Failure;
@@ -41,7 +41,11 @@ pub(crate) fn obstacles(configuration: &Configuration) -> Vec<Obstacle> {
     let account = account.map_or(Ok(()), |name| may_enter(name, data));
     let checks = [
         ("data-dir", DATA_DIR, data_dir(settings)),
-        ("store", DATA_DIR, embedded_store(settings)),
+        (
+            "store",
+            DATA_DIR,
+            backend(&settings.store).check_host(settings),
+        ),
         ("cache", CACHE, cache_dir(&settings.cache_dir)),
         ("binaries", BINARIES_DIR, binaries(settings)),
         ("audit-log", AUDIT_LOG, audit_log),
@@ -107,19 +111,10 @@ pub(crate) fn shared_folder(settings: &Settings) -> anyhow::Result<()> {
 
 fn data_dir(settings: &Settings) -> Result<(), Failure> {
     ownership::check_server(settings)?;
-    let folder = &settings.data_dir;
-    let has_store = settings.store == StoreKind::Embedded;
-    let below = ["spool", "drivers"].into_iter();
-    let mut below = below.chain(has_store.then_some("store"));
-    below.try_for_each(|name| creatable(&folder.join(name)))
-}
-
-fn embedded_store(settings: &Settings) -> Result<(), Failure> {
-    if settings.store != StoreKind::Embedded {
-        return Ok(());
-    }
-    embedded::refuse_network_file_system(nearest_existing(&settings.data_dir))
-        .map_err(Failure::usage)
+    let own = ["spool", "drivers"].map(|name| settings.data_dir.join(name));
+    let store = backend(&settings.store).local_files(settings);
+    let mut folders = own.into_iter().chain(store.map(|files| files.folder));
+    folders.try_for_each(|folder| creatable(&folder))
 }
 
 fn cache_dir(folder: &Path) -> Result<(), Failure> {

@@ -6,13 +6,12 @@ use super::stores::Stores;
 use crate::admin::backup;
 use crate::admin::backup::{RestoreOptions, Restored, Site, Summary, Verified};
 use crate::admin::ownership;
+use crate::admin::stores::backend;
 use anyhow::anyhow;
-use doyen_config::{BinaryKind, Settings, StoreKind};
+use doyen_config::{BinaryKind, Settings};
 use doyen_core::jobs::recovery::{Marker, RepairOptions, Repaired};
 use doyen_core::records::layout::cluster_key;
 use doyen_core::store::transaction::{Query, ReadOutcome};
-use doyen_metadata::embedded::listing::database;
-use doyen_metadata::folders::{FolderList, PostgresFolders};
 use doyen_runtime::store::MetaDataDao;
 use doyen_support::exit::Failure;
 use serde::Serialize;
@@ -183,26 +182,20 @@ fn open_site(settings: &Settings) -> Result<Site, Failure> {
     let data_dir = fs::canonicalize(&settings.data_dir);
     let data_dir = data_dir.unwrap_or_else(|_| settings.data_dir.clone());
     let stores = Stores::open_unprobed(settings, &data_dir)?;
-    let (store_kind, folders): (_, Arc<dyn FolderList>) = match &settings.store {
-        StoreKind::Embedded => ("embedded", stores.folders),
-        StoreKind::ZooKeeper(_) => ("zookeeper", stores.folders),
-        // On a connection of its own, a list may take longer than a store operation.
-        StoreKind::Postgres(options) => {
-            ("postgres", Arc::new(PostgresFolders::new(options.clone())))
-        }
-    };
+    let folders = backend(&settings.store).bulk_folder_list();
     Ok(Site {
         runtime: tokio::runtime::Handle::current(),
         metadata: stores.metadata,
         binaries: stores.binaries,
-        folders,
-        store_kind,
+        folders: folders.unwrap_or(stores.folders),
+        store_kind: settings.store.clone(),
     })
 }
 
 /// Opening a local store would create it, and the backup of a wrong folder would be empty.
 fn check_local_stores_exist(settings: &Settings) -> Result<(), Failure> {
-    let records = (settings.store == StoreKind::Embedded).then(|| database(&settings.data_dir));
+    let records = backend(&settings.store).local_files(settings);
+    let records = records.map(|files| files.database);
     let files = settings.binaries == BinaryKind::Files;
     let binaries = files.then(|| settings.binaries_dir.join("binaries"));
     for path in records.into_iter().chain(binaries) {

@@ -2,7 +2,6 @@
 
 use super::server::Site;
 use super::tasks::follow_events;
-use doyen_config::StoreKind;
 use doyen_core::jobs::host_report::{CHECK_INTERVAL, HostReport};
 use doyen_core::output::ClusterEvent;
 use doyen_core::records::host_fault::{HostFault, REMEMBERED_FOR};
@@ -34,7 +33,7 @@ pub(super) fn start(site: &Site<'_>) {
     site.tasks
         .spawn("the check of disks", keep_checking(server, check, found));
     // The embedded store is on the same disk, and so are all its servers.
-    if storage.store != StoreKind::Embedded {
+    if storage.store.is_remote() {
         store_findings(site, fault);
     }
     follow_holder(site);

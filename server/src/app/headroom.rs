@@ -2,7 +2,7 @@
 
 use super::server::Site;
 use crate::admin::space;
-use doyen_config::{BinaryKind, Settings, StoreKind};
+use doyen_config::{BinaryKind, Settings};
 use doyen_service::headroom::{Headroom, Space, Store};
 use doyen_service::tasks::budget::Accounting;
 use std::sync::Arc;
@@ -39,11 +39,10 @@ pub(super) fn start(site: &Site<'_>) -> Headroom {
 }
 
 async fn keep_measuring(store: Store, settings: Arc<Settings>, headroom: Headroom) {
-    let (delay, interval) = match (store, &settings.store, &settings.binaries) {
-        (Store::Metadata, StoreKind::Embedded, _) | (Store::Binaries, _, BinaryKind::Files) => {
-            (Duration::ZERO, INTERVAL)
-        }
-        (Store::Binaries, _, BinaryKind::Hdfs(_)) => (REMOTE_DELAY, HDFS_INTERVAL),
+    let (delay, interval) = match (store, &settings.binaries) {
+        (Store::Metadata, _) if !settings.store.is_remote() => (Duration::ZERO, INTERVAL),
+        (Store::Binaries, BinaryKind::Files) => (Duration::ZERO, INTERVAL),
+        (Store::Binaries, BinaryKind::Hdfs(_)) => (REMOTE_DELAY, HDFS_INTERVAL),
         _ => (REMOTE_DELAY, INTERVAL),
     };
     sleep(delay).await;

@@ -22,7 +22,7 @@ pub(super) enum Admission {
 
 struct GuardHost {
     requests: Requests,
-    history: super::stores::History,
+    history: crate::admin::stores::History,
     watermark: WatermarkFile,
     admission: watch::Sender<Admission>,
 }
@@ -51,7 +51,7 @@ impl GuardHost {
         match request {
             Request::Evidence(cluster) => {
                 let is_remembered = self.watermark.remembers(cluster.as_ref());
-                let evidence = self.history.current().map(|history| Evidence {
+                let evidence = (self.history)().map(|history| Evidence {
                     history,
                     is_remembered,
                 });

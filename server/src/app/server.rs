@@ -5,6 +5,7 @@ use super::incarnation::parts;
 use super::request_thread::RequestThread;
 use super::stores::Stores;
 use super::watermark::WatermarkFile;
+use crate::admin::stores::backend;
 use async_trait::async_trait;
 use doyen_api as api;
 use doyen_api::http::access::Access;
@@ -13,7 +14,7 @@ use doyen_api::{Gateway, GatewayRequest, Http, HttpSettings, ServeLimits};
 use doyen_config::drivers::without_stores;
 use doyen_config::features::driver_access::DriverAccess;
 use doyen_config::features::isolation::{self, Isolation};
-use doyen_config::{BinaryKind, Configuration, StoreKind, is_loopback, parse_untrusted};
+use doyen_config::{BinaryKind, Configuration, is_loopback, parse_untrusted};
 use doyen_core::identity::Role;
 use doyen_core::input::EffectReport;
 use doyen_core::output::{Answer, Effect, StopReason};
@@ -467,9 +468,7 @@ fn http_settings(config: &Configuration, data_dir: &Path) -> Result<HttpSettings
     http.retention = config.jobs.limits.dao_cleanup_after;
     http.context_defaults = context_defaults(config);
     http.spark_master.clone_from(&config.contexts.spark_master);
-    if let StoreKind::ZooKeeper(options) = &config.storage.store
-        && let Some(text) = options.access_warning()
-    {
+    if let Some(text) = backend(&config.storage.store).access_warning() {
         tracing::warn!("{text}");
         http.warnings.push(text.to_owned());
     }

@@ -1,13 +1,11 @@
 //! The stores that the settings name, opened alike for servers and drivers.
 
 use super::heeded::HeededStore;
-use doyen_config::{BinaryKind, Settings, StoreKind};
+use crate::admin::stores::{History, Rollback, backend};
+use doyen_config::{BinaryKind, Settings};
 use doyen_core::jobs::driver::Heeded;
-use doyen_core::jobs::recovery::StoreHistory;
-use doyen_metadata::embedded::{EmbeddedStore, StoreError};
-use doyen_metadata::folders::{EmbeddedFolders, FolderList};
-use doyen_metadata::postgres::{DriverOptions, PostgresStore};
-use doyen_metadata::zookeeper::{Watched, ZooKeeperOptions, ZooKeeperStore};
+use doyen_metadata::folders::FolderList;
+use doyen_metadata::zookeeper::Watched;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use doyen_stores::binaries::apart::Apart;
 use doyen_stores::binaries::checked::Checked;
@@ -16,7 +14,6 @@ use doyen_stores::binaries::hdfs::HdfsBinaries;
 use doyen_stores::binaries::postgres::PostgresBinaries;
 use doyen_stores::binaries::s3::S3Binaries;
 use doyen_support::exit::Failure;
-use futures_util::future::{BoxFuture, FutureExt, pending};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -27,33 +24,9 @@ pub(super) struct Stores {
     pub(super) folders: Arc<dyn FolderList>,
     /// Binaries and large payloads.
     pub(super) binaries: Arc<dyn BinaryDao>,
-    /// Resolves if the store of records loses commits. The process must exit then.
     pub(super) rolled_back: Rollback,
     pub(super) history: History,
 }
-
-type MetadataStore = (
-    Arc<dyn MetaDataDao>,
-    Arc<dyn FolderList>,
-    Option<Arc<PostgresStore>>,
-);
-
-/// What the store of records says of its own past. Only PostgreSQL says anything.
-#[derive(Clone)]
-pub(super) struct History(Option<Arc<PostgresStore>>);
-
-impl History {
-    /// `None` while the store is not connected.
-    pub(super) fn current(&self) -> Option<StoreHistory> {
-        match &self.0 {
-            Some(store) => store.history(),
-            None => Some(StoreHistory::default()),
-        }
-    }
-}
-
-/// The reason of a rollback, should one happen.
-pub(super) type Rollback = BoxFuture<'static, String>;
 
 /// Whether S3 or PostgreSQL is probed while no binary is used. Only a server has a `/readyz`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -79,17 +52,13 @@ impl Stores {
         probing: Probing,
         watched: Watched,
     ) -> Result<Self, Failure> {
-        let (metadata, folders, postgres) = metadata(settings, data_dir, watched)?;
-        let rolled_back = match &postgres {
-            Some(store) => store.rolled_back().boxed(),
-            None => pending().boxed(),
-        };
+        let client = backend(&settings.store).open(settings, data_dir, watched)?;
         Ok(Self {
-            metadata,
-            folders,
+            metadata: client.metadata,
+            folders: client.folders,
             binaries: binaries(settings, probing)?,
-            rolled_back,
-            history: History(postgres),
+            rolled_back: client.rolled_back,
+            history: client.history,
         })
     }
 
@@ -108,42 +77,6 @@ impl Stores {
         let store = stores.metadata;
         let metadata = Arc::new(HeededStore { store, heeded });
         Ok(Self { metadata, ..stores })
-    }
-}
-
-fn metadata(
-    settings: &Settings,
-    data_dir: &Path,
-    watched: Watched,
-) -> Result<MetadataStore, Failure> {
-    match &settings.store {
-        StoreKind::Embedded => {
-            let program = std::env::current_exe().map_err(Failure::failed)?;
-            let store = EmbeddedStore::open_watching(data_dir, program, watched);
-            let store = store.map_err(|error| match error {
-                StoreError::NetworkFileSystem { .. } => Failure::usage(error),
-                _ => Failure::failed(error),
-            })?;
-            let bound = settings.core.times().store_timeout();
-            let folders = Arc::new(EmbeddedFolders(data_dir.to_owned()));
-            Ok((Arc::new(store.with_store_call(bound)), folders, None))
-        }
-        StoreKind::ZooKeeper(options) => {
-            let options = ZooKeeperOptions {
-                watched,
-                ..options.clone()
-            };
-            let store = ZooKeeperStore::open(options).map_err(Failure::usage)?;
-            Ok((Arc::new(store.clone()), Arc::new(store), None))
-        }
-        StoreKind::Postgres(options) => {
-            let store = match watched {
-                Watched::All => PostgresStore::open(options.clone()),
-                Watched::Part { .. } => PostgresStore::open(DriverOptions(options.clone())),
-            };
-            let store = Arc::new(store);
-            Ok((store.clone(), store.clone(), Some(store)))
-        }
     }
 }
 

@@ -3,7 +3,7 @@
 //! `doyen config check --json` prints them as `effective`, and `doyen-sim --config` reads them. Names
 //! and values are those of a schedule's `settings`. They include no address, path or secret.
 
-use super::types::{Settings, StoreKind};
+use super::types::Settings;
 use doyen_core::config::{Times, ValidConfig};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
@@ -11,11 +11,7 @@ use std::time::Duration;
 /// The number of servers, the kind of store, and every setting of core that a file can change.
 pub fn effective(settings: &Settings) -> Value {
     let config = &settings.core;
-    let store = match settings.store {
-        StoreKind::Embedded => "embedded",
-        StoreKind::ZooKeeper(_) => "zookeeper",
-        StoreKind::Postgres(_) => "postgres",
-    };
+    let store = settings.store.name();
     let mut values = times(config.times());
     values.extend(others(config).map(|(name, value)| (name.to_owned(), value)));
     json!({ "servers": config.get().seeds.len(), "store": store, "settings": values })

@@ -141,6 +141,20 @@ fn the_embedded_store_said_aloud_overrides_the_classes() {
     );
 }
 
+#[test]
+fn unknown_store_name_is_refused() {
+    for name in ["mysql", "postgresql", "ZooKeeper"] {
+        let errors = inspected(&format!("doyen.store = {name}")).1.errors;
+        let [error] = errors.as_slice() else {
+            panic!("{name}: {errors:?}");
+        };
+        assert_eq!(error.key.as_deref(), Some("doyen.store"));
+        let remedy = "expected one of embedded, zookeeper, postgres";
+        assert!(error.message.contains(name), "{error}");
+        assert!(error.message.contains(remedy), "{error}");
+    }
+}
+
 const SQL_CLASSES: &str = "spark.jobserver { metadatadao.class = spark.jobserver.io.MetaDataSqlDAO
     binarydao.class = spark.jobserver.io.SqlBinaryObjectsDAO }\n";
 

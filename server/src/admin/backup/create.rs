@@ -56,7 +56,7 @@ pub(crate) fn create(site: &Site, tokens: Option<&[u8]>, output: impl Write) -> 
         created,
         cluster: cluster.id.clone(),
         cluster_fields: cluster.rest,
-        store: site.store_kind.to_owned(),
+        store: site.store_kind.name().to_owned(),
     };
     let mut backup = Backup {
         site,
@@ -89,7 +89,7 @@ fn cluster(site: &Site, problems: &mut Problems) -> Result<(ClusterRecord, Stamp
     let stored = found.records.get(&cluster_key()).ok_or_else(|| {
         anyhow!(
             "the {} store holds no site; pass the servers' configuration with --config",
-            site.store_kind
+            site.store_kind.name()
         )
     })?;
     let cluster = ClusterRecord::salvage(&stored.value).ok_or_else(|| {

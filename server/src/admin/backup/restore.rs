@@ -14,13 +14,14 @@ use super::format::{Entry, Reader};
 use super::progress::Progress;
 use super::verify::{Summary, Verified};
 use super::{Requests, Site};
+use crate::admin::stores::backend;
 use anyhow::{Result, anyhow, bail};
 use bytes::Bytes;
 use doyen_core::jobs::recovery::{Backup, Failure, Marker, Request, Response, Restore};
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::records::layout::{Layout, cluster_key};
 use doyen_core::records::restore::{Callbacks, SavedRecord, StartContexts};
-use doyen_core::store::transaction::{FOLDER_RECORDS_MAX, Snapshot, Stored};
+use doyen_core::store::transaction::{Snapshot, Stored};
 use doyen_runtime::store::BinaryError;
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
@@ -111,17 +112,13 @@ fn changed(error: impl Display) -> anyhow::Error {
     anyhow!("the backup was verified, but now it {error}")
 }
 
-/// What ZooKeeper has held, it can hold again.
+/// The kind of store that the backup was taken from can hold it again.
 fn check_limits(site: &Site, verified: &Verified) -> Result<()> {
-    let (folder, records) = verified.survey.largest_folder();
-    let is_new_to_it = site.store_kind == "zookeeper" && verified.summary.store != "zookeeper";
-    if is_new_to_it && records > FOLDER_RECORDS_MAX {
-        bail!(
-            "the backup has {records} records in `{folder}`, and ZooKeeper takes \
-             {FOLDER_RECORDS_MAX} in one folder; restore into PostgreSQL or the embedded store"
-        );
+    if site.store_kind.name() == verified.summary.store {
+        return Ok(());
     }
-    Ok(())
+    let (folder, records) = verified.survey.largest_folder();
+    backend(&site.store_kind).check_folder_size(folder, records)
 }
 
 /// A read that shows an empty store, or the marker of an interrupted restore.
@@ -196,11 +193,7 @@ fn put_object(
 
 /// Why a store with a `cluster` record is refused.
 fn occupied(site: &Site, stored: &Stored) -> Result<String> {
-    let remedy = match site.store_kind {
-        "zookeeper" => "set spark.jobserver.zookeeperdao.dir to a new path",
-        "postgres" => "set doyen.postgres.url to an empty database",
-        _ => "move `store` and `binaries` out of the data folder, or set another doyen.data-dir",
-    };
+    let remedy = backend(&site.store_kind).empty_store_remedy();
     let mut state = "already holds a site".to_owned();
     if let Ok(cluster) = stored.value.read::<ClusterRecord>() {
         let pulse = Layout::new(&cluster.id).pulse();
@@ -214,7 +207,7 @@ fn occupied(site: &Site, stored: &Stored) -> Result<String> {
     Ok(format!(
         "the {} store {state}, and a restore needs an empty one. Stop its contexts and servers; \
          then {remedy}. Nothing was written",
-        site.store_kind
+        site.store_kind.name()
     ))
 }
 

@@ -1,6 +1,7 @@
 //! The stores of a site as blocking calls, which wait for a store that fails over.
 
 use anyhow::{Result, anyhow};
+use doyen_config::StoreKind;
 use doyen_core::jobs::recovery::{FolderWalk, Recovery, Request, Response};
 use doyen_core::jobs::task::{Reply, Step, Task};
 use doyen_core::records::layout::Layout;
@@ -27,8 +28,7 @@ pub(crate) struct Site {
     pub(crate) metadata: Arc<dyn MetaDataDao>,
     pub(crate) binaries: Arc<dyn BinaryDao>,
     pub(crate) folders: Arc<dyn FolderList>,
-    /// The kind of metadata store, as in `doyen.store`.
-    pub(crate) store_kind: &'static str,
+    pub(crate) store_kind: StoreKind,
 }
 
 impl Site {

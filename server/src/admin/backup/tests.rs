@@ -155,7 +155,7 @@ impl World {
             metadata: self.store.clone(),
             binaries: self.binaries.clone(),
             folders: Arc::new(self.clone()),
-            store_kind: "memory",
+            store_kind: doyen_config::StoreKind::Embedded,
         }
     }
 

@@ -20,7 +20,7 @@ pub(super) enum Verdict {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Finding {
+pub(crate) struct Finding {
     pub(super) check: &'static str,
     pub(super) verdict: Verdict,
     evidence: String,
@@ -42,15 +42,15 @@ impl Finding {
         }
     }
 
-    pub(super) fn ok(check: &'static str, evidence: impl Display) -> Self {
+    pub(crate) fn ok(check: &'static str, evidence: impl Display) -> Self {
         Self::new(Verdict::Ok, check, evidence, "")
     }
 
-    pub(super) fn warning(check: &'static str, evidence: impl Display, remedy: &str) -> Self {
+    pub(crate) fn warning(check: &'static str, evidence: impl Display, remedy: &str) -> Self {
         Self::new(Verdict::Warn, check, evidence, remedy)
     }
 
-    pub(super) fn failed(check: &'static str, evidence: impl Display, remedy: &str) -> Self {
+    pub(crate) fn failed(check: &'static str, evidence: impl Display, remedy: &str) -> Self {
         Self::new(Verdict::Fail, check, evidence, remedy)
     }
 
@@ -59,7 +59,7 @@ impl Finding {
     }
 
     /// Compares this host's clock with another, which showed `theirs` at some moment since `asked`.
-    pub(super) fn clock(of: &str, theirs: SystemTime, asked: SystemTime) -> Self {
+    pub(crate) fn clock(of: &str, theirs: SystemTime, asked: SystemTime) -> Self {
         let (difference, side) = match theirs.duration_since(SystemTime::now()) {
             Ok(ahead) => (ahead, "ahead of"),
             Err(_) => (asked.duration_since(theirs).unwrap_or_default(), "behind"),

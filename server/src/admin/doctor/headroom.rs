@@ -2,9 +2,9 @@
 
 use super::finding::Finding;
 use crate::admin::space;
-use doyen_config::{Settings, StoreKind};
+use crate::admin::stores::backend;
+use doyen_config::Settings;
 use doyen_core::jobs::budget::{Budget, Usage};
-use doyen_metadata::{embedded, postgres};
 use doyen_service::headroom::{Space, mib};
 use doyen_support::time::now;
 use std::time::Duration;
@@ -31,11 +31,7 @@ async fn of_budget(settings: &Settings, budget: Option<Budget>) -> anyhow::Resul
         return Ok(Space::default());
     };
     let key = Usage::key();
-    let record = match &settings.store {
-        StoreKind::Embedded => embedded::listing::read_once(&settings.data_dir, &key)?,
-        StoreKind::ZooKeeper(options) => options.read_once(&key).await?,
-        StoreKind::Postgres(options) => postgres::listing::read_once(options, &key).await?,
-    };
+    let record = backend(&settings.store).read_once(settings, &key).await?;
     let usage = record.and_then(|(record, modified)| Usage::if_current(&record, modified, now()));
     Ok(usage.map_or_else(Space::default, |usage| Space::of_budget(budget, usage)))
 }

@@ -11,7 +11,7 @@
 mod certificates;
 mod configuration;
 mod event_logs;
-mod finding;
+pub(super) mod finding;
 mod folders;
 mod headroom;
 mod isolation;

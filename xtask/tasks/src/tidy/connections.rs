@@ -42,7 +42,7 @@ const CONNECTS: [&str; 12] = [
 ];
 
 /// A part of a path, and the start of its row in [`PAGE`].
-const LISTED: [(&str, &str); 17] = [
+const LISTED: [(&str, &str); 18] = [
     ("service/src/driver_port.rs", "a driver's port"),
     ("metadata/src/zookeeper/", "ZooKeeper"),
     ("metadata/src/postgres/", "PostgreSQL"),
@@ -58,6 +58,7 @@ const LISTED: [(&str, &str); 17] = [
     ("engine/src/files/url.rs", "a job's URL"),
     ("engine/src/spark/jvm_part.rs", "downloads"),
     ("server/src/admin/doctor/", "`doctor`"),
+    ("server/src/admin/stores/zookeeper.rs", "`doctor`"),
     ("server/src/admin/import/", "`import`"),
     ("server/src/client/", "the command line"),
 ];

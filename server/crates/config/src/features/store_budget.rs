@@ -7,8 +7,6 @@ use doyen_core::jobs::budget::Budget;
 
 const KEY: &str = "doyen.store-budget";
 const BYTES_MIN: u64 = 256 << 10;
-/// Half of ZooKeeper's default heap.
-const ZOOKEEPER_DEFAULT: Budget = Budget(500 << 20);
 
 pub(super) const KEYS: &[KeyDoc] = &[key(
     KEY,
@@ -20,7 +18,7 @@ pub(super) const KEYS: &[KeyDoc] = &[key(
 
 pub(crate) fn read(context: &mut Context<'_>, store: &StoreKind) -> Option<Budget> {
     match context.values.maybe_size(KEY) {
-        None => matches!(store, StoreKind::ZooKeeper(_)).then_some(ZOOKEEPER_DEFAULT),
+        None => store.default_budget(),
         Some(0) => None,
         Some(bytes @ ..BYTES_MIN) => {
             context.refuse(

@@ -21,7 +21,7 @@ pub(super) const KEYS: &[KeyDoc] = &[
     ),
     key(
         "doyen.store",
-        Choice(&["embedded", "zookeeper", "postgres"]),
+        Choice(crate::stores::NAMES),
         "",
         "The metadata store: embedded (one host only), zookeeper or postgres. Default: what \
          metadatadao.class selects, else embedded.",

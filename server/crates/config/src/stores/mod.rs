@@ -10,6 +10,7 @@ use super::features::object_stores::{self, BINARY_STORE, JDBC_URL, S3_URL};
 use super::types::{BinaryKind, Cluster, StoreKind};
 use jdbc::Database;
 
+use doyen_core::jobs::budget::Budget;
 use doyen_stores::binaries::s3::Location;
 use std::collections::BTreeSet;
 
@@ -27,24 +28,69 @@ pub(super) enum BinaryClass {
     Sql,
 }
 
+/// Derives the choices of `doyen.store`, its parser and [`StoreKind::name`] from one table.
+macro_rules! metadata_stores {
+    ($($name:literal => $variant:ident $(($read_options:path))?,)*) => {
+        pub(super) const NAMES: &[&str] = &[$($name),*];
+
+        fn by_name(context: &mut Context<'_>, name: &str) -> StoreKind {
+            match name {
+                $($name => StoreKind::$variant $(($read_options(context)))?,)*
+                _ => unreachable!("the reader has refused `{name}`, which is not in NAMES"),
+            }
+        }
+
+        impl StoreKind {
+            /// The value of `doyen.store` that selects this store.
+            #[doc(hidden)]
+            pub const fn name(&self) -> &'static str {
+                match self {
+                    $(Self::$variant { .. } => $name,)*
+                }
+            }
+        }
+    };
+}
+
+metadata_stores! {
+    "embedded" => Embedded,
+    "zookeeper" => ZooKeeper(zookeeper::options),
+    "postgres" => Postgres(postgres::options),
+}
+
+impl StoreKind {
+    /// Whether it is a service that other hosts can reach too.
+    #[doc(hidden)]
+    pub const fn is_remote(&self) -> bool {
+        match self {
+            Self::Embedded => false,
+            Self::ZooKeeper(_) | Self::Postgres(_) => true,
+        }
+    }
+
+    /// The default of `doyen.store-budget`.
+    pub(crate) const fn default_budget(&self) -> Option<Budget> {
+        match self {
+            // Half of ZooKeeper's default heap.
+            Self::ZooKeeper(_) => Some(Budget(500 << 20)),
+            Self::Embedded | Self::Postgres(_) => None,
+        }
+    }
+}
+
 /// Where records and binaries live.
 pub(super) fn stores(context: &mut Context<'_>, cluster: &Cluster) -> (StoreKind, BinaryKind) {
     postgres::hide_passwords(context);
-    let explicit = context.values.maybe_text(STORE);
-    let store = match explicit.as_deref() {
-        Some("embedded") => StoreKind::Embedded,
-        Some("zookeeper") => StoreKind::ZooKeeper(zookeeper::options(context)),
-        Some(_) => StoreKind::Postgres(postgres::options(context)),
-        None => by_class(context),
+    let store = match context.values.maybe_text(STORE) {
+        Some(name) => by_name(context, &name),
+        None => {
+            let store = by_class(context);
+            context
+                .report
+                .describe_default(STORE, store.name().to_owned());
+            store
+        }
     };
-    if explicit.is_none() {
-        let name = match &store {
-            StoreKind::Embedded => "embedded",
-            StoreKind::ZooKeeper(_) => "zookeeper",
-            StoreKind::Postgres(_) => "postgres",
-        };
-        context.report.describe_default(STORE, name.to_owned());
-    }
     let binaries = binaries(context, &store);
     one_host(context, cluster, &store, &binaries);
     (store, binaries)
@@ -211,7 +257,7 @@ fn one_host(
     let mut errors = context.report.errors.iter();
     let is_refused = errors.any(|error| error.key.as_deref() == Some(BINARY));
     let is_shared = context.values.maybe_text(BINARIES_DIR).is_some();
-    let records = (*store == StoreKind::Embedded).then_some((
+    let records = (!store.is_remote()).then_some((
         "records are in the embedded store",
         "`doyen.store = zookeeper`",
     ));
