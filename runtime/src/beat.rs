@@ -1,10 +1,10 @@
-//! Beats: a thread of its own that repeats core's last heartbeat, whatever the rest computes (S6).
+//! The heartbeat thread, which repeats core's last heartbeat however busy the process is (S6).
 //!
-//! Both cores busy, a heartbeat of the main loop was late by more than 700 ms 111 times in ten minutes,
-//! one of a thread of its own twice. So this thread does nothing else: one
-//! connection for each target, written to at the target's interval. Targets do not wait for each
-//! other. When core has not renewed its heartbeat for 500 ms, the thread falls silent, since then a heartbeat
-//! would only say that the thread lives.
+//! With both cores busy, a heartbeat from the main loop was over 700 ms late 111 times in ten
+//! minutes, and one from a dedicated thread twice. So this thread does nothing else: it has one
+//! connection for each target, and writes to it at the target's interval. Targets do not wait for
+//! each other. If core has not renewed its heartbeat for 500 ms, the thread stops sending, since a
+//! heartbeat would then only show that this thread is running.
 
 use crate::clock::Clock;
 use crate::platform::{Alarm, Aside, JoinSet, sleep, spawn, timeout, watch};
@@ -23,17 +23,17 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::codec::Encoder;
 use tokio_util::sync::CancellationToken;
 
-/// A heartbeat that core did not renew for so long is not repeated any more (S6).
+/// A heartbeat is no longer repeated once core has not renewed it for this long (S6).
 pub const STALE_AFTER: Duration = Duration::from_millis(500);
-/// A target that takes nothing for so long is dialled again.
+/// A target that accepts no bytes for this long is dialled again.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The thread that heartbeats. Ends when it is dropped.
+/// The thread that sends heartbeats. Dropping this stops it.
 pub struct BeatThread {
     shared: Arc<Shared>,
     targets: watch::Sender<Arc<BTreeMap<Address, Duration>>>,
     end: CancellationToken,
-    /// Dropped after `end` was said.
+    /// Joined on drop, after `end` is cancelled.
     _thread: Aside,
 }
 
@@ -70,10 +70,11 @@ impl Shared {
 }
 
 impl BeatThread {
-    /// Starts the thread; it says in handshakes what the transport says.
+    /// Starts the thread. Its handshakes use the transport's identity and credentials.
     ///
     /// # Errors
-    /// The thread or its event loop cannot be made.
+    ///
+    /// The thread or its event loop cannot be created.
     pub fn start(transport: &Transport) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             clock: Clock::start(),
@@ -96,7 +97,7 @@ impl BeatThread {
         })
     }
 
-    /// Takes a plan, or renews the one there is. Wakes the thread only when its targets changed.
+    /// Sets or renews the plan. Wakes the thread only if its targets changed.
     pub fn plan(&self, plan: BeatPlan) {
         let targets = plan.targets.clone();
         {
@@ -111,7 +112,7 @@ impl BeatThread {
         });
     }
 
-    /// Forgets the plan: a new incarnation says its own.
+    /// Clears the plan. A new incarnation sets its own.
     pub fn forget(&self) {
         {
             let mut shared = self.shared.plan();
@@ -125,7 +126,7 @@ impl BeatThread {
 
 impl Drop for BeatThread {
     fn drop(&mut self) {
-        // The thread is in no long call: every wait of it ends with `end`, and with it the thread.
+        // The join is short: cancelling `end` interrupts every wait of the thread.
         self.end.cancel();
     }
 }
@@ -178,7 +179,7 @@ struct Target {
 }
 
 impl Target {
-    /// Keeps a connection to the target and beats on it.
+    /// Keeps a connection to the target, and sends heartbeats on it.
     async fn keep(self, mut me: watch::Receiver<Arc<Me>>, token: CancellationToken) {
         let mut pause = Pause::new();
         let mut hint = Hint::default();
@@ -188,7 +189,7 @@ impl Target {
             let again = tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                // What is said in the handshake has changed: say the new.
+                // The handshake's identity or credentials changed: reconnect with the new ones.
                 changed = me.changed() => if changed.is_err() { return } else { true },
                 again = once => again,
             };
@@ -204,20 +205,20 @@ impl Target {
         }
     }
 
-    /// One connection and its life; whether to dial again at once.
+    /// Runs one connection until it ends. Returns whether to dial again at once.
     async fn beat_once(&self, me: &Me, pause: &mut Pause, hint: &mut Hint) -> bool {
         if me.store_id.is_none() || me.credentials.is_none() {
-            // Nobody takes beats without proof; `me` will change before there is one.
+            // No peer accepts heartbeats without proof. `me` changes when credentials arrive.
             return std::future::pending().await;
         }
         let Ok(connection) = attempt(me, &self.address, Lane::Beat, hint).await else {
-            // The main lane reports why; here it is silence either way.
+            // The main lane reports the reason. Here every failure just means no heartbeats.
             return false;
         };
         let made = Instant::now();
         let mut reader = connection.reader.into_inner();
-        // A task of its own: a heartbeat wakes nothing else, which on a core at rest costs more than the
-        // beat. It ends when the set is dropped.
+        // A separate task, so that a heartbeat wakes nothing else: on an idle core that would cost
+        // more than the heartbeat. Dropping the set ends it.
         let mut beating = JoinSet::new();
         beating.spawn(beat(
             self.shared.clone(),
@@ -233,7 +234,7 @@ impl Target {
     }
 }
 
-/// Beats on one connection until it takes no more.
+/// Sends heartbeats on one connection until a write fails.
 async fn beat(
     shared: Arc<Shared>,
     mut interval: watch::Receiver<Duration>,
@@ -262,13 +263,13 @@ async fn beat(
     }
 }
 
-/// The next multiple of the interval: targets of one interval share their wakes.
+/// The next multiple of the interval, so that targets with the same interval share a wake-up.
 fn next_beat(clock: &Clock, interval: Duration) -> u64 {
     let interval = interval.max(Duration::from_millis(1));
     clock.boot_nanos(clock.now().next(interval))
 }
 
-/// Comes back when the peer closed the connection; it has nothing to say on this lane.
+/// Returns when the peer closes the connection. Peers send nothing on this lane.
 async fn closed(reader: &mut ReadHalf) {
     let mut scrap = [0; 64];
     while matches!(reader.read(&mut scrap).await, Ok(read) if read > 0) {}

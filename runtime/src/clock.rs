@@ -1,25 +1,25 @@
-//! The clock of a process: nanoseconds since about its start, suspend included.
+//! The clock of a process: nanoseconds since roughly its start, including suspends.
 
 use crate::platform::{Alarm, boot_nanos};
 use doyen_core::identity::Incarnation;
 use doyen_core::time::Time;
 
-/// All clocks of one machine begin at an even second of its own, so they read the multiples of every
-/// time that divides two seconds together. What processes do at each of them wakes the machine, and one another, once: at rest a wake costs
-/// more than what is done in it.
+/// Every clock on a machine starts at an even second of the machine's clock, so timers whose
+/// interval divides two seconds fire together in all processes. The machine then wakes once for all
+/// of them: when idle, a wake-up costs more than the work that it does.
 const GRID: u64 = 2_000_000_000;
-/// Drivers' clocks lie off that grid by a multiple of this, so those with the same one wake together.
+/// A driver's clock is offset from that grid by a multiple of this. Drivers with the same offset
+/// wake together.
 const DRIVER_STEP: u64 = 20_000_000;
 
-/// Reads `CLOCK_BOOTTIME`, so that a machine that slept makes leases and silences look as old as
-/// they are.
+/// Reads `CLOCK_BOOTTIME`, so that leases and timeouts also count the time of a suspend.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: u64,
 }
 
 impl Clock {
-    /// A clock that began within the last two seconds.
+    /// A clock whose zero is within the last two seconds.
     #[must_use]
     pub fn start() -> Self {
         let now = boot_nanos();
@@ -28,8 +28,8 @@ impl Clock {
         }
     }
 
-    /// The same for a driver. If hundreds sent their heartbeats at the same moment, they would keep the
-    /// servers of their machine from running for long enough to move the singleton.
+    /// A driver's clock. If hundreds of drivers sent heartbeats at the same moment, they would
+    /// starve the servers on their machine for long enough to cause a take-over.
     pub(crate) fn of_driver(driver: Incarnation) -> Self {
         let now = boot_nanos();
         let shift = driver.0 % (GRID / DRIVER_STEP) * DRIVER_STEP;
@@ -57,7 +57,7 @@ pub fn boot_time_nanos() -> u64 {
     boot_nanos()
 }
 
-/// Returns when `CLOCK_BOOTTIME` reads `at`; at once after a suspend that went past it.
+/// Returns when `CLOCK_BOOTTIME` reaches `at`, or at once after a suspend that passed it.
 pub async fn sleep_until_boot_nanos(at: u64) {
     Alarm::new().ring(at).await;
 }

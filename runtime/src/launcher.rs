@@ -6,11 +6,10 @@ use doyen_core::input::EffectReport;
 use doyen_core::output::Effect;
 use tokio::sync::mpsc;
 
-/// Carries out effects. Reports come through the channel, in their own time, zero or more for each
-/// effect.
+/// Carries out effects. Each may produce any number of reports, asynchronously.
 #[async_trait]
 pub trait Launcher: Send + Sync + 'static {
-    /// Begins an effect; returns at once. What becomes of it is sent to `reports`.
+    /// Starts an effect and returns at once. Its progress is sent to `reports`.
     async fn begin(&self, effect: Effect, reports: mpsc::Sender<EffectReport>);
 
     /// Receives the clock that the times in effects refer to, before the first effect.

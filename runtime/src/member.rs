@@ -113,7 +113,7 @@ impl Member {
         self.host.watch_view()
     }
 
-    /// Begins to leave: the singleton is handed over after `drain-delay`. Returns at once.
+    /// Starts to leave: the singleton is handed over after `drain-delay`. Returns at once.
     pub fn leave(&self) {
         self.host.leave();
     }
@@ -143,7 +143,7 @@ pub struct Tenure {
 }
 
 impl Tenure {
-    /// Its number: every later tenure, of any member, has a higher one.
+    /// The fencing epoch. Every later tenure, of any member, has a higher one.
     #[must_use]
     pub const fn epoch(&self) -> Epoch {
         self.fence.epoch()
@@ -255,7 +255,7 @@ impl Launcher for NoLauncher {
     async fn begin(&self, _: Effect, _: mpsc::Sender<EffectReport>) {}
 }
 
-/// So many random 64-bit words, in hexadecimal.
+/// This many random 64-bit words, in hexadecimal.
 fn random_hex(words: usize) -> Result<String, StartError> {
     let word = |_| getrandom::u64().map(|word| format!("{word:016x}"));
     (0..words)

@@ -1,4 +1,5 @@
-//! A host's own name that `/etc/hosts` puts on loopback, although other hosts reach it by that name.
+//! Handles a host name that `/etc/hosts` maps to loopback, although other hosts use it to reach
+//! this one.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -10,7 +11,7 @@ pub fn is_on_loopback(host: &str, found: &[SocketAddr]) -> bool {
     hides_address(host, found, host_name)
 }
 
-/// This machine's name; empty when the kernel does not say.
+/// This machine's name, or an empty string if the kernel does not provide it.
 #[must_use]
 pub fn host_name() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Store operations under way: each a task of its own, bounded in time, each answered exactly once.
+//! Store operations in flight. Each is a task with a timeout, and is answered exactly once.
 
 use crate::platform::{Id, JoinSet, timeout};
 use crate::store::MetaDataDao;
@@ -19,7 +19,7 @@ pub(super) struct StoreCalls {
     metadata: Arc<dyn MetaDataDao>,
     bound: Duration,
     tasks: JoinSet<Input>,
-    /// What to answer for a call whose task died.
+    /// The ticket and kind of each task, to answer for one that panics.
     asked: HashMap<Id, (Ticket, Kind)>,
 }
 
@@ -33,13 +33,13 @@ impl StoreCalls {
         }
     }
 
-    /// Forgets all calls under way; their tickets mean nothing to the next incarnation.
+    /// Drops all operations in flight. Their tickets mean nothing to the next incarnation.
     pub(super) fn forget(&mut self) {
         self.tasks = JoinSet::new();
         self.asked.clear();
     }
 
-    /// Begins a commit. An answer that does not come in time is the third outcome (W4).
+    /// Starts a commit. After a timeout its outcome is unknown (W4).
     pub(super) fn commit(&mut self, ticket: Ticket, transaction: Transaction) {
         let metadata = self.metadata.clone();
         let bound = self.bound;
@@ -51,7 +51,7 @@ impl StoreCalls {
         self.asked.insert(task.id(), (ticket, Kind::Commit));
     }
 
-    /// Begins a read.
+    /// Starts a read.
     pub(super) fn read(&mut self, ticket: Ticket, query: Query) {
         let metadata = self.metadata.clone();
         let bound = self.bound;
@@ -65,7 +65,7 @@ impl StoreCalls {
         self.asked.insert(task.id(), (ticket, Kind::Read));
     }
 
-    /// The next answer; waits forever when nothing was asked.
+    /// The next response. Waits forever if no operation is in flight.
     pub(super) async fn next(&mut self) -> Input {
         loop {
             let Some(joined) = self.tasks.join_next_with_id().await else {

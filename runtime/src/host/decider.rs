@@ -7,8 +7,8 @@ use doyen_core::process::Process;
 use doyen_core::time::Time;
 use doyen_core::view::ClusterView;
 
-/// Something that is told inputs and decides outputs, under the contract of `doyen_core`: `handle`
-/// once, drain `poll_output` to `None`, read `poll_timeout`, repeat.
+/// A state machine under the contract of `doyen_core`: `handle` one input, drain `poll_output` to
+/// `None`, read `poll_timeout`, repeat.
 pub trait Decider: Send + 'static {
     /// See [`Process::handle`].
     fn handle(&mut self, now: Time, input: Input);

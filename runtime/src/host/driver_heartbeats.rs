@@ -9,9 +9,9 @@ use doyen_core::input::Input;
 use doyen_core::wire::Message;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The host is behind if so many events of the transport wait.
+/// The host counts as behind once this many transport events are queued.
 const BACKLOG_MIN: usize = 32;
-/// One turn in so many goes to a waiting heartbeat, however busy the host is.
+/// One in this many turns goes to a waiting heartbeat, however busy the host is.
 const TURNS: u32 = 4;
 
 #[derive(Default)]
@@ -23,7 +23,8 @@ pub(super) struct DriverHeartbeats {
 }
 
 impl DriverHeartbeats {
-    /// Returns the input unless it is set aside. `backlog` events wait behind it.
+    /// Returns the input unless it is set aside. `backlog` is the number of events queued behind
+    /// it.
     pub(super) fn filter(&mut self, input: Input, backlog: usize) -> Option<Input> {
         let Input::Message {
             from,
@@ -43,7 +44,7 @@ impl DriverHeartbeats {
         None
     }
 
-    /// Counts a turn of the host, and returns a heartbeat if the turn is theirs.
+    /// Counts a turn of the host, and returns a waiting heartbeat if one is due.
     pub(super) fn take_turn(&mut self) -> Option<Input> {
         self.turn = (self.turn + 1) % TURNS;
         if self.turn == 0 { self.pop() } else { None }

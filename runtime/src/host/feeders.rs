@@ -1,4 +1,4 @@
-//! The tasks beside the host's: they follow the store and begin effects.
+//! The host's helper tasks, which watch the store and start effects.
 
 use crate::launcher::Launcher;
 use crate::platform::sleep;
@@ -13,7 +13,7 @@ use tokio_stream::StreamExt;
 
 /// The pause before the store's watch is set again.
 const WATCH_PAUSE: Duration = Duration::from_millis(500);
-/// The pause before the store's id is asked again; nobody can be dialled until it is known.
+/// The pause before the store's id is requested again. No peer can be dialled until it is known.
 const ID_PAUSE: Duration = Duration::from_millis(100);
 
 /// Follows the store's changes; sets the watch again when it ends.
@@ -30,7 +30,7 @@ pub async fn watch_store(metadata: Arc<dyn MetaDataDao>, changes: mpsc::Sender<C
     }
 }
 
-/// Asks the store who it is until it says (F7).
+/// Requests the store's id until the store responds (F7).
 pub(super) async fn ask_store_id(metadata: Arc<dyn MetaDataDao>, found: mpsc::Sender<String>) {
     loop {
         if let Some(id) = metadata.store_id().await {
@@ -42,7 +42,7 @@ pub(super) async fn ask_store_id(metadata: Arc<dyn MetaDataDao>, found: mpsc::Se
     }
 }
 
-/// Begins effects in the order in which they were decided.
+/// Starts effects in the order in which core emitted them.
 pub(super) async fn launch(
     launcher: Arc<dyn Launcher>,
     mut effects: mpsc::UnboundedReceiver<Effect>,

@@ -1,4 +1,4 @@
-//! What the rest of the program holds of a process: it asks, looks and listens.
+//! The handle through which the rest of the program sends requests to a process and observes it.
 
 use super::task::Request;
 use doyen_core::identity::{ContextId, JobId};
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
 
-/// Asks a process things. Clones are cheap.
+/// Sends requests to a process. Cheap to clone.
 #[derive(Clone)]
 pub struct HostHandle {
     pub(super) requests: mpsc::Sender<Request>,
@@ -22,7 +22,8 @@ pub struct HostHandle {
     pub(super) events: broadcast::Sender<ClusterEvent>,
 }
 
-/// The requests whose callers are gone. At most as many as wait, so it needs no further bound.
+/// Requests whose callers have gone. There are at most as many as pending requests, so this needs
+/// no limit.
 #[derive(Default)]
 pub(super) struct Dropped {
     ids: Mutex<Vec<RequestId>>,
@@ -37,18 +38,18 @@ impl Dropped {
         self.some.notify_one();
     }
 
-    /// Waits until there are some.
+    /// Waits until there is at least one.
     pub(super) async fn wait(&self) {
         self.some.notified().await;
     }
 
-    /// Takes them.
+    /// Removes and returns all of them.
     pub(super) fn take(&self) -> Vec<RequestId> {
         std::mem::take(&mut *self.ids.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-/// Says that its caller is gone, unless the answer came first.
+/// On drop, reports that the caller has gone, unless the answer came first.
 struct Guard<'a> {
     dropped: &'a Dropped,
     id: Option<RequestId>,
@@ -69,13 +70,14 @@ fn stopping() -> Answer {
 }
 
 impl HostHandle {
-    /// Makes a call that changes contexts; waits for its answer as long as core holds it. Dropping
-    /// the future forgets the answer, not the call.
+    /// Requests a context operation, and waits for as long as core takes to answer. Dropping the
+    /// future discards the answer, but does not cancel the operation.
     pub async fn call(&self, call: NewCall) -> Answer {
         self.call_pinned(call, None).await
     }
 
-    /// The same for a deletion that may reach only this context; see [`Command::Pinned`].
+    /// Like [`Self::call`], for a deletion that may affect only this context; see
+    /// [`Command::Pinned`].
     pub async fn call_pinned(&self, call: NewCall, pin: Option<ContextId>) -> Answer {
         let call = call.into();
         self.send_command(|request| Command::Call { request, call }.pinned(pin))
@@ -94,7 +96,7 @@ impl HostHandle {
             .await
     }
 
-    /// Makes a call that must fit the account's quotas; see [`Command::Charged`].
+    /// Requests a context operation that must fit the account's quotas; see [`Command::Charged`].
     pub async fn call_charged(&self, call: NewCall, account: Account) -> Answer {
         let call = call.into();
         self.send_command(|request| Command::Call { request, call }.charged(Some(account)))
@@ -134,26 +136,26 @@ impl HostHandle {
         let _ = self.requests.send(Request::Tell(command)).await;
     }
 
-    /// Tells the process to leave the cluster gracefully and stop (S3). Returns at once.
+    /// Makes the process leave the cluster gracefully and stop (S3). Returns at once.
     pub fn leave(&self) {
         self.leave.notify_one();
     }
 
-    /// What the process knew of the cluster at most 250 ms ago; what it made an event of shows at
-    /// once.
+    /// The process's recent view of the cluster. It may lag by up to 600 ms, but a change of
+    /// membership that raised an event shows at once.
     #[must_use]
     pub fn view(&self) -> Arc<ClusterView> {
         self.view.borrow().clone()
     }
 
-    /// Follows the view.
+    /// Subscribes to the view.
     #[must_use]
     pub fn watch_view(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.view.clone()
     }
 
-    /// What the process knows of the cluster now, everything included that it was told before;
-    /// the last view when it has stopped.
+    /// The view after all earlier requests were handled, or the last view if the process has
+    /// stopped.
     pub async fn exact_view(&self) -> Arc<ClusterView> {
         let (answer, answered) = oneshot::channel();
         if self.requests.send(Request::View { answer }).await.is_ok()
@@ -164,14 +166,13 @@ impl HostHandle {
         self.view()
     }
 
-    /// What happens from now on. A receiver that is 1,024 events behind loses the oldest.
+    /// Subscribes to future events. A receiver that is 1,024 events behind loses the oldest.
     #[must_use]
     pub fn events(&self) -> broadcast::Receiver<ClusterEvent> {
         self.events.subscribe()
     }
 
-    /// The number that the next request of this process gets, for a simulator that shows requests by
-    /// their numbers.
+    /// The id that this process's next request gets. The simulator identifies requests by it.
     #[cfg(madsim)]
     #[must_use]
     pub fn next_request(&self) -> u64 {

@@ -1,15 +1,15 @@
-//! The process host: the one task that owns a [`Process`](doyen_core::process::Process), tells it things and carries out what it
-//! wants.
+//! The process host: the one task that owns a [`Process`](doyen_core::process::Process), feeds it
+//! inputs and carries out its outputs.
 //!
 //! ```text
-//! leave, store answers, links and messages, store changes, effect reports, timer, requests
+//! leave, store responses, links and messages, store changes, effect reports, timer, requests
 //!        │ one at a time, in that order of urgency
 //!        ▼
-//!    handle ─► poll_output … None ─► sockets, beats, store operations, launches, answers
+//!    handle ─► poll_output … None ─► sockets, heartbeats, store operations, launches, answers
 //! ```
 //!
-//! Connections, store operations, launches and the heartbeat are other tasks, which send inputs. No lock lies
-//! around core.
+//! Connections, store operations, launches and heartbeats run in other tasks, which send inputs.
+//! Core needs no lock.
 
 mod calls;
 mod decider;
@@ -38,31 +38,32 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Messages, beats and links that wait for core. Readers wait when it is full, so that peers wait
-/// too; beats are dropped. At 10,000 inputs a second it holds less than the time of a store operation.
+/// Capacity of the queue of messages, heartbeats and link events for core. When it is full, readers
+/// wait, which slows the peers down, and heartbeats are dropped. At 10,000 inputs a second it
+/// drains within one store timeout.
 const INBOX_EVENTS_MAX: usize = 4_096;
 
-/// Makes the process of a life; the host draws the incarnation.
+/// Creates the process for an incarnation. The host chooses the incarnation's id.
 pub type MakeProcess<D> = Box<dyn FnMut(Identity, Time) -> D + Send>;
 
-/// What a host needs.
+/// The arguments of [`start`].
 pub struct HostParts<D> {
-    /// Makes the process: once at the start, and once more for each fresh incarnation (F2).
+    /// Creates the process: once at the start, and again for each new incarnation (F2).
     pub make: MakeProcess<D>,
-    /// Where a server listens, this host only; a driver's host name and port 0.
+    /// The address on this host that a server listens on. For a driver, its host name and port 0.
     pub address: Address,
-    /// The incarnation of the first incarnation when it is given, as a driver's is by its launcher; drawn
-    /// at random otherwise, and for every later incarnation.
+    /// The first incarnation's id, which a driver gets from its launcher. Random if `None`, as it
+    /// is for every later incarnation.
     pub incarnation: Option<Incarnation>,
     /// Servers listen, drivers only dial.
     pub role: Role,
     /// The cluster's name in the configuration.
     pub cluster_name: String,
-    /// The store.
+    /// The metadata store.
     pub metadata: Arc<dyn MetaDataDao>,
     /// Carries out effects.
     pub launcher: Arc<dyn Launcher>,
-    /// The bound of one store operation: `times.store_call` of the configuration.
+    /// The timeout of one store operation (`doyen.times.store-timeout`).
     pub store_call: Duration,
 }
 
@@ -75,26 +76,28 @@ pub enum StartError {
     /// The heartbeat thread cannot be started.
     #[error("cannot start the heartbeat thread: {0}")]
     Beat(std::io::Error),
-    /// The system gives no random numbers, so that no incarnation can be drawn.
+    /// The system provides no random numbers for an incarnation's id.
     #[error("cannot get random numbers from the system: {0}")]
     Random(getrandom::Error),
 }
 
-/// Starts a process. The handle asks it things; the task ends when the process stops, with the
-/// reason, after waiting requests were answered and queued messages were sent.
+/// Starts a process, and returns its handle and its task. When the process stops, the task answers
+/// pending requests, sends queued messages, and returns the reason.
 ///
 /// # Errors
-/// The cluster port is in use, or the system gives no thread or no random numbers. Nothing runs
-/// then.
+///
+/// The cluster port is in use, or the system provides no thread or no random numbers. Nothing is
+/// left running.
 pub async fn start<D: Decider>(
     parts: HostParts<D>,
 ) -> Result<(HostHandle, JoinHandle<StopReason>), StartError> {
     start_with(parts, None).await
 }
 
-/// The same, with TLS on the connections between members if `encryption` is given.
+/// Like [`start`], with TLS between members if `encryption` is given.
 ///
 /// # Errors
+///
 /// As [`start`].
 pub async fn start_with<D: Decider>(
     parts: HostParts<D>,
@@ -103,9 +106,10 @@ pub async fn start_with<D: Decider>(
     start_as(parts, encryption, Part::None).await
 }
 
-/// The same for a process that has a part in drivers' store access through servers.
+/// Like [`start_with`], for a server that relays store access or a driver that uses the relay.
 ///
 /// # Errors
+///
 /// As [`start`].
 #[doc(hidden)]
 pub async fn start_as<D: Decider>(

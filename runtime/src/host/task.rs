@@ -1,4 +1,4 @@
-//! The loop of the host: wait, handle once, drain, arm the wake.
+//! The host's loop: wait, handle one input, drain the outputs, set the timer.
 
 use super::calls::StoreCalls;
 use super::driver_heartbeats::DriverHeartbeats;
@@ -20,29 +20,31 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
-/// Requests that wait for the host; whoever asks more waits. Core bounds those that it holds.
+/// Capacity of the host's request queue; further callers wait. Core limits the requests that it has
+/// accepted.
 const REQUESTS_MAX: usize = 1_024;
-/// Changes and reports that wait for core; the store's watch and the launcher wait beyond it.
+/// Capacity of the queues of store changes and effect reports. When one is full, its sender waits.
 const CHANGES_MAX: usize = 1_024;
-/// Events that a slow listener may be behind.
+/// How many events a slow subscriber may lag behind.
 const EVENTS_MAX: usize = 1_024;
-/// The view is made again at most so often, unless an event says that something happened.
+/// The minimum time between two rebuilds of the view, unless an event forces one.
 const VIEW_PAUSE: Duration = Duration::from_millis(20);
-/// With many drivers in it, the pause grows by so much for each member.
+/// That time grows by this much for each member, since a view may hold many drivers.
 const VIEW_PAUSE_PER_MEMBER: Duration = Duration::from_micros(300);
-/// It is made again at the latest so long after the last one, if the process was told anything
-/// since. At rest another input mostly comes before, and no timer is needed: each costs a wake.
+/// After an input, the view is rebuilt at the latest this long after the last rebuild. Even when
+/// idle, another input usually comes first, which saves a timer's wake-up.
 const VIEW_AGE_MAX: Duration = Duration::from_millis(600);
-/// After so many other inputs a request is taken, so that a flood of messages starves none.
+/// A request is taken after at most this many other inputs, so that a flood of messages cannot
+/// starve it.
 const TURNS_MAX: u32 = 32;
-/// The store's client and the sockets share this thread, and run after so much work on inputs.
+/// The host yields after this much work, since the store's client and the sockets share its thread.
 const WORK_MAX: Duration = Duration::from_millis(5);
 /// How long queued messages may take to go out at the end.
 const CLOSE_GRACE: Duration = Duration::from_millis(200);
 
-/// What comes from the handles.
+/// A request from a handle.
 pub(super) enum Request {
-    /// A command whose answer somebody waits for.
+    /// A command whose caller waits for the answer.
     Command {
         id: RequestId,
         command: Box<Command>,
@@ -50,13 +52,13 @@ pub(super) enum Request {
     },
     /// A command that has no answer.
     Tell(Box<Command>),
-    /// Look, with everything handled that came before.
+    /// Returns the view, after all earlier requests were handled.
     View {
         answer: oneshot::Sender<Arc<ClusterView>>,
     },
 }
 
-/// What carries out decisions.
+/// The parts that carry out core's outputs.
 pub(super) struct Mechanism {
     pub(super) clock: Clock,
     pub(super) identity: Identity,
@@ -99,7 +101,7 @@ pub(super) struct Task<D> {
     view_due: bool,
     alarm: Alarm,
     events: broadcast::Sender<ClusterEvent>,
-    /// Ends with the task.
+    /// Dropping the host's task aborts these.
     _feeders: JoinSet<()>,
 }
 
@@ -114,8 +116,8 @@ impl<D: Decider> Task<D> {
         let (changes_in, changes) = mpsc::channel(CHANGES_MAX);
         let (reports_in, reports) = mpsc::channel(CHANGES_MAX);
         let (store_id_in, store_id) = mpsc::channel(1);
-        // No bound of its own: core has at most one effect under way for each intent and job, and
-        // those are bounded by its limits. A bound here would let the launcher stop the host.
+        // Unbounded, because core has at most one effect in flight for each intent and job, and
+        // limits those. A full queue would let the launcher block the host.
         let (effects, effects_out) = mpsc::unbounded_channel();
         let mut feeders = JoinSet::new();
         feeders.spawn(watch_store(parts.metadata.clone(), changes_in));
@@ -164,11 +166,11 @@ impl<D: Decider> Task<D> {
 
     /// Runs until the process stops for good.
     pub(super) async fn run(mut self, mut inbox: Inbox) -> StopReason {
-        // A process may want things before it is told any.
+        // A process may have outputs before its first input.
         let mut stop = self.drain();
         let mut worked = Duration::ZERO;
         loop {
-            // A process that always wants its timer would otherwise let no other task run.
+            // A process whose timer is always due would otherwise starve the other tasks.
             consume_budget().await;
             if let Some(reason) = stop.take() {
                 if reason != StopReason::Reincarnate {
@@ -234,8 +236,8 @@ impl<D: Decider> Task<D> {
                 Some(report) = inbox.reports.recv() => {
                     return Turn::Input(Input::EffectReport(report));
                 }
-                // After what has come already: queued answers are told before an expired deadline
-                // is, and core looks at its deadlines at every input anyway.
+                // After the inputs that are ready, so that a queued response is handled before its
+                // timeout. Core checks its deadlines at every input anyway.
                 () = ring(&mut self.alarm, clock, next) => {
                     let is_due = timeout.is_some_and(|at| clock.now() >= at);
                     return if is_due { Turn::Input(Input::Timeout) } else { Turn::RefreshView };
@@ -253,7 +255,7 @@ impl<D: Decider> Task<D> {
         }
     }
 
-    /// Tells the process one thing and carries out what it wants; why it stops, if it does.
+    /// Handles one input and carries out the outputs. Returns the reason if the process stops.
     fn tell(&mut self, input: Input) -> Option<StopReason> {
         self.process.handle(self.mechanism.clock.now(), input);
         self.drain()
@@ -261,7 +263,7 @@ impl<D: Decider> Task<D> {
 
     fn take(&mut self, request: Request) -> Option<StopReason> {
         match request {
-            // Whoever gave up before the request was taken asked for nothing.
+            // A request whose caller left before it was taken is dropped.
             Request::Command { answer, .. } if answer.is_closed() => None,
             Request::Command {
                 id,
@@ -293,7 +295,7 @@ impl<D: Decider> Task<D> {
         None
     }
 
-    /// Carries out everything that the process wants; why it stops, if it does.
+    /// Carries out all outputs. Returns the reason if the process stops.
     fn drain(&mut self) -> Option<StopReason> {
         self.view_due = true;
         let mut stop = None;
@@ -327,7 +329,7 @@ impl<D: Decider> Task<D> {
             }
             Output::Answer { request, answer } => {
                 if let Some(waiting) = self.waiting.remove(&request) {
-                    // A caller that is gone by now is told nothing.
+                    // The caller may have gone.
                     let _ = waiting.send(answer);
                 }
             }
@@ -347,7 +349,7 @@ impl<D: Decider> Task<D> {
                 // Nobody may be listening.
                 let _ = self.events.send(event);
             }
-            // Taken by `drain`, which ends the life.
+            // Handled by `drain`, which ends the incarnation.
             Output::Stop(_) => {}
         }
     }
@@ -368,13 +370,13 @@ impl<D: Decider> Task<D> {
         self.view_due = false;
     }
 
-    /// A fresh incarnation, without exit (F2).
+    /// Starts a new incarnation without exiting (F2).
     fn reincarnate(&mut self) {
         self.answer_all("this server begins a new life");
         self.calls.forget();
         self.driver_heartbeats = DriverHeartbeats::default();
         self.mechanism.beat.forget();
-        // Without random numbers the next number is as good: no other life of this address runs.
+        // Without random numbers the next id will do: no other incarnation runs at this address.
         let identity = fresh_identity(&self.address).unwrap_or_else(|error| {
             tracing::error!(%error, "no random numbers for a new incarnation");
             let mut next = self.mechanism.identity.clone();
@@ -407,7 +409,7 @@ impl<D: Decider> Task<D> {
     }
 }
 
-/// Waits until that time; forever when there is none.
+/// Waits until `time`, or forever if it is `None`.
 async fn ring(alarm: &mut Alarm, clock: Clock, time: Option<Time>) {
     match time {
         Some(time) => alarm.ring(clock.boot_nanos(time)).await,

@@ -29,16 +29,16 @@ use std::time::Duration;
 /// A silent name server costs 5 s before the next one is asked, and a host has up to three.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How an idle or a stalled connection is found to be dead.
+/// The settings that detect a dead connection, idle or stalled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tuning {
-    /// Unacknowledged for so long, a connection ends.
+    /// A connection ends if data stays unacknowledged for this long.
     pub(crate) user_timeout: Duration,
-    /// Idle for so long, the peer's machine is asked for a sign of life.
+    /// The idle time before the first keepalive probe.
     pub(crate) keepalive_idle: Duration,
-    /// The time between two questions.
+    /// The time between two probes.
     pub(crate) keepalive_interval: Duration,
-    /// Questions without an answer that end the connection; the user timeout overrules it.
+    /// How many unanswered probes end the connection. The user timeout overrides this.
     #[cfg_attr(madsim, expect(dead_code, reason = "overruled, as Linux does"))]
     pub(crate) keepalive_probes: u32,
 }

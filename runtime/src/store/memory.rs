@@ -1,4 +1,4 @@
-//! Stores in memory, for tests: the model behind the traits, with switches for what can go wrong.
+//! In-memory stores for tests: the model behind the traits, with switches to inject faults.
 
 use super::{BinaryDao, BinaryError, Changes, Content, MetaDataDao, OBJECTS_PAGE_MAX, ObjectPage};
 use async_trait::async_trait;
@@ -13,9 +13,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::broadcast;
 use tokio_stream::wrappers::BroadcastStream;
 
-/// Events that a watcher may be behind before it is told [`Change::Everything`] instead.
+/// A watcher that lags by more events than this gets [`Change::Everything`] instead.
 const EVENTS_MAX: usize = 256;
-/// What an away store says.
+/// The error while the store is unavailable.
 const AWAY: &str = "the store in memory is switched away";
 
 /// Metadata in memory; a clone is another client of the same store.
@@ -61,7 +61,7 @@ impl MemoryStore {
     #[must_use]
     pub fn new() -> Self {
         let mut random = [0; 8];
-        // Without randomness two stores of one test share an id, which harms nothing.
+        // Without randomness, two stores of one test share an id, which is harmless.
         let _ = getrandom::fill(&mut random);
         let shared = Shared {
             id: format!("memory-{:016x}", u64::from_be_bytes(random)),
@@ -73,8 +73,9 @@ impl MemoryStore {
         }
     }
 
-    /// Switches the store away or back for all its clients. Away: commits are not sent, reads fail,
-    /// events are lost; when it is back, watchers are told [`Change::Everything`].
+    /// Makes the store unavailable, or available again, for all its clients. While it is
+    /// unavailable, commits are not sent, reads fail and events are lost. Afterwards watchers get
+    /// [`Change::Everything`].
     pub fn set_away(&self, away: bool) {
         let was_away = std::mem::replace(&mut self.state().away, away);
         if was_away && !away {
@@ -82,12 +83,12 @@ impl MemoryStore {
         }
     }
 
-    /// The next commit is carried out, whatever comes of it, and its answer is lost (W4).
+    /// The store processes the next commit as usual, but its response is lost (W4).
     pub fn lose_next_answer(&self) {
         self.state().answers_to_lose += 1;
     }
 
-    /// The contents, for looking at them in a test.
+    /// A copy of the contents, for assertions.
     #[must_use]
     pub fn contents(&self) -> StoreModel {
         self.state().model.clone()
@@ -110,7 +111,7 @@ impl MetaDataDao for MemoryStore {
         }
         let stamp = state.tick();
         let (outcome, changed) = state.model.commit(&transaction, stamp);
-        // Sent under the lock, so that events come in the order of commits; nobody may listen.
+        // Sent under the lock, so that events have the order of commits. There may be no watcher.
         for key in changed {
             let _ = self.shared.changes.send(Change::Record(key));
         }
@@ -135,7 +136,7 @@ impl MetaDataDao for MemoryStore {
 
     async fn watch(&self) -> Changes {
         let events = BroadcastStream::new(self.shared.changes.subscribe());
-        // The one error is that the watcher fell behind.
+        // The only error is that the watcher lagged.
         let events = events.map(|event| event.unwrap_or(Change::Everything));
         stream::iter([Change::Everything]).chain(events).boxed()
     }
@@ -161,7 +162,7 @@ impl MemoryBinaries {
         Self::default()
     }
 
-    /// Makes an object older by this, as if it had been put so much earlier.
+    /// Makes an object older by `by`, as if it had been put that much earlier.
     pub fn grow_older(&self, name: &str, by: Duration) {
         if let Some((_, put)) = self.objects().get_mut(name) {
             *put = put.checked_sub(by).unwrap_or(UNIX_EPOCH);
@@ -246,7 +247,7 @@ impl BinaryDao for MemoryBinaries {
     }
 }
 
-// The suite's tasks and times are madsim's in that flavour, where the simulated store passes it.
+// Under madsim the suite uses simulated tasks and time, and runs against the simulated store.
 #[cfg(all(test, not(madsim)))]
 mod tests {
     use super::*;

@@ -1,4 +1,4 @@
-//! The seams for any database: metadata by transactions, binaries by streams.
+//! The traits that a store implements: transactions for metadata, streams for binaries.
 
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
@@ -16,35 +16,36 @@ pub type Changes = BoxStream<'static, Change>;
 /// A stream of an object's bytes.
 pub type Content = BoxStream<'static, Result<Bytes, BinaryError>>;
 
-/// Where metadata lies. What it promises is cut to what ZooKeeper gives: version guards, ordered
-/// names, events without data, ambiguous commits, bounded transactions.
+/// A metadata store. The contract is limited to what ZooKeeper provides: version guards, ordered
+/// names, events without data, commits with unknown outcomes, and transactions of limited size.
 #[async_trait]
 pub trait MetaDataDao: Send + Sync + 'static {
-    /// Carries out a transaction, whole or not at all. Returns within the time of a store operation;
-    /// [`CommitOutcome::Unknown`] when no answer came by then.
+    /// Applies a transaction atomically. Returns within the store timeout, with
+    /// [`CommitOutcome::Unknown`] if no response came by then.
     async fn commit(&self, transaction: Transaction) -> CommitOutcome;
 
-    /// Reads, in a round that begins after this call: it sees every commit that was answered
-    /// before (rule B2). What it gives of several records need not be of one moment: a
-    /// commit that falls into the round may show in some of them (ZooKeeper reads one at a time).
+    /// Reads in a round that starts after this call, so it sees every commit that was acknowledged
+    /// before (rule B2). Several records need not be from the same moment: a concurrent commit may
+    /// show in only some of them, since ZooKeeper reads one at a time.
     async fn read(&self, query: Query) -> ReadOutcome;
 
-    /// Every change from now on, by any process, until the stream is dropped. May merge events;
-    /// after events were lost it yields [`Change::Everything`]. The first item is always
-    /// `Everything`, once the watch is set.
+    /// Streams every future change, by any process, until the stream is dropped. Events may be
+    /// merged. It yields [`Change::Everything`] first, once the watch is set, and again whenever
+    /// events were lost.
     async fn watch(&self) -> Changes;
 
-    /// Names the store, so that peers of another one are refused (F7): stable for its life, equal
-    /// for every process that uses it. `None` while the store cannot be asked.
+    /// The store's id, by which peers that use another store are refused (F7). It never changes,
+    /// and is the same for every process. `None` while the store is unavailable.
     async fn store_id(&self) -> Option<String>;
 
-    /// Why the store is out of reach, and what to do about it, for users; `None` while it is
-    /// reached, and for a store that knows nothing to say.
+    /// Why the store is unavailable, and the remedy, for users. `None` while it is available, or if
+    /// the store cannot tell.
     fn trouble(&self) -> Option<String> {
         None
     }
 
-    /// If the store is known to have no space for new records: where, and the remedy. Cheap.
+    /// The location and the remedy, if the store is known to have no space for new records. Must be
+    /// cheap.
     fn full_disk(&self) -> Option<String> {
         None
     }
@@ -57,78 +58,84 @@ pub trait MetaDataDao: Send + Sync + 'static {
     }
 }
 
-/// Where binaries and large results lie, by name. Names are chosen by the caller: a content hash
-/// for binaries, `<hash>-result-<job>` and `<hash>-config-<job>` for jobs' payloads.
+/// A store of named objects: binaries and large payloads. The caller chooses the names: a content
+/// hash for binaries, `<hash>-result-<job>` and `<hash>-config-<job>` for jobs' payloads.
 #[async_trait]
 pub trait BinaryDao: Send + Sync + 'static {
-    /// Stores an object under `name`, streamed: never whole in memory. Visible whole or not at all.
-    /// An object that is there already is left as it is, and is as young as a new one.
+    /// Streams an object into the store, without holding all of it in memory. It becomes visible
+    /// atomically. An existing object keeps its content, but its age is reset.
     ///
     /// # Errors
-    /// What the backend said, or what the content stream said; nothing is visible then.
+    ///
+    /// The backend or the content stream failed. Nothing becomes visible.
     async fn put(&self, name: &str, content: Content) -> Result<u64, BinaryError>;
 
     /// Streams an object.
     ///
     /// # Errors
-    /// [`BinaryError::NotFound`] when there is none of this name.
+    ///
+    /// [`BinaryError::NotFound`] if no object has this name.
     async fn get(&self, name: &str) -> Result<Content, BinaryError>;
 
-    /// Removes an object; one that is not there is removed already.
+    /// Removes an object. A missing object is no error.
     ///
     /// # Errors
-    /// What the backend said.
+    ///
+    /// The backend failed.
     async fn delete(&self, name: &str) -> Result<(), BinaryError>;
 
     /// The names of all objects.
     ///
     /// # Errors
-    /// What the backend said.
+    ///
+    /// The backend failed.
     async fn list(&self) -> Result<Vec<String>, BinaryError>;
 
-    /// Some of the objects with their ages, at most [`OBJECTS_PAGE_MAX`]: those behind `after`, the
-    /// `next` of the page before; `None` for the first page. An object that is there all the while
-    /// is on one page. A backend that does not know ages lists nothing here.
+    /// A page of at most [`OBJECTS_PAGE_MAX`] objects with their ages. `after` is the previous
+    /// page's `next`, or `None` for the first page. An object that exists throughout is on exactly
+    /// one page. A backend that does not know ages returns an empty page.
     ///
     /// # Errors
-    /// What the backend said.
+    ///
+    /// The backend failed.
     async fn page(&self, after: Option<&str>) -> Result<ObjectPage, BinaryError> {
         let _ = after;
         Ok(ObjectPage::default())
     }
 
-    /// Removes an object unless it is younger than this; says whether it did. A put of this name
-    /// that is answered meanwhile keeps the object, or has stored it again.
+    /// Removes an object unless it is younger than `age`, and returns whether it did. If a
+    /// concurrent put of this name succeeds, the object exists afterwards.
     ///
     /// # Errors
-    /// What the backend said.
+    ///
+    /// The backend failed.
     async fn delete_older(&self, name: &str, age: Duration) -> Result<bool, BinaryError> {
         let _ = (name, age);
         Ok(false)
     }
 
-    /// Whether the store is reached, as far as is known without asking it now. A backend that is
-    /// always there says nothing else.
+    /// The last known availability of the store; this sends no request. A backend that is always
+    /// available keeps the default.
     fn reach(&self) -> Reach {
         Reach::Reached
     }
 }
 
-/// Whether a store of binaries is reached; why not, and what to do about it, for users.
+/// Whether a binary store is available. If not, it holds the reason and the remedy, for users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// It answers.
+    /// It responds.
     Reached,
-    /// It answered once, and does not now.
+    /// It has responded before, but does not now.
     Lost(String),
-    /// It has never answered this process.
+    /// It has never responded to this process.
     NotYet(String),
 }
 
-/// The most objects of one page.
+/// The maximum number of objects on a page.
 pub const OBJECTS_PAGE_MAX: usize = 1_000;
 
-/// A part of the list of all objects.
+/// One page of the list of all objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectPage {
     /// Names, and the time since each was put last, by the backend's clock.
@@ -143,7 +150,7 @@ pub enum BinaryError {
     /// No object of this name.
     #[error("no object `{0}` in the binary store")]
     NotFound(String),
-    /// The content stream ended early, was over its limit, or is not of the right form.
+    /// The content stream ended early, exceeded its limit, or is malformed.
     #[error("{0}")]
     Content(String),
     /// The backend failed.

@@ -18,7 +18,8 @@ use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
 pub use super::proof::attempt_secret;
 
-/// Proved connections that wait for the relay; further ones wait in their own tasks.
+/// How many authenticated connections are queued for the relay. Further ones wait in their own
+/// tasks.
 const WAITING_MAX: usize = 64;
 
 /// What a driver has in place of the cluster's secret.
@@ -28,20 +29,20 @@ pub struct AttemptCredential {
     pub(super) proof: Credentials,
 }
 
-/// The part that a process has in store access through servers.
+/// A process's role in relayed store access.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub enum Part {
-    /// It opens the store itself, and only for itself.
+    /// It opens the store itself, and relays for no other process.
     #[default]
     None,
-    /// It is a server that hands drivers' connections to this port.
+    /// It is a server, and passes drivers' connections to this port.
     Server(AttemptPort),
     /// It is a driver with this credential.
     Driver(AttemptCredential),
 }
 
-/// A connection for store access, after its handshake. Frames have a length of four bytes.
+/// A connection for store access, after its handshake. Each frame has a four-byte length prefix.
 #[non_exhaustive]
 pub struct StoreConnection {
     /// Frames from the peer.
@@ -50,7 +51,7 @@ pub struct StoreConnection {
     pub writer: WriteHalf,
 }
 
-/// Such a connection at a server.
+/// A store connection that a server has accepted.
 #[non_exhaustive]
 pub struct Accepted {
     /// The server's cluster.
@@ -59,7 +60,7 @@ pub struct Accepted {
     pub attempt: AttemptId,
     /// The connection.
     pub connection: StoreConnection,
-    /// Its place among the connections of drivers.
+    /// Counts it against the limit of drivers' connections.
     pub permit: OwnedSemaphorePermit,
 }
 
@@ -70,7 +71,7 @@ pub struct AttemptPort {
     pub(super) accepted: mpsc::Sender<Accepted>,
 }
 
-/// Makes a driver's connections for store access.
+/// Opens a driver's connections for store access.
 pub struct StoreDialler(Me);
 
 impl AttemptCredential {
@@ -83,7 +84,7 @@ impl AttemptCredential {
 }
 
 impl AttemptPort {
-    /// A port, and where its connections arrive.
+    /// Returns a port, and the receiver of its connections.
     #[must_use]
     pub fn open() -> (Self, mpsc::Receiver<Accepted>) {
         let (accepted, connections) = mpsc::channel(WAITING_MAX);

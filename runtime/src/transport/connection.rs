@@ -1,4 +1,4 @@
-//! One running connection: frames in, frames out, until it ends.
+//! Reads and writes the frames of one connection until it ends.
 
 use super::handshake::{Established, codec};
 use super::hub::{Held, Hub, passes_unproved};
@@ -18,9 +18,9 @@ use tokio_stream::StreamExt;
 use tokio_util::codec::{Encoder, FramedRead, LengthDelimitedCodec};
 use tokio_util::sync::CancellationToken;
 
-/// A peer that takes nothing for so long is disconnected.
+/// A peer that accepts no bytes for this long is disconnected.
 pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Frames are written together up to so many bytes.
+/// Frames are batched into writes of up to this many bytes.
 const BATCH_BYTES: usize = 64 * 1024;
 
 type Reader = FramedRead<ReadHalf, LengthDelimitedCodec>;
@@ -48,7 +48,7 @@ pub(crate) async fn run(hub: &Hub, connection: Connection, mut held: Held) {
     if let Err(error) = end {
         tracing::debug!(%peer, %error, "connection ended");
     }
-    // Closed before it is reported: the peer must not think that it is still heard.
+    // Closed before it is reported: the peer must not think that its messages still arrive.
     drop((reader, writer, close_first));
     hub.leave(held).await;
 }
@@ -82,7 +82,7 @@ async fn read(
             Ok(_) => hub.quiet.warn(&format!(
                 "{peer} sent a member's message without authenticating: dropped"
             )),
-            // A newer release may say what this one does not know.
+            // A newer release may send kinds of messages that this one does not know.
             Err(WireError::UnknownKind { .. }) => {
                 tracing::debug!(%peer, "skipped a message of an unknown kind");
             }
@@ -106,11 +106,11 @@ async fn write(queue: &mut mpsc::Receiver<Bytes>, writer: &mut WriteHalf) -> io:
         }
         write_all(writer, &mut batch).await?;
     }
-    // Told to end in order: everything that was queued is out.
+    // A graceful close: the queue is empty.
     writer.shutdown().await
 }
 
-/// Writes everything, as long as the peer goes on taking something.
+/// Writes the whole batch, unless the peer stops accepting bytes.
 async fn write_all<W: AsyncWrite + Unpin>(writer: &mut W, batch: &mut BytesMut) -> io::Result<()> {
     while batch.has_remaining() {
         let step = timeout(WRITE_TIMEOUT, writer.write_buf(batch)).await;
@@ -122,12 +122,13 @@ async fn write_all<W: AsyncWrite + Unpin>(writer: &mut W, batch: &mut BytesMut) 
             return Err(io::ErrorKind::WriteZero.into());
         }
     }
-    // TLS may hold back the end of what it took.
+    // TLS may buffer the last bytes.
     let flushed = timeout(WRITE_TIMEOUT, writer.flush()).await;
     flushed.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// Reads a connection of the heartbeat lane until it ends or what it was made with has changed.
+/// Reads a connection of the heartbeat lane until it ends, or its identity or credentials are
+/// outdated.
 pub(crate) async fn run_beats(hub: &Hub, mut connection: Connection, end: &CancellationToken) {
     let mut me = hub.me.subscribe();
     let life = me.borrow_and_update().identity.incarnation;

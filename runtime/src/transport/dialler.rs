@@ -1,7 +1,8 @@
-//! Keeps one address dialled: at once after a break, then with growing pauses.
+//! Keeps a connection to one address: dials at once after a disconnect, then with backoff.
 //!
-//! A server hurries, because a refused connection proves a death. A driver proves nothing, and a
-//! thousand of them that dial at once take the processors from the servers that are failing over.
+//! A server redials quickly, because a refused connection proves that its peer is dead. A driver
+//! needs no such proof, and a thousand drivers that dial at once would starve the servers that are
+//! failing over.
 
 use super::connection::{Connection, run};
 use super::encryption::{Dialler, Tls};
@@ -24,23 +25,23 @@ use tokio_util::sync::CancellationToken;
 
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// A connection that lived so long was a good one: its break begins the pauses again.
+/// A connection that lasted this long resets the backoff.
 const GOOD_AFTER: Duration = Duration::from_millis(100);
-/// A dying process may still have a listener for a moment, or die in the handshake. It is asked
-/// again after 1, 2, 4 and 8 ms before that counts as an attempt: otherwise proof would wait for
-/// the pause.
+/// A dying process may keep its listener for a moment, or die in the handshake. It is redialled
+/// after 1, 2, 4 and 8 ms before that counts as an attempt, so that the backoff does not delay the
+/// proof of death.
 const DYING_PAUSE: Duration = Duration::from_millis(1);
 const DYING_ATTEMPTS_MAX: u32 = 4;
-/// A driver's first pause after a break is at least this, and up to the spread longer.
+/// A driver's minimum pause after a disconnect. Up to the spread is added to it.
 const DRIVER_PAUSE_MS: u64 = 100;
 const DRIVER_SPREAD_MS: u64 = 800;
 
-/// The growing pause between attempts.
+/// The backoff between attempts.
 #[derive(Debug)]
 pub(crate) struct Pause {
     next: Duration,
     at_once: Option<Instant>,
-    /// Of a driver: how long it waits after the break of a good connection.
+    /// For a driver: how long it waits after losing a connection that had lasted.
     patience: Option<Duration>,
 }
 
@@ -63,15 +64,15 @@ impl Pause {
         }
     }
 
-    /// The pause to make now; the next one is twice as long, up to a second.
+    /// Returns the current pause, and doubles the next one, up to a second.
     pub(crate) fn next(&mut self) -> Duration {
         let pause = self.next;
         self.next = pause.saturating_mul(2).min(PAUSE_MAX);
         pause
     }
 
-    /// After a connection that was made then broke now: whether to dial at once. A peer that takes
-    /// and drops connections in a loop is dialled at once ten times a second at most.
+    /// Returns whether to redial at once after a connection, opened at `made`, broke. A peer that
+    /// keeps accepting and dropping connections is redialled at once at most ten times a second.
     pub(crate) fn after_break(&mut self, made: Instant, now: Instant) -> bool {
         if now.saturating_duration_since(made) >= GOOD_AFTER {
             self.next = self.patience.unwrap_or(PAUSE_MIN);
@@ -88,7 +89,7 @@ impl Pause {
     }
 }
 
-/// A driver listens nowhere.
+/// A driver does not listen.
 pub(super) fn is_driver(process: &Identity) -> bool {
     process.address.port() == 0
 }
@@ -102,9 +103,9 @@ pub(super) fn is_server_link(dialler: &Identity, lane: Lane) -> bool {
 pub(crate) enum DialError {
     /// The peer's machine refused the connection.
     Refused,
-    /// No answer, or none that means anything.
+    /// No response, or none that is conclusive.
     Silent(String),
-    /// The peer is none of ours, or not yet.
+    /// The peer is not a member of this cluster, or not yet.
     Rejected(String),
 }
 
@@ -112,7 +113,7 @@ pub(crate) enum DialError {
 #[derive(Debug, Default)]
 pub(crate) struct Hint(Option<SocketAddr>);
 
-/// One attempt to get a connection with its handshake over.
+/// One attempt to connect and complete the handshake.
 pub(crate) async fn attempt(
     me: &Me,
     address: &Address,
@@ -135,10 +136,11 @@ pub(crate) async fn attempt(
             dying += 1;
             continue;
         }
-        // Whoever answered there is not who is wanted: the name may lead elsewhere by now.
+        // Another process answered there: the name may resolve to a different address by now.
         hint.0 = None;
         return Err(match failure {
-            // Who knows no cluster yet is refused until it has read the record: nothing is wrong.
+            // A process that knows no cluster yet is refused until it has read the record. That is
+            // normal.
             Failure::Rejected(reason) if me.credentials.is_none() => DialError::Silent(reason),
             Failure::Rejected(_) | Failure::Stranger(_) => {
                 DialError::Rejected(format!("{address}: {failure}"))
@@ -191,7 +193,7 @@ async fn attempt_once(
     Ok(connection)
 }
 
-/// Keeps `address` dialled until `token` says otherwise.
+/// Keeps a connection to `address` until `token` is cancelled.
 pub(crate) async fn keep_dialled(
     hub: Arc<Hub>,
     address: Address,
@@ -214,7 +216,7 @@ pub(crate) async fn keep_dialled(
     }
 }
 
-/// One attempt and the life of what comes of it; whether to dial again at once.
+/// Makes one attempt, and runs the connection until it ends. Returns whether to dial again at once.
 async fn dial_once(
     hub: &Hub,
     address: &Address,
@@ -226,7 +228,7 @@ async fn dial_once(
     let mut changes = hub.me.subscribe();
     let me = changes.borrow_and_update().clone();
     if me.store_id.is_none() {
-        // Nothing can be said yet that a peer could check.
+        // This process has nothing yet that a peer could verify.
         tokio::select! {
             biased;
             () = token.cancelled() => {}
@@ -240,7 +242,7 @@ async fn dial_once(
     let connection = tokio::select! {
         biased;
         () = token.cancelled() => return true,
-        // What is being said has changed: say the new at once.
+        // The identity or credentials changed: redial at once with the new ones.
         _ = changes.changed() => return true,
         attempted = attempt(&me, address, Lane::Main, hint) => attempted,
     };
@@ -324,7 +326,7 @@ mod tests {
         }
     }
 
-    /// A server moved, and somebody else took its address.
+    /// A server moved, and another process took its address.
     #[tokio::test]
     async fn who_is_not_the_one_that_was_there_is_not_dialled_again_without_a_look_at_the_name() {
         let other = TcpListener::bind("127.0.0.1:0").await.unwrap();

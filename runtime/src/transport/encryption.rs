@@ -1,5 +1,5 @@
-//! The seam for TLS on the cluster port. It lies below the handshake, so the protocol is the same with
-//! and without it.
+//! The seam for TLS on the cluster port. TLS runs below the handshake, so the protocol is the same
+//! with and without it.
 
 use super::hello::Failure;
 use crate::platform::TcpStream;
@@ -9,7 +9,7 @@ use std::io::{self, Cursor};
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The first byte of a TLS handshake. That of the plain protocol is `D`.
+/// The first byte of a TLS handshake. The plain protocol starts with `D`.
 const TLS_HANDSHAKE: u8 = 0x16;
 /// Precedes the TLS handshake of a driver that has no certificate (rule V1).
 const WITHOUT_CERTIFICATE: u8 = b'A';
@@ -42,7 +42,7 @@ pub trait Encryption: Send + Sync + 'static {
     }
 }
 
-/// Whom the dialler of a connection may prove to be.
+/// What the dialler of a connection may authenticate as.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Dialler {
     Anybody,
@@ -81,7 +81,8 @@ impl Tls {
         &self,
         stream: TcpStream,
     ) -> Result<((ReadHalf, WriteHalf), Dialler), Failure> {
-        // In a long backlog, signatures for peers that have timed out would delay all others as long.
+        // With a long backlog, signing for peers that have already timed out would delay all the
+        // others.
         if self.0.is_some() && crate::platform::is_abandoned(&stream).await {
             return Err(Failure::Unanswered);
         }

@@ -11,7 +11,8 @@ use tokio::io::sink;
 /// Runs both sides of a handshake against a peer that sends these bytes.
 ///
 /// # Panics
-/// The peer is let in. It cannot know the proof, which covers a fresh nonce.
+///
+/// If the peer is admitted. It cannot know the proof, which covers a fresh nonce.
 pub fn handshake(bytes: &[u8]) {
     let me = Me {
         edition: 1,

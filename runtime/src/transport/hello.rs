@@ -1,4 +1,4 @@
-//! What the two sides of a connection say of themselves, and what makes one refuse the other.
+//! The hello that each side of a connection sends, and the reasons to refuse one.
 
 use super::me::Me;
 use doyen_core::identity::{Address, ContextId, Identity, Incarnation, Role};
@@ -7,7 +7,7 @@ use doyen_core::records::context::IntentNumber;
 use std::io;
 use std::time::Duration;
 
-/// A handshake is over within this time, or the connection ends.
+/// The timeout of a whole handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const NONCE_BYTES: usize = 32;
 
@@ -16,7 +16,7 @@ const NONCE_BYTES: usize = 32;
 pub(crate) enum Lane {
     /// Messages, both ways.
     Main,
-    /// Beats, from the dialler.
+    /// Heartbeats, from the dialler.
     Beat,
     /// The store access of an attempt.
     Store,
@@ -31,10 +31,10 @@ pub(crate) enum Failure {
     /// One side is starting, and has not read the `cluster` record yet. A later dial succeeds.
     #[error("{0}")]
     TooEarly(String),
-    /// Nothing of ours is there.
+    /// The peer does not speak this protocol.
     #[error("what is there speaks no Doyen protocol (it began with {0:?})")]
     Stranger(String),
-    /// The connection ended before the peer said anything: it is dying, or about to.
+    /// The connection ended before the peer sent anything. The peer may be dying.
     #[error("the connection ended before the peer said anything")]
     Unanswered,
     /// The connection broke.
@@ -43,7 +43,7 @@ pub(crate) enum Failure {
     /// A step of the dial failed, which the error names.
     #[error("{0}")]
     Dial(io::Error),
-    /// It took too long.
+    /// The handshake timed out.
     #[error("the handshake took longer than {} s", HANDSHAKE_TIMEOUT.as_secs())]
     TooLate,
 }
@@ -53,8 +53,8 @@ impl Failure {
         matches!(self, Self::TooEarly(_))
     }
 
-    /// Whether the peer's end was closed or reset, by the kernel after it took the connection or
-    /// by the peer in the handshake: the peer may be dying.
+    /// Whether the peer closed or reset the connection, before or during the handshake. It may be
+    /// dying then.
     pub(crate) fn is_a_break(&self) -> bool {
         match self {
             Self::Unanswered => true,
@@ -64,7 +64,7 @@ impl Failure {
                     | io::ErrorKind::ConnectionReset
                     | io::ErrorKind::ConnectionAborted
                     | io::ErrorKind::BrokenPipe
-                    // What a socket says of itself that was reset before it was looked at.
+                    // The error of a socket that was reset before its first use.
                     | io::ErrorKind::NotConnected
             ),
             Self::Rejected(_) | Self::TooEarly(_) | Self::Stranger(_) | Self::TooLate => false,
@@ -92,12 +92,12 @@ pub(super) struct Hello {
     /// The dialler's name for the acceptor, HOST:PORT.
     #[prost(string, optional, tag = "8")]
     pub(super) dialled_as: Option<String>,
-    /// 1 main, 2 beat, 3 store.
+    /// 1 main, 2 heartbeat, 3 store.
     #[prost(uint32, tag = "9")]
     pub(super) lane: u32,
     #[prost(bytes = "vec", tag = "10")]
     pub(super) nonce: Vec<u8>,
-    /// Who settles splits: 0, the store, is all that there is yet.
+    /// The arbiter of partitions. Only 0, the store, is defined.
     #[prost(uint32, tag = "11")]
     pub(super) arbitration: u32,
     /// Only from a driver that proves the credential of its attempt: its context and intent.
@@ -168,7 +168,7 @@ impl Hello {
         let port = u16::try_from(self.port)
             .map_err(|_| Failure::Rejected(format!("{} is not a port", self.port)))?;
         let address = Address::new(self.host.clone(), port);
-        // A driver listens nowhere: its port is 0, and so is its text.
+        // A driver does not listen: its port is 0, also in its text.
         if address.to_string().parse::<Address>().is_err() {
             return Err(Failure::Rejected(format!("`{address}` is not an address")));
         }
@@ -182,7 +182,7 @@ pub(super) fn check(ours: &Hello, theirs: &Hello) -> Result<(), Failure> {
     let us = ours.identity()?;
     let them = theirs.identity()?;
     let name = ("cluster name", &ours.cluster_name, &theirs.cluster_name);
-    // An attempt knows no store but its server's.
+    // A driver with an attempt's credential has no store id of its own.
     let have_stores = ours.context.is_none() && theirs.context.is_none();
     let store = have_stores.then_some(("store", &ours.store_id, &theirs.store_id));
     for (what, our, their) in std::iter::once(name).chain(store) {

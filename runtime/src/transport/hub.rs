@@ -1,4 +1,5 @@
-//! What all connections share: who this process is, where its events go, and the table of links.
+//! The state that all connections share: this process's identity, its event queue, and the table of
+//! links.
 
 use super::TransportEvent;
 use super::attempts::AttemptPort;
@@ -19,23 +20,23 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
-/// Frames that wait for a peer to read them. More would be stale news; a peer that is so far
-/// behind is disconnected and told the state again.
+/// Capacity of a link's send queue. A peer that falls further behind would get only stale messages,
+/// so it is disconnected and sent the current state when it reconnects.
 const QUEUE_FRAMES_MAX: usize = 256;
-/// How long a refusal waits for the end of the peer's own connection to be seen, so that `Down`
-/// comes before `Refused`.
+/// How long a refusal waits for the peer's own connection to end, so that `Down` comes before
+/// `Refused`.
 const ORDER_WAIT: Duration = Duration::from_millis(20);
 
 /// Shared by all tasks of a transport.
 pub(crate) struct Hub {
-    /// Where everything goes that is learned. Bounded by whoever made it: readers wait.
+    /// The queue of all events. Its creator sets its capacity; readers wait while it is full.
     events: mpsc::Sender<TransportEvent>,
-    /// The current edition, for whoever must follow it.
+    /// The current edition, for subscribers.
     pub(crate) me: watch::Sender<Arc<Me>>,
     table: Mutex<Table>,
-    /// A link went.
+    /// Notified when a link is removed.
     gone: Notify,
-    /// Links that run.
+    /// The number of running links.
     running: AtomicUsize,
     /// Ends accepting and dialling.
     pub(crate) closing: CancellationToken,
@@ -50,9 +51,9 @@ pub(crate) struct Hub {
 /// A link in the table, held by the task that runs it.
 pub(crate) struct Held {
     id: u64,
-    /// Who is there.
+    /// The peer's identity.
     pub(crate) peer: Identity,
-    /// The life of this process that made it.
+    /// The incarnation of this process that opened it.
     pub(crate) life: Incarnation,
     /// Whether membership was proved.
     pub(crate) proved: bool,
@@ -98,18 +99,18 @@ impl Hub {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells what was learned; waits for room. An event of an older incarnation is dropped by the host.
+    /// Reports an event, and waits for room if needed. The host drops events of older incarnations.
     pub(crate) async fn tell(&self, life: Incarnation, input: Input) {
-        // The receiver is gone only when the host is, and then nobody wants to know.
+        // The receiver is dropped only with the host.
         let _ = self.events.send(TransportEvent { life, input }).await;
     }
 
-    /// Tells a heartbeat, if there is room: beats never wait and never make anybody wait.
+    /// Reports a heartbeat if there is room. Heartbeats never wait, and never block other events.
     pub(crate) fn tell_beat(&self, life: Incarnation, input: Input) {
         let _ = self.events.try_send(TransportEvent { life, input });
     }
 
-    /// Enters a new link; `None` if what it was made with has changed since, or all is over.
+    /// Adds a link. `None` if its handshake used an outdated edition, or the transport is closing.
     pub(crate) async fn enter(
         &self,
         peer: &Identity,
@@ -175,7 +176,7 @@ impl Hub {
         self.gone.notify_waiters();
     }
 
-    /// Waits until no link to a life of this address is left, a little while at most.
+    /// Waits briefly until no incarnation at this address has a link.
     pub(crate) async fn wait_until_gone(&self, address: &Address) {
         let gone = async {
             loop {
@@ -191,7 +192,7 @@ impl Hub {
         let _ = timeout(ORDER_WAIT, gone).await;
     }
 
-    /// Accepts and dials no more, and lets every link end once its queue is empty.
+    /// Stops accepting and dialling, and ends each link once its queue is empty.
     pub(crate) async fn close(&self, grace: Duration) {
         self.closing.cancel();
         self.table().drain();
@@ -231,7 +232,8 @@ impl Hub {
         }
     }
 
-    /// Changes what this process says of itself. All links that said the old are closed.
+    /// Changes what this process sends in handshakes, and closes all links that used the old
+    /// values.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Me)) {
         let mut table = self.table();
         let old = self.me();
@@ -251,13 +253,14 @@ impl Hub {
         if let Some(port) = &self.port {
             port.set_secret(credentials.as_ref().map(|own| own.secret.clone()));
         }
-        // An attempt keeps its own: it reads the `cluster` record without the secret.
+        // A driver with an attempt's credential keeps it: it reads the `cluster` record without the
+        // secret.
         if self.me().attempt.is_none() {
             self.change(|me| me.credentials = credentials);
         }
     }
 
-    /// Makes the set of dialled addresses this one; gives those that need a new task.
+    /// Sets the addresses to dial, and returns those that need a new task.
     pub(crate) fn dialled(
         &self,
         mut addresses: BTreeSet<Address>,

@@ -1,4 +1,4 @@
-//! Accepts connections, within bounds that a stranger cannot exceed.
+//! Accepts connections, within limits that an unauthenticated peer cannot exceed.
 
 use super::attempts::{Accepted, StoreConnection};
 use super::connection::{Connection, run, run_beats};
@@ -18,15 +18,15 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-/// Connections that servers made, beat lanes included: 16 of them, four times over.
+/// Connections from servers, including heartbeat lanes: four times what 16 servers need.
 const SERVERS_MAX: usize = 128;
-/// Connections that drivers made: for each context one for heartbeats, one for records, and some for
+/// Connections from drivers: for each context one for heartbeats, one for records, and some for
 /// objects.
 pub(crate) const DRIVERS_MAX: usize = 65_536;
-/// Connections that have proved nothing.
+/// Unauthenticated connections.
 const UNPROVED_MAX: usize = 64;
-/// What a member needs at most for that. It counts pauses and not time, since a server that is busy
-/// with handshakes would otherwise end each one before its last step.
+/// The longest that a member needs to authenticate. It counts pauses instead of time, since a
+/// server that is busy with handshakes would otherwise end each one before its last step.
 const PROVES_WITHIN_PAUSES: u64 = 20;
 const PLACE_PAUSE: Duration = Duration::from_millis(10);
 const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(50);
@@ -49,18 +49,18 @@ impl Permits {
     }
 }
 
-/// Connections that have proved nothing, the oldest first, and since when. A token that is cancelled
-/// ends its one.
+/// Unauthenticated connections, oldest first, with their start. Cancelling a token ends its
+/// connection.
 #[derive(Default)]
 struct Strangers {
     open: VecDeque<(CancellationToken, u64)>,
-    /// How often the listener has waited for a place.
+    /// How often the listener has waited for a free slot.
     pauses: u64,
 }
 
 impl Strangers {
-    /// Waits for a place among them. A member proves itself within milliseconds, so that whoever keeps
-    /// silent for longer has to go; many members that dial at once wait for one another.
+    /// Waits for a free slot. A member authenticates within milliseconds, so a peer that stays
+    /// silent for longer is evicted. Members that dial at the same time wait for each other.
     async fn place(&mut self, hub: &Hub) {
         loop {
             self.open.retain(|(one, _)| !one.is_cancelled());
@@ -154,7 +154,7 @@ async fn serve(
     };
     match shaken.unwrap_or(Err(Failure::TooLate)) {
         Ok(connection) => {
-            // An unproved link stays one of them: only so many strangers are listened to.
+            // A link without proof keeps its slot, which limits the number of such links.
             let until = if connection.proved {
                 stranger.cancel();
                 hub.root.clone()

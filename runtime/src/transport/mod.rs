@@ -1,8 +1,8 @@
-//! Connections between members over TCP: dialled and accepted, proved, bounded.
+//! Authenticated TCP connections between members.
 //!
-//! One task for each connection; none of them decides anything. Everything that is learned goes
-//! into one bounded channel in the order in which it happened. A peer that does not read is
-//! disconnected; a host that does not read makes the readers wait.
+//! Each connection has a task, which makes no decisions. All events go into one bounded channel, in
+//! the order in which they happened. A peer that does not read is disconnected. If the host does
+//! not read, the readers wait.
 
 pub mod attempts;
 mod connection;
@@ -41,28 +41,28 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// How a transport begins.
+/// The initial settings of a transport.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransportConfig {
-    /// Where to listen, this host only; `None` for a driver, which listens nowhere (E9).
+    /// The address on this host to listen on; `None` for a driver, which does not listen (E9).
     pub listen: Option<Address>,
     /// The cluster's name in the configuration; peers of another one are refused.
     pub cluster_name: String,
-    /// The store's id (F7); `None` while the store cannot be asked: nobody is dialled, and whoever
-    /// dials is refused, until [`Transport::store_id`] says it.
+    /// The store's id (F7). If `None`, no peer is dialled or accepted until [`Transport::store_id`]
+    /// sets it.
     pub store_id: Option<String>,
     /// The first incarnation.
     pub identity: Identity,
-    /// What this process does.
+    /// Server or driver.
     pub role: Role,
 }
 
-/// Something that the transport learned.
+/// An event of the transport.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TransportEvent {
-    /// Under which incarnation of this process: what an older incarnation learned is not for the next one.
+    /// The incarnation of this process that the event belongs to. A later one must not receive it.
     pub life: Incarnation,
-    /// What: a message, a heartbeat or a link's event.
+    /// A message, a heartbeat or a link event.
     pub input: Input,
 }
 
@@ -74,9 +74,9 @@ pub struct TransportEvent {
      `akka.remote.netty.tcp.port` to a free port"
 )]
 pub struct BindError {
-    /// Which address.
+    /// The address.
     pub address: Address,
-    /// Why not.
+    /// The system's error.
     pub source: io::Error,
 }
 
@@ -96,11 +96,12 @@ pub struct Transport {
 }
 
 impl Transport {
-    /// Listens, if it is to, and begins. What is learned goes to `events`: its bound makes the
-    /// readers wait; beats that do not fit are dropped.
+    /// Starts the transport, and listens if an address is configured. Events go to `events`. While
+    /// that is full, readers wait and heartbeats are dropped.
     ///
     /// # Errors
-    /// The address is in use or not of this machine.
+    ///
+    /// The address is in use, or does not belong to this machine.
     pub async fn bind(
         config: TransportConfig,
         events: mpsc::Sender<TransportEvent>,
@@ -143,8 +144,9 @@ impl Transport {
         })
     }
 
-    /// Keeps exactly these addresses dialled. A broken connection is dialled again at once, then
-    /// after 20 ms doubling to a second; a driver waits 0.1 to 0.9 s after a break. Every attempt that fails is told.
+    /// Keeps connections to exactly these addresses. A broken connection is redialled at once, then
+    /// with a backoff from 20 ms to a second; a driver first waits 0.1 to 0.9 s. Every failed
+    /// attempt is reported.
     pub fn dial(&mut self, addresses: BTreeSet<Address>) {
         while self.diallers.try_join_next().is_some() {}
         for (address, token, wake) in self.hub.dialled(addresses) {
@@ -154,18 +156,18 @@ impl Transport {
         }
     }
 
-    /// What to prove from now on. Links that proved something else, or nothing, are made again.
+    /// Sets the credentials. Links that used other credentials, or none, are reconnected.
     pub fn credentials(&self, credentials: Option<Credentials>) {
         self.hub.credentials(credentials);
     }
 
-    /// The store was asked for its id.
+    /// Sets the store's id.
     pub fn store_id(&self, id: String) {
         self.hub.change(|me| me.store_id = Some(id));
     }
 
-    /// A new incarnation: all links are closed and made again, and nothing of the old ones is told under
-    /// it. Credentials are forgotten; the new incarnation says its own.
+    /// Switches to a new incarnation. All links are reconnected, and no event of the old ones is
+    /// reported under it. The credentials are cleared; the new incarnation sets its own.
     pub fn identity(&self, identity: Identity) {
         self.hub.change(|me| {
             me.identity = identity;
@@ -173,18 +175,19 @@ impl Transport {
         });
     }
 
-    /// Sends over a live connection to that incarnation, own dialled preferred; dropped when there
-    /// is none. Without proof only contacts pass. A peer that is 256 frames behind is disconnected.
+    /// Sends over an open connection to that incarnation, preferably one that this process dialled,
+    /// or drops the message if there is none. Only contact messages pass without proof. A peer that
+    /// is 256 frames behind is disconnected.
     pub fn send(&self, to: &Identity, message: &Message) {
         self.hub.send(to, message);
     }
 
-    /// Follows what this process says of itself, for the heartbeat thread.
+    /// Subscribes to this process's identity and credentials, for the heartbeat thread.
     pub(crate) fn me(&self) -> watch::Receiver<Arc<Me>> {
         self.hub.me.subscribe()
     }
 
-    /// Ends in order: accepts and dials no more, sends what is queued, within `grace`.
+    /// Closes gracefully: stops accepting and dialling, and sends what is queued for up to `grace`.
     pub async fn close(self, grace: Duration) {
         self.hub.close(grace).await;
     }

@@ -5,12 +5,12 @@ use doyen_core::records::cluster::Secret;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
-/// Who proves; part of what is proved, so that a proof cannot be reflected to its maker.
+/// The side that makes a proof. The proof covers it, so that it cannot be reflected back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Prover {
-    /// Who dialled.
+    /// The side that dialled.
     Dialler,
-    /// Who accepted.
+    /// The side that accepted.
     Acceptor,
 }
 
@@ -43,8 +43,8 @@ fn mac(secret: &Secret, prover: Prover, dialler: &[u8], acceptor: &[u8]) -> Hmac
         Prover::Dialler => b"dialler",
         Prover::Acceptor => b"acceptr",
     });
-    // Lengths keep the two apart. Hellos hold nonce, identity and everything else that was said,
-    // so nothing of it can be changed on the way.
+    // The lengths separate the two hellos. These hold the nonce, the identity and all other fields,
+    // so none can be changed in transit.
     for hello in [dialler, acceptor] {
         mac.update(&u64::try_from(hello.len()).unwrap_or(u64::MAX).to_be_bytes());
         mac.update(hello);

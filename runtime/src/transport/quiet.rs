@@ -1,11 +1,11 @@
-//! Warnings that strangers can cause are limited, so that they cannot fill a disk.
+//! Rate-limits the warnings that unauthenticated peers can cause, so that they cannot fill a disk.
 
 use std::sync::Mutex;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 const PAUSE: Duration = Duration::from_secs(1);
-/// The different warnings within one pause.
+/// How many different causes are logged within one pause.
 const CAUSES_MAX: usize = 4;
 
 /// Lets one warning of a cause through per second, and counts the others. Peers redial once a
@@ -22,7 +22,7 @@ struct State {
 }
 
 impl Quiet {
-    /// Whether a warning may be written now: with the number of those left out since the last.
+    /// If a warning may be logged now, returns how many were suppressed since the last.
     pub fn admit(&self, cause: &str) -> Option<u64> {
         self.admit_at(Instant::now(), cause)
     }
@@ -44,7 +44,7 @@ impl Quiet {
         self.warn_of(text, text);
     }
 
-    /// The same for a text that differs each time, as by a port.
+    /// Like `warn`, for a text that varies within one cause, as by a port number.
     pub(crate) fn warn_of(&self, cause: &str, text: &str) {
         if let Some(left_out) = self.admit(cause) {
             tracing::warn!(left_out, "{text}");

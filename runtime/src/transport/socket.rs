@@ -1,4 +1,4 @@
-//! Sockets: how they are set, opened and bound.
+//! Opens, binds and configures sockets.
 
 use super::BindError;
 use crate::dial::{DialError, LOOKUP_TIMEOUT, Step};
@@ -11,37 +11,38 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// The bound of one dial.
+/// The timeout of one dial.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const TUNING: Tuning = Tuning {
-    // A cut of the network stalls nobody for longer than this, since a new dial begins without
-    // TCP's grown pauses.
+    // A partition stalls a connection for at most this long, since a new dial does not inherit
+    // TCP's backoff.
     user_timeout: Duration::from_secs(5),
     keepalive_idle: Duration::from_secs(5),
     keepalive_interval: Duration::from_secs(2),
     keepalive_probes: 3,
 };
 const BACKLOG: u32 = 1_024;
-/// After these the address where a peer was last reached says enough.
+/// After these errors at a peer's last address, no other address is tried.
 const ENDS: [io::ErrorKind; 2] = [io::ErrorKind::ConnectionRefused, io::ErrorKind::TimedOut];
 
-/// Sets what every connection has: no delay, an end when the peer's machine is gone.
+/// Sets `TCP_NODELAY`, and the timeouts that end a connection to a dead machine.
 pub(crate) fn prepare(stream: &TcpStream) -> io::Result<()> {
     tune(stream, &TUNING)
 }
 
-/// Dials an address. `hint` is where it was last reached: tried first, without asking for the name.
+/// Dials an address. `hint` is where it was last reached, and is tried first, without a look-up.
 ///
 /// # Errors
-/// `ConnectionRefused` only if every address of the name refused; `TimedOut` when one did not answer
-/// within a second, and none was better.
+///
+/// `ConnectionRefused` only if every address of the name refused. `TimedOut` if one did not respond
+/// within a second, and no other succeeded.
 pub(crate) async fn connect(address: &Address, hint: Option<SocketAddr>) -> io::Result<TcpStream> {
     let stream = connect_any(address, hint).await?;
     prepare(&stream)?;
     Ok(stream)
 }
 
-/// What is waited for so long at most.
+/// Awaits `work` with a timeout.
 async fn within<T>(most: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let done = timeout(most, work).await;
     done.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
@@ -50,8 +51,8 @@ async fn within<T>(most: Duration, work: impl Future<Output = io::Result<T>>) ->
 async fn connect_any(address: &Address, hint: Option<SocketAddr>) -> io::Result<TcpStream> {
     let failed = |error| io::Error::from(DialError::new(Step::Connect, address, error));
     if let Some(hint) = hint {
-        // A name may have come to mean another machine, but then its old one does not refuse for
-        // it; a refusal by where it was last reached is the proof that is looked for (S4).
+        // The name may point to another machine by now, but a refusal at the address where the peer
+        // was last reached is the proof of its death (S4).
         match connect_one(hint).await {
             Err(error) if !ENDS.contains(&error.kind()) => {}
             done => return done.map_err(failed),
@@ -84,7 +85,7 @@ async fn connect_any(address: &Address, hint: Option<SocketAddr>) -> io::Result<
 
 async fn connect_one(target: SocketAddr) -> io::Result<TcpStream> {
     let stream = within(CONNECT_TIMEOUT, TcpStream::connect(target)).await?;
-    // A dial from and to the same port of one machine meets itself: nobody listens there.
+    // A dial whose source and target port are the same connects to itself: nothing listens there.
     if stream.local_addr()? == stream.peer_addr()? {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }

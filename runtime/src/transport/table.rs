@@ -1,4 +1,4 @@
-//! The table of links: who can be reached over what, and who is dialled.
+//! The table of links to peers, and of the addresses that are dialled.
 
 use bytes::Bytes;
 use doyen_core::identity::{Address, Identity};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
-/// Who made a connection.
+/// The side that opened a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
     /// This process.
@@ -18,7 +18,7 @@ pub(crate) enum Direction {
 
 /// One connection of the main lane.
 pub(crate) struct Link {
-    /// Who made it.
+    /// The side that opened it.
     pub(crate) direction: Direction,
     /// Whether membership was proved on it.
     pub(crate) proved: bool,
@@ -33,15 +33,16 @@ struct Dialler {
     wake: Arc<Notify>,
 }
 
-/// What became of a link that was entered.
+/// The result of adding a link.
 pub(crate) struct Taken {
     /// Its number.
     pub(crate) id: u64,
-    /// Whether it is the only living one to that incarnation.
+    /// Whether it is the only open link to that incarnation.
     pub(crate) first: bool,
 }
 
-/// Links by incarnation, diallers by address. At most one link a direction for each incarnation.
+/// Links by incarnation, and diallers by address. An incarnation has at most one link in each
+/// direction.
 #[derive(Default)]
 pub(crate) struct Table {
     links: BTreeMap<Identity, BTreeMap<u64, Link>>,
@@ -50,14 +51,14 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Enters a link. An older one of the same direction is dead in the eyes of whoever made the
-    /// new one: it is ended and replaced without an event.
+    /// Adds a link. The side that opened it considers an older link of the same direction dead, so
+    /// that one is closed and replaced without an event.
     pub(crate) fn enter(&mut self, peer: &Identity, link: Link) -> Taken {
         self.last_id = self.last_id.saturating_add(1);
         let id = self.last_id;
         let links = self.links.entry(peer.clone()).or_default();
-        // A link that is about to end may have been one without proof, over which little passed;
-        // so whoever comes after it is told as a new one.
+        // A link that is closing may have been without proof and carried few messages, so its
+        // successor is reported as a new link.
         let first = links.values().all(|old| old.token.is_cancelled());
         links.retain(|_, old| {
             let stays = old.direction != link.direction;
@@ -70,7 +71,7 @@ impl Table {
         Taken { id, first }
     }
 
-    /// Takes a link out; whether it was the last one to that incarnation.
+    /// Removes a link, and returns whether it was the last one to that incarnation.
     pub(crate) fn leave(&mut self, peer: &Identity, id: u64) -> bool {
         let Some(links) = self.links.get_mut(peer) else {
             return false;
@@ -83,7 +84,8 @@ impl Table {
         last
     }
 
-    /// The link to use: a living one, proved unless the message is free, own dialled preferred.
+    /// The link to use: an open one, with proof if the message needs it, preferably dialled by this
+    /// process.
     pub(crate) fn best(
         &self,
         to: &Identity,
@@ -97,13 +99,13 @@ impl Table {
             .map(|link| (link.queue.clone(), link.token.clone()))
     }
 
-    /// Whether any life of this address is linked.
+    /// Whether any incarnation at this address has a link.
     pub(crate) fn has_link_to(&self, address: &Address) -> bool {
         self.links.keys().any(|peer| peer.address == *address)
     }
 
-    /// Ends all links. Of the same life they stay in the table until their tasks report their
-    /// end; a new incarnation never hears of the links of the old one.
+    /// Closes all links. Within one incarnation they stay in the table until their tasks report
+    /// their end. A new incarnation gets no events about the old one's links.
     pub(crate) fn close_links(&mut self, same_life: bool) {
         for link in self.links.values().flat_map(BTreeMap::values) {
             link.token.cancel();
@@ -113,7 +115,7 @@ impl Table {
         }
     }
 
-    /// Lets every queue run empty, then its link end.
+    /// Ends each link once its queue is empty.
     pub(crate) fn drain(&mut self) {
         self.links.clear();
     }
@@ -132,7 +134,7 @@ impl Table {
         }
     }
 
-    /// Makes the set of dialled addresses this one: ends the others, gives the new.
+    /// Sets the addresses to dial: stops dialling all others, and returns the new ones.
     pub(crate) fn dialled(
         &mut self,
         addresses: &BTreeSet<Address>,

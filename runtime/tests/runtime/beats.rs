@@ -1,4 +1,4 @@
-//! Beats have a lane and a thread of their own.
+//! Heartbeats have their own lane and thread.
 
 use crate::peer::{Peer, beat, free_address, hint, identity, up};
 use doyen_core::identity::{Identity, Incarnation};
@@ -28,7 +28,8 @@ async fn beats_count_up_stop_without_renewal_and_go_on_with_it() {
     let first = two.beat().await;
     assert_eq!(first.from, one.me);
     let mut last = first.sequence;
-    // Silence of many intervals is the end; the renewal was the only one.
+    // The plan is not renewed again, so a silence of many intervals means that heartbeats have
+    // stopped.
     let pause = Duration::from_millis(300);
     while let Ok(beat) = tokio::time::timeout(pause, two.beat()).await {
         assert!(beat.sequence > last);
@@ -73,7 +74,7 @@ async fn a_dead_target_delays_no_other_one() {
     let one = Peer::member(identity(1)).await;
     let mut two = Peer::member(identity(2)).await;
     let nobody = Identity::new(free_address(), Incarnation(3));
-    // It accepts and never says a word.
+    // It accepts connections, and never sends anything.
     let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = mute.local_addr().unwrap().port();
     let mute_id = Identity::new(
@@ -97,7 +98,7 @@ async fn beats_pass_while_the_main_lane_is_full_and_do_not_wait_for_a_full_host(
     let thread = BeatThread::start(&one.transport).unwrap();
     thread.plan(plan(&one.me, &[(&two.me, 10)]));
     two.beat().await;
-    // Far more than fits between two beats, as bulk in the main lane.
+    // Bulk for the main lane: far more than can be sent between two heartbeats.
     let long = hint(&"x".repeat(500_000));
     let mut gaps = Vec::new();
     for _ in 0..20 {
@@ -160,7 +161,7 @@ async fn a_full_host_loses_beats_and_nothing_else() {
     let mut three = Peer::member(identity(3)).await;
     let thread = BeatThread::start(&one.transport).unwrap();
     thread.plan(plan(&one.me, &[(&to, 5), (&three.me, 5)]));
-    // The third tells that many beats went to the second meanwhile.
+    // The third peer's heartbeats show that as many went to the second meanwhile.
     for _ in 0..40 {
         three.beat().await;
     }

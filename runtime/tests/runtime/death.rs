@@ -12,7 +12,7 @@ const ADDRESS: &str = "DOYEN_TEST_ADDRESS";
 const DIALS: &str = "DOYEN_TEST_DIALS";
 const HARD_LIMIT: &str = "$(ulimit -H -n)";
 
-/// Not a test by itself: the process that the others kill.
+/// Not a test: this is the process that the other tests kill.
 #[tokio::test]
 #[ignore = "a child process of other tests"]
 async fn child_process() {
@@ -20,7 +20,7 @@ async fn child_process() {
     let dials: Address = std::env::var(DIALS).unwrap().parse().unwrap();
     let mut peer = Peer::member(Identity::new(address, Incarnation(9))).await;
     peer.transport.dial([dials].into());
-    // Nobody outlives a test that failed to kill it.
+    // The child exits by itself if a test fails to kill it.
     let read = async { while peer.events.recv().await.is_some() {} };
     let _ = tokio::time::timeout(Duration::from_secs(60), read).await;
 }

@@ -14,7 +14,7 @@ use doyen_core::wire::Message;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Answers calls of contexts named `now`, keeps the others waiting, stops when told to leave.
+/// Answers operations on contexts named `now`, keeps the others waiting, and stops on `Leave`.
 fn serve(script: &mut Script, _: Time, input: &Input) {
     match input {
         Input::Command(Command::Call { request, call })
@@ -223,7 +223,7 @@ async fn a_fresh_incarnation_replaces_the_process_without_exit() {
     let new = run.handle.exact_view().await.identity.clone();
     assert_eq!(old.address, new.address);
     assert_ne!(old.incarnation, new.incarnation);
-    // The old incarnation's call is forgotten: one answer, to the new incarnation's call.
+    // The old incarnation's operation is dropped: only the new incarnation's is answered.
     run.until(|input| matches!(input, Input::Committed { .. }))
         .await;
     let more = tokio::time::timeout(
@@ -256,7 +256,7 @@ async fn links_messages_and_beats_reach_the_process_and_its_own_go_out() {
     let host = run.handle.view().identity.clone();
     let mut peer = Peer::member(identity(1)).await;
     peer.dial(&[&host]);
-    // Until the host has asked its store for its id it refuses, and is dialled again.
+    // The host refuses connections until it knows its store's id, so it is dialled again.
     peer.until_link(up(&host)).await;
     run.until(|input| *input == Input::Link(up(&peer.me))).await;
     let text = crate::peer::hint("echo");

@@ -1,4 +1,4 @@
-//! Members that find, prove and lose each other.
+//! Members connect, authenticate and disconnect.
 
 use crate::peer::{
     DEADLINE, Peer, config, credentials, down, free_address, hint, identity, message, refused, up,
@@ -112,7 +112,7 @@ async fn a_new_incarnation_is_told_as_up_where_the_old_one_was_dialled() {
     // Between the two calls it knows no cluster, so a refusal may come first.
     one.until_link(up(&new)).await;
     one.transport.send(&new, &hint("hello"));
-    // What the new incarnation learned says so; the old one's end is no event of the new.
+    // Events carry their incarnation, and the new one gets none about the old one's links.
     loop {
         let event = tokio::time::timeout(DEADLINE, two.events.recv())
             .await
@@ -135,7 +135,7 @@ async fn an_address_that_is_dialled_no_more_is_left() {
     one.dial(&[]);
     one.until_link(down(&two.me)).await;
     two.until_link(down(&one.me)).await;
-    // A dropped transport leaves its port, so that a dial is refused.
+    // A dropped transport releases its port, so a dial is refused.
     let gone = two.me.clone();
     drop(two);
     one.dial(&[&gone]);
@@ -185,6 +185,6 @@ async fn a_link_to_nobody_is_refused_again_and_again_with_growing_pauses() {
         assert_eq!(one.link().await, refused(&nobody));
         told.push(std::time::Instant::now());
     }
-    // 20, 40, 80 and 160 ms lie between the five.
+    // The five attempts are 20, 40, 80 and 160 ms apart.
     assert!(told[4] - told[0] >= Duration::from_millis(300));
 }

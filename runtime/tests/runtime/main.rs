@@ -1,4 +1,4 @@
-//! Transports, beats and hosts on real sockets of the loopback.
+//! Transports, heartbeats and hosts on real loopback sockets.
 #![cfg(not(madsim))]
 #![allow(clippy::unwrap_used, reason = "a test fails by its panic")]
 

@@ -1,4 +1,4 @@
-//! One process of a cluster as the tests see it: a transport and what it told.
+//! One process of a cluster as the tests see it: a transport and its events.
 
 use doyen_core::identity::{Address, CallId, ClusterId, Identity, Incarnation, Role};
 use doyen_core::input::{Input, LinkEvent};
@@ -92,7 +92,7 @@ impl Peer {
         self.transport.dial(addresses.collect());
     }
 
-    /// The next thing that the transport tells.
+    /// The transport's next event.
     #[track_caller]
     pub(crate) fn next(&mut self) -> impl Future<Output = Input> + '_ {
         let at = std::panic::Location::caller();
@@ -113,7 +113,7 @@ impl Peer {
         }
     }
 
-    /// Goes on until this is told; gives everything before it.
+    /// Waits for this event, and returns all before it.
     pub(crate) async fn until(&mut self, wanted: &Input) -> Vec<Input> {
         let mut before = Vec::new();
         loop {

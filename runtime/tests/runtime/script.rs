@@ -1,4 +1,4 @@
-//! A host whose process follows a script, with a store and a launcher that do as told.
+//! A host with a scripted process, store and launcher.
 
 use crate::peer::{DEADLINE, free_address};
 use async_trait::async_trait;
@@ -23,13 +23,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-/// A process that reports what it is told and does as the test says.
+/// A process that reports its inputs and follows the test's script.
 pub(crate) struct Script {
     pub(crate) me: Identity,
     pub(crate) told: mpsc::UnboundedSender<(Time, Input)>,
     pub(crate) react: fn(&mut Self, Time, &Input),
     pub(crate) outputs: VecDeque<Output>,
-    /// When its process began: a moment after its clock did.
+    /// When its process started: a moment after its clock did.
     pub(crate) born: Time,
     pub(crate) wake: Option<Time>,
     pub(crate) ready: bool,
@@ -117,7 +117,7 @@ impl MetaDataDao for Store {
     }
 
     async fn store_id(&self) -> Option<String> {
-        // Out of reach when it is asked first.
+        // Unavailable at the first request.
         (self.asked.fetch_add(1, Ordering::SeqCst) > 0).then(|| "store".into())
     }
 }
@@ -181,7 +181,7 @@ pub(crate) async fn run(begin: fn(&mut Script), react: fn(&mut Script, Time, &In
 }
 
 impl Run {
-    /// Goes on until this is told; gives when.
+    /// Waits for a matching input, and returns its time.
     pub(crate) async fn until(&mut self, mut wanted: impl FnMut(&Input) -> bool) -> Time {
         loop {
             let next = tokio::time::timeout(DEADLINE, self.told.recv()).await;

@@ -1,4 +1,4 @@
-//! What is none of ours, and what hangs.
+//! Peers that speak another protocol, or hang.
 
 use crate::peer::{DEADLINE, Peer, config, credentials, down, hint, identity, message, silent, up};
 use doyen_core::identity::{Identity, Incarnation};
@@ -95,7 +95,7 @@ async fn who_says_nothing_is_closed_after_two_seconds_and_others_are_served_mean
     assert!(began.elapsed() >= Duration::from_millis(1_900));
 }
 
-/// The one that is silent for the longest time has to go.
+/// The connection that has been silent the longest is evicted.
 #[tokio::test]
 async fn a_member_gets_in_however_many_say_nothing() {
     let server = Peer::member(identity(1)).await;

@@ -1,4 +1,4 @@
-//! A timer for a wait that comes again and again.
+//! A reusable timer that avoids needless wake-ups.
 
 use super::{boot_nanos, sleep};
 use rustix::time::{
@@ -13,20 +13,20 @@ use tokio::io::unix::AsyncFd;
 
 const SECOND: u64 = 1_000_000_000;
 
-/// Rings at a time of [`boot_nanos`], and wakes the machine once for it.
+/// Fires at a time of [`boot_nanos`], with a single wake-up.
 ///
-/// Tokio's wheel of timers wakes two or three times for one sleep, and once more for each new one.
-/// A wake costs about 0.1 ms of a core here, so that at rest they were most of what a server costs.
-/// The kernel's timer counts the time that the machine slept, too, as the leases do.
+/// Tokio's timer wheel wakes two or three times for one sleep, and once more for each new one. At
+/// about 0.1 ms each, those wake-ups were most of an idle server's CPU time. The kernel's timer
+/// also counts suspends, as leases do.
 pub(crate) struct Alarm {
-    /// `None` when the process may have no further descriptor: then tokio's timers do.
+    /// `None` if the process is out of descriptors. Tokio's timers are used then.
     timer: Option<AsyncFd<OwnedFd>>,
     /// What the kernel's timer is set to.
     set: Option<u64>,
 }
 
 impl Alarm {
-    /// An alarm that is not set. Must be made on the runtime that will wait for it.
+    /// An unset alarm. Must be created on the runtime that will wait for it.
     pub(crate) fn new() -> Self {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let timer = timerfd_create(TimerfdClockId::Boottime, flags).ok();
@@ -43,7 +43,7 @@ impl Alarm {
         }
     }
 
-    /// Waits until the kernel's timer rings, or rang for an earlier time that nobody waited for.
+    /// Waits until the kernel's timer fires. It may have fired for an earlier, abandoned wait.
     async fn wait(&mut self, at: u64) -> io::Result<()> {
         let timer = self.timer.as_ref().ok_or(io::ErrorKind::Unsupported)?;
         if self.set != Some(at) {
@@ -51,7 +51,7 @@ impl Alarm {
             timerfd_settime(timer, TimerfdTimerFlags::ABSTIME, &once(at))?;
             self.set = Some(at);
         }
-        // What it counts is not read: setting it again takes that back.
+        // The expiry count is not read: setting the timer again resets it.
         timer.readable().await?.clear_ready();
         Ok(())
     }
@@ -62,13 +62,13 @@ impl Alarm {
     reason = "tokio has no safe way to wait for a kernel's timer"
 )]
 fn register(timer: OwnedFd) -> Option<AsyncFd<OwnedFd>> {
-    // SAFETY: an `OwnedFd` is one open descriptor from its making to its end, and is not replaced
-    // while `AsyncFd` has it.
+    // SAFETY: an `OwnedFd` stays the same open descriptor until it is dropped, and is not replaced
+    // while `AsyncFd` owns it.
     let timer = unsafe { AsyncFd::register_with_interest(timer, Interest::READABLE) };
     timer.ok()
 }
 
-/// One ring; zero would take the timer back.
+/// A one-shot setting. Zero would disarm the timer.
 fn once(at: u64) -> Itimerspec {
     let parts = (at / SECOND, at % SECOND);
     let it_value = Timespec {

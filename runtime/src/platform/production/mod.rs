@@ -1,4 +1,4 @@
-//! Production: tokio and the kernel.
+//! The production platform: tokio and the kernel.
 
 mod alarm;
 mod close_order;
@@ -21,7 +21,7 @@ pub(crate) use tokio::task::yield_now;
 pub(crate) use tokio::task::{Id, JoinHandle, JoinSet};
 pub(crate) use tokio::time::{sleep, timeout};
 
-/// Nanoseconds of `CLOCK_BOOTTIME`, which counts while the machine sleeps.
+/// Nanoseconds of `CLOCK_BOOTTIME`, which includes suspends.
 pub(crate) fn boot_nanos() -> u64 {
     let now = clock_gettime(ClockId::Boottime);
     let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
@@ -39,7 +39,7 @@ pub(crate) fn is_outdated(host: &str, address: SocketAddr) -> bool {
     resolver::SITE_NAMES.is_outdated(host, address.ip())
 }
 
-/// Sets what every connection has: no delay, an end when the peer's machine is gone.
+/// Sets `TCP_NODELAY`, and the timeouts that end a connection to a dead machine.
 pub(crate) fn tune(stream: &TcpStream, tuning: &Tuning) -> io::Result<()> {
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(stream, true)?;
@@ -63,16 +63,17 @@ pub(crate) fn listen(target: SocketAddr, backlog: u32) -> io::Result<TcpListener
     socket.listen(backlog)
 }
 
-/// Work on a thread of its own, with an event loop of its own.
+/// Runs work on a dedicated thread with its own event loop.
 pub(crate) struct Aside {
     thread: Option<std::thread::JoinHandle<()>>,
 }
 
 impl Aside {
-    /// Starts it.
+    /// Starts the thread.
     ///
     /// # Errors
-    /// The thread or its event loop cannot be made.
+    ///
+    /// The thread or its event loop cannot be created.
     pub(crate) fn start(
         name: &str,
         work: impl Future<Output = ()> + Send + 'static,
@@ -84,7 +85,7 @@ impl Aside {
             .name(name.to_owned())
             .spawn(move || {
                 runtime.block_on(work);
-                // A blocking task may hang for long: nobody waits for it.
+                // Does not wait for blocking tasks, which may hang.
                 runtime.shutdown_background();
             })?;
         Ok(Self {
@@ -94,7 +95,7 @@ impl Aside {
 }
 
 impl Drop for Aside {
-    /// Waits for the work's end: whoever drops this has told it to end.
+    /// Joins the thread. The owner must have signalled it to stop.
     fn drop(&mut self) {
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -102,7 +103,7 @@ impl Drop for Aside {
     }
 }
 
-/// Waits for the peer's first bytes, and tells whether it has closed the connection behind them.
+/// Waits for the peer's first bytes, and returns whether it has closed the connection since.
 pub(crate) async fn is_abandoned(stream: &TcpStream) -> bool {
     let ready = stream.ready(tokio::io::Interest::READABLE).await;
     ready.is_ok_and(tokio::io::Ready::is_read_closed)

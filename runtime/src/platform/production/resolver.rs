@@ -1,7 +1,7 @@
 //! Looks up host names with the system's resolver, which blocks and cannot be cancelled.
 //!
 //! A name has at most one look-up in flight, on a thread that no runtime waits for. Its result is
-//! kept even if every caller has given up. While look-ups are slow or fail, callers get the last
+//! kept even if every caller has timed out. While look-ups are slow or fail, callers get the last
 //! addresses; each call starts the next look-up, so a name that moves is followed.
 //!
 //! That includes "not known". glibc reports only the last source in `nsswitch.conf`, so with
@@ -15,12 +15,13 @@ use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 use tokio::sync::watch;
 
-/// A result serves the steps of one connection without another look-up.
+/// A result is reused for this long, so that one connection needs only one look-up.
 const REUSE_FOR: Duration = Duration::from_millis(250);
 /// How long a look-up is awaited if the name has addresses, and was looked up recently.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(200);
 const RECENT: Duration = Duration::from_secs(60);
-/// The same otherwise. The name may have moved long ago, so the second name server is awaited.
+/// The same for any other name. It may have moved long ago, so this waits for the second name
+/// server.
 const OLD_REFRESH_TIMEOUT: Duration = Duration::from_secs(6);
 /// How often [`Resolver::problems`] repeats a look-up.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -39,7 +40,7 @@ type Answer = Result<Vec<SocketAddr>, Failure>;
 #[derive(Clone)]
 struct Failure {
     message: String,
-    /// Certainly no name server has answered.
+    /// True only if no name server has answered.
     is_temporary: bool,
 }
 
@@ -167,8 +168,8 @@ impl Resolver {
         self.look_up_recent(host, port, self.address_age_max).await
     }
 
-    /// The same without addresses that are older than `age_max` at the time of this call. It counts
-    /// as at least a second.
+    /// Like [`Self::look_up`], without addresses older than `age_max` at the time of this call.
+    /// `age_max` is raised to at least a second.
     pub async fn look_up_recent(
         &self,
         host: &str,
@@ -198,7 +199,7 @@ impl Resolver {
             return Err(io::Error::other("the name has no address"));
         };
         if let Some(name) = self.names().get(host) {
-            // Those who wait for a look-up are not woken.
+            // This does not wake callers that wait for a look-up.
             name.send_if_modified(|name| {
                 name.used_at = Some(Instant::now());
                 false
@@ -244,8 +245,8 @@ impl Resolver {
         known.collect()
     }
 
-    /// Begins with what another process has [known](Self::known). Each name is still looked up, but
-    /// a slow name server does not delay the first connection.
+    /// Starts from another process's [`Self::known`]. Each name is still looked up, but a slow name
+    /// server does not delay the first connection.
     pub fn adopt(&self, known: BTreeMap<String, (Duration, Vec<SocketAddr>)>) {
         // They count as recent, but as outdated.
         let now = Instant::now();

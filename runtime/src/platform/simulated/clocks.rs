@@ -1,5 +1,5 @@
-//! Clocks of machines: each may drift, jump ahead and stall, but never steps back, as
-//! `CLOCK_BOOTTIME` does not. Timers go by the world's time, as tokio's go by another clock.
+//! The machines' clocks. Each may drift, jump ahead or stall, but like `CLOCK_BOOTTIME` never goes
+//! back. Timers use the world's time, just as tokio's use a different clock.
 
 const MILLION: i128 = 1_000_000;
 

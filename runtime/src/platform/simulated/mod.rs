@@ -1,21 +1,21 @@
-//! A process of a simulated world: madsim's tasks, and a network and timers of our own.
+//! The simulated platform: madsim's tasks, with a network and timers of our own.
 //!
-//! Madsim's TCP is unfaithful exactly where it matters here (a dial into a cut is refused at once, a
-//! peer's death is seen through a cut), its datagrams wait a millisecond at
-//! least, and its timers cannot be taken back. So the machines' kernels are simulated here: one
-//! [`Net`] for each madsim runtime holds every host, path, listener, connection and timer, and is
-//! driven by one task beside the nodes. A stopped process's kernel therefore goes on: it takes
+//! Madsim's TCP is unrealistic where it matters most here: a dial into a partition is refused at
+//! once, and a peer's death is visible through a partition. Its datagrams take at least a
+//! millisecond, and its timers cannot be cancelled. So this module simulates the machines' kernels.
+//! One [`Net`] for each madsim runtime holds every host, path, listener, connection and timer, and a
+//! task outside the nodes drives it. The kernel of a paused process therefore keeps accepting
 //! connections and bytes for it, as a real one does.
 //!
 //! ```text
 //! TcpStream, TcpListener, sleep          as the runtime uses them
 //!         │
-//!    net.rs    hosts, faults, the pump   ◄── the engine of the simulator
+//!    net.rs    hosts, faults, the pump   ◄── the simulator's backend
 //!         │
-//!    kernel/   what the machines know; dials, segments, retries, resets, keepalive
+//!    kernel/   the kernels' state: dials, segments, retransmissions, resets, keepalive
 //!    tcp.rs    the state of a connection
 //!    paths.rs  what happens to a packet from one host to another
-//!    queue.rs  what is going to happen, in a total order
+//!    queue.rs  scheduled events, in a total order
 //! ```
 
 mod clocks;

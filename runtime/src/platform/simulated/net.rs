@@ -1,4 +1,4 @@
-//! All machines of a world, their network, and the task that lets their events happen.
+//! All machines of a world, their network, and the task that runs their events.
 
 use super::clocks::Clock;
 use super::kernel::{EPHEMERAL, Host, Listener, State};
@@ -43,18 +43,18 @@ impl Net {
         madsim::plugin::simulator()
     }
 
-    /// Nanoseconds since the world began.
+    /// Nanoseconds since the start of the world.
     #[must_use]
     pub fn now(&self) -> u64 {
         nanos(self.time.elapsed())
     }
 
-    /// Draws delays and losses from the streams of this seed. Before the first packet.
+    /// Seeds the random delays and losses. Call it before the first packet.
     pub fn seed(&self, seed: u64) {
         self.with(|state| state.paths = Paths::new(seed));
     }
 
-    /// Makes a host for a node, by the name under which its process is dialled.
+    /// Creates a node's host, with the name by which peers dial it.
     pub fn add_host(&self, node: NodeId, name: &str) -> IpAddr {
         self.with(|state| {
             let id = HostId::try_from(state.hosts.len()).unwrap_or(HostId::MAX);
@@ -75,7 +75,8 @@ impl Net {
         })
     }
 
-    /// Changes the way from one host to another; the way back stays. Names of no host are ignored.
+    /// Changes the path from one host to another, but not the return path. Unknown names are
+    /// ignored.
     pub fn path(&self, from: &str, to: &str, change: impl FnOnce(&mut Path)) {
         self.with(|state| {
             let ids = (state.names.get(from), state.names.get(to));
@@ -85,12 +86,13 @@ impl Net {
         });
     }
 
-    /// Makes every way as it was at the beginning.
+    /// Resets every path to its default.
     pub fn mend(&self) {
         self.with(|state| state.paths.mend());
     }
 
-    /// The process of a node is dead: its kernel closes what it held, before anything else happens.
+    /// Reports that a node's process has died. Its kernel closes its sockets before any other
+    /// event.
     pub fn process_ended(&self, node: NodeId) {
         self.with(|state| {
             let Some(host) = state.host_of(node) else {
@@ -103,8 +105,8 @@ impl Net {
         });
     }
 
-    /// The machine of a node is without power: nobody is told anything, and nothing reaches it. Its
-    /// process must be killed too.
+    /// Powers a node's machine off: no peer is notified, and no packet reaches it. The caller must
+    /// also kill its process.
     pub fn power_off(&self, node: NodeId) {
         self.with(|state| {
             let Some(host) = state.host_of(node) else {
@@ -129,7 +131,8 @@ impl Net {
         });
     }
 
-    /// The machine of a node sleeps: no packet leaves or reaches it. Its process must be paused too.
+    /// Suspends a node's machine: no packet leaves or reaches it. The caller must also pause its
+    /// process.
     pub fn sleep_machine(&self, node: NodeId) {
         self.with(|state| {
             for host in state.hosts.iter_mut().filter(|host| host.node == node) {
@@ -138,7 +141,7 @@ impl Net {
         });
     }
 
-    /// The machine of a node has power again, or is awake.
+    /// Powers a node's machine on, or resumes it.
     pub fn power_on(&self, node: NodeId) {
         self.with(|state| {
             for host in state.hosts.iter_mut().filter(|host| host.node == node) {
@@ -147,7 +150,7 @@ impl Net {
         });
     }
 
-    /// Ends the pump: nothing happens any more.
+    /// Stops the pump. No further event runs.
     pub fn stop(&self) {
         self.with(|state| {
             state.stopped = true;
@@ -155,13 +158,13 @@ impl Net {
         });
     }
 
-    /// Lets the events of the world happen, until it is stopped.
+    /// Returns the future that runs the world's events until [`Self::stop`].
     #[must_use]
     pub fn pump(self: Arc<Self>) -> Pump {
         Pump { net: self }
     }
 
-    /// Looks at or changes what the kernels know, then wakes whom it concerns.
+    /// Runs `work` on the kernels' state, then wakes the affected tasks.
     pub(super) fn with<T>(&self, work: impl FnOnce(&mut State) -> T) -> T {
         let now = self.now();
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -192,11 +195,11 @@ impl Net {
     }
 
     pub(super) fn forget_timer(&self, key: Key) {
-        // Dropped after the lock is open.
+        // Dropped after the lock is released.
         drop(self.with(|state| state.queue.remove(key)));
     }
 
-    /// The first tick at this time or later of the current task's machine.
+    /// The first timer tick of the current task's machine at or after `at`.
     pub(super) fn tick(&self, at: u64) -> u64 {
         let phase = self.with(|state| {
             let host = state.host_of(madsim::plugin::node())?;
@@ -217,7 +220,7 @@ impl Net {
         self.with(|state| state.host_of(madsim::plugin::node()))
     }
 
-    /// Begins to listen.
+    /// Opens a listener.
     pub(super) fn listen(&self, target: SocketAddr, backlog: usize) -> io::Result<u64> {
         let here = self.here();
         self.with(|state| {
@@ -239,7 +242,7 @@ impl Net {
         })
     }
 
-    /// The address of a name, as its machines know it.
+    /// The address of a host name.
     pub(super) fn resolve(&self, name: &str) -> Option<IpAddr> {
         if let Ok(ip) = name.parse() {
             return Some(ip);
@@ -251,7 +254,7 @@ impl Net {
     }
 }
 
-/// Lets the events of a world happen.
+/// Runs the events of a world.
 pub struct Pump {
     net: Arc<Net>,
 }
@@ -276,7 +279,7 @@ impl Future for Pump {
             return Poll::Ready(());
         };
         if let Some(at) = next {
-            // Sleeps of madsim last a millisecond at least, but for those that are set again.
+            // A madsim sleep lasts at least a millisecond, unless it is reset.
             let deadline =
                 self.net.time.now_instant() + Duration::from_nanos(at.saturating_sub(now));
             let mut sleep = std::pin::pin!(madsim::time::sleep(Duration::ZERO));
@@ -301,20 +304,20 @@ impl Net {
         })
     }
 
-    /// From now on the clock of a node's machine runs so many parts in a million faster; slower
-    /// when negative.
+    /// Makes the clock of a node's machine run fast by `ppm` parts per million, or slow if
+    /// negative.
     pub fn drift(&self, node: NodeId, ppm: i32) {
         self.set_clock(node, |clock| clock.ppm = ppm.clamp(-999_999, 10_000_000));
     }
 
-    /// The clock of a node's machine jumps ahead.
+    /// Makes the clock of a node's machine jump ahead.
     pub fn step(&self, node: NodeId, by: Duration) {
         self.set_clock(node, |clock| {
             clock.reading = clock.reading.saturating_add(nanos(by));
         });
     }
 
-    /// The clock of a node's machine stalls, or goes on from where it stood.
+    /// Stalls the clock of a node's machine, or resumes it from the same reading.
     pub fn freeze(&self, node: NodeId, frozen: bool) {
         self.set_clock(node, |clock| clock.frozen = frozen);
     }

@@ -4,10 +4,10 @@ use super::random::Random;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Tokio's timers go off at whole milliseconds.
+/// Tokio's timers fire at whole milliseconds.
 pub(super) const TICK_NANOS: u64 = 1_000_000;
 
-/// A host, by its place in the order in which hosts were made.
+/// A host's index, in order of creation.
 pub(super) type HostId = u32;
 
 /// Whether packets pass.
@@ -16,28 +16,28 @@ pub enum Passage {
     /// They pass.
     #[default]
     Open,
-    /// They vanish: a cut, or a firewall that drops.
+    /// They are dropped, as in a partition or by a firewall.
     Cut,
-    /// A dial is refused on the way, as by a firewall that rejects; whatever belongs to a connection
-    /// vanishes.
+    /// New connections are refused, as by a firewall that rejects. Packets of open connections are
+    /// dropped.
     Reject,
 }
 
-/// The way from one host to another; the way back is another one.
+/// The path from one host to another. The return path is separate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Path {
     /// Whether packets pass.
     pub passage: Passage,
-    /// The shortest time that a packet takes.
+    /// The minimum latency.
     pub shortest: Duration,
-    /// The longest.
+    /// The maximum latency.
     pub longest: Duration,
-    /// How many of a thousand packets are lost; TCP sends them again.
+    /// How many packets in a thousand are lost. TCP retransmits them.
     pub lost_per_mille: u32,
 }
 
 impl Default for Path {
-    /// A good network of one data centre.
+    /// A healthy network within one data centre.
     fn default() -> Self {
         Self {
             passage: Passage::Open,
@@ -51,11 +51,11 @@ impl Default for Path {
 /// What becomes of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// It arrives after so many nanoseconds.
+    /// It arrives after this many nanoseconds.
     Arrives(u64),
-    /// It does not.
+    /// It is lost.
     Lost,
-    /// It is refused after so many nanoseconds, there and back.
+    /// The sender sees a refusal after this many nanoseconds.
     Rejected(u64),
 }
 
@@ -66,7 +66,7 @@ pub(super) struct Paths {
     paths: BTreeMap<(HostId, HostId), (Path, Random)>,
 }
 
-/// A packet of a machine to itself takes so long.
+/// The latency from a machine to itself.
 const LOOPBACK_NANOS: u64 = 20_000;
 
 impl Paths {
@@ -89,12 +89,12 @@ impl Paths {
         &mut self.entry(from, to).0
     }
 
-    /// How far a machine's ticks are from those of the world.
+    /// The offset of a machine's timer ticks from those of the world.
     pub(super) fn phase(&self, host: HostId) -> u64 {
         Random::new(self.seed, u64::MAX ^ u64::from(host)).between(0, TICK_NANOS)
     }
 
-    /// Makes every path as it was at the beginning.
+    /// Resets every path to its default.
     pub(super) fn mend(&mut self) {
         for (path, _) in self.paths.values_mut() {
             *path = Path::default();

@@ -1,47 +1,47 @@
-//! What is going to happen, in a total order: by time, then by the order in which it was planned.
+//! The event queue, totally ordered by time and then by order of insertion.
 
 use super::tcp::{ConnectionId, Side};
 use std::collections::BTreeMap;
 use std::task::Waker;
 
-/// When, and as which plan.
+/// The time, and a sequence number.
 pub(super) type Key = (u64, u64);
 
-/// Something that is going to happen.
+/// A scheduled event.
 #[derive(Debug)]
 pub(super) enum Event {
     /// A timer of a task.
     Wake(Waker),
-    /// A question for a connection reaches the machine that was dialled.
+    /// A SYN reaches the machine that was dialled.
     Syn(ConnectionId),
-    /// The dialler's kernel asks again, for the n-th time.
+    /// The dialler's kernel retransmits the SYN, for the n-th time.
     SynAgain(ConnectionId, u32),
-    /// The answer reaches the dialler: it is connected.
+    /// The SYN-ACK reaches the dialler, which is then connected.
     SynAck(ConnectionId),
     /// A refusal reaches the dialler.
     Refused(ConnectionId),
     /// Bytes reach one side of a connection.
     Segment {
-        /// Of which connection.
+        /// The connection.
         id: ConnectionId,
-        /// Who receives.
+        /// The receiver.
         to: Side,
-        /// Of the receiver's bytes the first one.
+        /// The offset of the first byte in the stream.
         first: u64,
-        /// How many.
+        /// The length.
         bytes: u64,
-        /// Whether these are the last.
+        /// Whether the stream ends with this segment.
         fin: bool,
     },
     /// A reset reaches one side.
     Reset(ConnectionId, Side),
-    /// One side looks at what is not acknowledged yet.
+    /// One side's retransmission timer fires.
     Retry(ConnectionId, Side),
-    /// One side asks its idle peer for a sign of life.
+    /// One side's keepalive timer fires.
     Keepalive(ConnectionId, Side),
 }
 
-/// Planned events.
+/// Scheduled events.
 #[derive(Debug)]
 pub(super) struct Queue {
     events: BTreeMap<Key, Event>,
@@ -56,7 +56,7 @@ impl Queue {
         }
     }
 
-    /// Plans an event; the key takes it back.
+    /// Schedules an event, and returns the key that cancels it.
     pub(super) fn push(&mut self, at: u64, event: Event) -> Key {
         self.planned += 1;
         let key = (at, self.planned);
@@ -64,12 +64,12 @@ impl Queue {
         key
     }
 
-    /// Takes an event back; one that has happened is gone already.
+    /// Cancels an event. `None` if it has already run.
     pub(super) fn remove(&mut self, key: Key) -> Option<Event> {
         self.events.remove(&key)
     }
 
-    /// Changes whom a timer wakes.
+    /// Replaces a timer's waker.
     pub(super) fn rewake(&mut self, key: Key, waker: &Waker) -> bool {
         match self.events.get_mut(&key) {
             Some(Event::Wake(old)) => {

@@ -1,4 +1,4 @@
-//! Sockets as tokio's are used: connect, listen, split, read, write, shut down.
+//! Sockets with the interface of tokio's: connect, listen, split, read, write, shut down.
 
 use super::net::Net;
 use super::tcp::{ConnectionId, End, Side, Stage};
@@ -105,7 +105,7 @@ pub(crate) struct TcpStream {
 }
 
 impl TcpStream {
-    /// Dials an address; hangs as long as the network does.
+    /// Connects to an address. Hangs while packets are dropped.
     pub(crate) async fn connect(target: SocketAddr) -> io::Result<Self> {
         let net = Net::current();
         let here = net.here().ok_or(io::ErrorKind::NetworkUnreachable)?;
@@ -142,7 +142,7 @@ impl TcpStream {
     }
 }
 
-/// Sets when a connection ends because the peer's machine is gone.
+/// Sets the timeouts that end a connection to a dead machine.
 #[expect(clippy::unnecessary_wraps, reason = "production's may fail")]
 pub(crate) fn tune(stream: &TcpStream, tuning: &Tuning) -> io::Result<()> {
     let held = &stream.held;
@@ -151,7 +151,7 @@ pub(crate) fn tune(stream: &TcpStream, tuning: &Tuning) -> io::Result<()> {
     Ok(())
 }
 
-/// What a connection receives.
+/// The receiving half of a connection.
 pub(crate) struct OwnedReadHalf(Arc<Held>);
 
 impl AsyncRead for OwnedReadHalf {
@@ -164,7 +164,7 @@ impl AsyncRead for OwnedReadHalf {
     }
 }
 
-/// What a connection sends; an end in order when it is dropped.
+/// The sending half of a connection. Dropping it shuts writing down gracefully.
 pub(crate) struct OwnedWriteHalf(Arc<Held>);
 
 impl AsyncWrite for OwnedWriteHalf {
@@ -192,11 +192,11 @@ impl Drop for OwnedWriteHalf {
     }
 }
 
-/// Takes connections; ends when it is dropped.
+/// Accepts connections until it is dropped.
 pub(crate) struct TcpListener {
     net: Arc<Net>,
     address: SocketAddr,
-    /// Which of those that listened there: a later process's is another one.
+    /// Distinguishes this listener from a later one at the same address.
     number: u64,
 }
 

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 pub use madsim::task::JoinHandle;
 pub(crate) use madsim::task::spawn;
 
-/// Which task of a set.
+/// Identifies a task of a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Id(u64);
 
@@ -23,7 +23,7 @@ impl Spawned {
     }
 }
 
-/// A task of a set came to no end of its own.
+/// A task of a set panicked or was aborted.
 #[derive(Debug, thiserror::Error)]
 #[error("the task was cancelled")]
 pub(crate) struct Died(Id);
@@ -87,14 +87,14 @@ impl<T: Send + 'static> JoinSet<T> {
     }
 }
 
-/// How many turns of all tasks are free before one has to let others run.
+/// How many polls, of all tasks together, may pass before one must yield.
 const TURNS: u32 = 128;
 
 thread_local! {
     static TURN: Cell<u32> = const { Cell::new(0) };
 }
 
-/// Lets others run now and then: time passes only between the turns of tasks.
+/// Yields now and then: simulated time advances only between polls.
 pub(crate) async fn consume_budget() {
     let turn = TURN.get().wrapping_add(1) % TURNS;
     TURN.set(turn);
@@ -103,11 +103,11 @@ pub(crate) async fn consume_budget() {
     }
 }
 
-/// Work beside the rest: a task, since a simulated process has as many processors as it wants.
+/// Stands for a dedicated thread. It is a task, since a simulated process has unlimited processors.
 pub(crate) struct Aside;
 
 impl Aside {
-    /// Starts it; never fails.
+    /// Starts the task. Never fails.
     #[expect(clippy::unnecessary_wraps, reason = "production's may fail")]
     pub(crate) fn start(
         _name: &str,

@@ -1,13 +1,13 @@
-//! Connections as the kernels of two machines keep them.
+//! TCP connections, as the kernels at both ends see them.
 //!
-//! What is modelled is what an HA product can notice: a dial into a cut hangs and is asked again
-//! after 1, 3, 7 s; bytes arrive in order, once, in bounded buffers, and are sent again with growing
-//! pauses while nothing is acknowledged; an end in order is a byte in that order too; a reset is one
-//! packet, sent once, over a living path only; whoever writes to a peer that is gone is reset by
-//! its machine; an idle peer is asked for signs of life.
+//! The model has what a highly available system can observe. A connection attempt into a partition
+//! hangs, and its SYN is retransmitted after 1, 3 and 7 s. Bytes arrive in order and once, through
+//! limited buffers, and are retransmitted with backoff until acknowledged. A FIN is ordered with
+//! the data. A reset is a single packet, which may be lost. A write to a closed socket gets a
+//! reset. An idle peer gets keepalive probes.
 //!
-//! What is not: windows that slide by packets, congestion, reordering (a gap is sent again whole),
-//! acknowledgements as packets of their own: they are back at once if the way back is open.
+//! It has no sliding windows, congestion or reordering (a gap is retransmitted whole).
+//! Acknowledgements are not packets: they arrive at once if the return path is open.
 
 use super::paths::HostId;
 use super::queue::Key;
@@ -17,26 +17,26 @@ use std::io;
 use std::net::SocketAddr;
 use std::task::Waker;
 
-/// Names a connection for the life of its world.
+/// Identifies a connection within its world.
 pub(super) type ConnectionId = u64;
 
-/// Bytes that a sender's kernel takes, and those that a receiver's keeps unread.
+/// The size of a send buffer, and of a receive buffer.
 pub(super) const BUFFER_BYTES: u64 = 256 * 1024;
-/// Bytes of one segment: offloading makes them that long.
+/// The size of a segment, with segmentation offload.
 pub(super) const SEGMENT_BYTES: u64 = 64 * 1024;
-/// Linux's first pause before bytes are sent again, on a near network; it doubles.
+/// Linux's first retransmission timeout on a local network. It doubles each time.
 pub(super) const RETRY_MIN: u64 = 200_000_000;
 pub(super) const RETRY_MAX: u64 = 120_000_000_000;
-/// Linux's first pause before a dial is asked again; it doubles.
+/// Linux's first retransmission timeout of a SYN. It doubles each time.
 pub(super) const SYN_RETRY: u64 = 1_000_000_000;
 pub(super) const SYN_RETRIES_MAX: u32 = 6;
 
-/// Which of the two.
+/// One of the two sides of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
-    /// Who made the connection.
+    /// The side that connected.
     Dialler,
-    /// Who took it.
+    /// The side that accepted.
     Acceptor,
 }
 
@@ -49,16 +49,16 @@ impl Side {
     }
 }
 
-/// How far a side has come.
+/// The state of a side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// It does not exist yet, or asks.
+    /// Not created yet, or waiting for the SYN-ACK.
     Opening,
-    /// Bytes go.
+    /// Established.
     Open,
-    /// Its process is through with it; its kernel sends what is left.
+    /// Closed by its process. Its kernel sends the remaining bytes.
     Orphan,
-    /// Its kernel knows it no more.
+    /// Removed from its kernel.
     Gone,
 }
 
@@ -68,14 +68,14 @@ pub(super) struct End {
     pub(super) host: HostId,
     pub(super) address: SocketAddr,
     pub(super) stage: Stage,
-    /// Whether a process holds it, or may take it.
+    /// Whether a process holds it, or may accept it.
     pub(super) held: bool,
     /// Why it broke.
     pub(super) error: Option<io::ErrorKind>,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
     pub(super) tuning: Option<Tuning>,
-    /// When the peer's machine was last heard.
+    /// When the last packet from the peer's machine arrived.
     pub(super) heard: u64,
     /// Written and not acknowledged: the bytes from `acknowledged` on.
     pub(super) out: VecDeque<u8>,
@@ -90,7 +90,7 @@ pub(super) struct End {
     pub(super) sent: u64,
     /// Since when something has been waiting for an acknowledgement.
     pub(super) waiting_since: Option<u64>,
-    /// Questions for a sign of life without an answer.
+    /// Unanswered keepalive probes.
     pub(super) probes: u32,
     /// No packet overtakes another one.
     pub(super) last_arrival: u64,
@@ -134,7 +134,7 @@ impl End {
         self.acknowledged + length(&self.out)
     }
 
-    /// Whether its process has said that no more bytes come.
+    /// Whether its process has shut down writing.
     pub(super) const fn has_finished(&self) -> bool {
         self.fin_wanted
     }
@@ -143,7 +143,7 @@ impl End {
         !self.out.is_empty() || (self.fin_wanted && !self.fin_acknowledged)
     }
 
-    /// Its kernel forgets it, for this reason.
+    /// Removes it from its kernel, with this error.
     pub(super) fn forget(
         &mut self,
         error: Option<io::ErrorKind>,
@@ -163,7 +163,7 @@ impl End {
 pub(super) struct Connection {
     pub(super) dialler: End,
     pub(super) acceptor: End,
-    /// Whether the acceptor's process can take it, or has.
+    /// Whether it has entered the acceptor's queue.
     pub(super) queued: bool,
 }
 
@@ -175,7 +175,7 @@ impl Connection {
         }
     }
 
-    /// A side and the other one.
+    /// This side and its peer.
     pub(super) const fn both(&mut self, side: Side) -> (&mut End, &mut End) {
         match side {
             Side::Dialler => (&mut self.dialler, &mut self.acceptor),

@@ -68,7 +68,7 @@ impl World {
         Duration::from_nanos(self.net.now())
     }
 
-    /// Does something on a machine and gives what came of it.
+    /// Runs a future on a machine, and returns its output.
     async fn on<T: Send + 'static>(
         &self,
         node: &NodeHandle,
@@ -146,7 +146,7 @@ fn a_dial_is_refused_where_nobody_listens_and_hangs_in_a_cut() {
         let refused = world.on(&world.a, dial()).await;
         assert_eq!(kind(refused), Some(ErrorKind::ConnectionRefused));
         assert!(world.at() < ms(2), "{:?}", world.at());
-        // One way is enough, whichever it is: the question or its answer vanishes.
+        // A partition in either direction is enough: the SYN or the SYN-ACK is lost.
         for (from, to) in [("a", "b"), ("b", "a")] {
             world.set(from, to, Passage::Cut);
             let hung = world.on(&world.a, async { timeout(ms(900), dial()).await });
@@ -169,7 +169,7 @@ fn a_dial_that_hung_comes_through_with_the_question_after_the_heal() {
         sleep(ms(1_500)).await;
         world.mend();
         dialling.await.expect("lives").expect("answered");
-        // Asked again after 1 and 3 s.
+        // The SYN is retransmitted after 1 and 3 s.
         let took = world.at().saturating_sub(began);
         assert!(took > ms(2_990) && took < ms(3_010), "{took:?}");
     });
@@ -189,7 +189,7 @@ fn a_killed_process_is_seen_at_once_but_not_through_a_cut() {
         world.kill(&world.b);
         assert!(read_within(&mut reader, ms(2_000)).await.is_none());
         world.mend();
-        // The dead process's machine says it again: the end, as of any closed socket.
+        // The dead process's kernel retransmits the FIN, as for any closed socket.
         let end = read_within(&mut reader, ms(2_000)).await.expect("is told");
         assert_eq!(end.expect("an end in order"), b"");
     });
@@ -257,7 +257,7 @@ fn a_short_cut_delays_and_a_long_one_breaks_what_waits_for_an_acknowledgement() 
         assert_eq!(kind(error), Some(ErrorKind::TimedOut));
         let took = world.at().saturating_sub(began);
         assert!(took >= ms(5_000) && took < ms(5_010), "{took:?}");
-        // The other side has waited for nothing and still believes, until it asks.
+        // The other side had nothing unacknowledged, so it notices only when it sends a probe.
         world.mend();
         let late = read_within(&mut reader, ms(8_000)).await.expect("asks");
         assert_eq!(kind(late), Some(ErrorKind::ConnectionReset));

@@ -1,4 +1,4 @@
-//! Timers that can be taken back.
+//! Timers that can be cancelled.
 
 use super::boot_nanos;
 use super::net::Net;
@@ -9,20 +9,20 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Waits, as tokio does: until the next whole millisecond after the time.
+/// Sleeps as tokio does: until the next whole millisecond after the duration.
 pub fn sleep(duration: Duration) -> Sleep {
     let net = Net::current();
     let at = net.tick(net.now().saturating_add(nanos(duration)));
     Sleep { net, at, key: None }
 }
 
-/// Waits until exactly so many nanoseconds of the world have passed.
+/// Sleeps until the world's time is exactly `at` nanoseconds.
 pub fn sleep_until(at: u64) -> Sleep {
     let net = Net::current();
     Sleep { net, at, key: None }
 }
 
-/// A wait; dropping it takes its timer back.
+/// A sleep. Dropping it cancels its timer.
 pub struct Sleep {
     net: Arc<Net>,
     at: u64,
@@ -50,7 +50,7 @@ impl Drop for Sleep {
     }
 }
 
-/// Rings at a time of the machine's clock, again and again.
+/// A reusable timer on the machine's clock.
 pub(crate) struct Alarm;
 
 impl Alarm {
@@ -59,8 +59,8 @@ impl Alarm {
         Self
     }
 
-    /// Waits until the machine's clock shows `at`. A sleep counts the world's time, so that one may
-    /// not be enough.
+    /// Waits until the machine's clock reaches `at`. Sleeps count the world's time, so this may
+    /// take several.
     #[expect(clippy::needless_pass_by_ref_mut, reason = "as in production")]
     pub(crate) async fn ring(&mut self, at: u64) {
         while let Some(left) = at.checked_sub(boot_nanos()).filter(|left| *left > 0) {
@@ -69,14 +69,15 @@ impl Alarm {
     }
 }
 
-/// A wait was longer than its bound.
+/// The error of [`timeout`].
 #[derive(Debug)]
 pub struct Elapsed;
 
-/// Bounds a wait.
+/// Awaits a future for at most `duration`.
 ///
 /// # Errors
-/// It did not come to its end in time.
+///
+/// It did not finish in time.
 pub async fn timeout<F: Future>(duration: Duration, future: F) -> Result<F::Output, Elapsed> {
     let late = sleep(duration);
     tokio::select! {

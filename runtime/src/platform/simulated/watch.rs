@@ -1,5 +1,5 @@
-//! A watched value. Tokio's own wakes its watchers in an order that it draws at random for each
-//! process; here they are woken in the order in which they began to wait.
+//! A watch channel. Tokio's wakes its receivers in random order; this one wakes them in the order
+//! in which they began to wait.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -21,7 +21,7 @@ impl<T> Shared<T> {
 /// Changes the value.
 pub(crate) struct Sender<T>(Arc<Shared<T>>);
 
-/// Nobody can change the value any more.
+/// The sender was dropped.
 #[derive(Debug)]
 pub(crate) struct Closed;
 
@@ -74,7 +74,7 @@ impl<T> Drop for Sender<T> {
     }
 }
 
-/// Looks at the value and waits for changes.
+/// Reads the value, and waits for changes.
 pub(crate) struct Receiver<T> {
     shared: Arc<Shared<T>>,
     seen: u64,

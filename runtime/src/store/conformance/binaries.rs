@@ -1,4 +1,4 @@
-//! What every store of binaries must do.
+//! The checks of a binary store.
 
 use super::random;
 use crate::store::{BinaryDao, BinaryError, Content, OBJECTS_PAGE_MAX};
@@ -12,16 +12,17 @@ use std::time::Duration;
 const PIECE: usize = 64 * 1024;
 /// Pieces of the large object: 64 MiB.
 const PIECES: usize = 1_024;
-/// Pieces of a streamed object that may be in memory at once: 16 MiB, for stores that keep what
-/// their servers have not acknowledged (HDFS: 200 packets).
+/// How many pieces of a streamed object may be in memory at once: 16 MiB, for stores that buffer
+/// unacknowledged data (HDFS: 200 packets).
 const PIECES_ALIVE_MAX: usize = 256;
-/// Small objects that are handled at once.
+/// How many small objects are handled concurrently.
 const AT_ONCE: usize = 8;
 
-/// Runs every check of binaries. `make` gives one more client of the same store each time.
+/// Runs every check of a binary store. `make` returns a new client of the same store.
 ///
 /// # Panics
-/// When the store breaks a promise.
+///
+/// If the store violates the contract.
 pub async fn check_binaries(make: impl Fn() -> Arc<dyn BinaryDao>) {
     let one = make();
     let other = make();
@@ -35,7 +36,7 @@ pub async fn check_binaries(make: impl Fn() -> Arc<dyn BinaryDao>) {
     check_concurrent_puts(&one, &other, &format!("race-{run}")).await;
 }
 
-/// A piece of content that says when its memory is given back.
+/// A piece of content that reports when it is dropped.
 struct Piece {
     bytes: Vec<u8>,
     alive: Arc<AtomicUsize>,
@@ -107,7 +108,8 @@ async fn check_failed_content_leaves_nothing(dao: &dyn BinaryDao, name: &str) {
     deleted(dao, name).await;
 }
 
-/// More objects than one page has: each on one page, with its age; deleted only when old enough.
+/// With more objects than fit on a page, each is on exactly one page, with its age, and is deleted
+/// only when old enough.
 async fn check_pages(one: &dyn BinaryDao, other: &dyn BinaryDao, run: &str) {
     const HOUR: Duration = Duration::from_secs(3_600);
     let wanted: BTreeSet<String> = (0..=OBJECTS_PAGE_MAX)

@@ -1,4 +1,4 @@
-//! Bounds, at the limit and one over it (rule W6).
+//! Limits, each tested at its value and one above (rule W6).
 
 use super::{Dao, Scratch, committed, snapshot};
 use doyen_core::store::key::Key;
@@ -122,7 +122,8 @@ pub(super) async fn check_pages(dao: &Dao) {
         .collect();
     let wanted: [&[&str]; 3] = [&["one", "d", "ä"], &["b", "c"], &["a", "a-b"]];
     assert_eq!(names, wanted, "the last pages come first");
-    // What was removed meanwhile, the name that a page goes on behind among it, hurts nobody.
+    // Removing records between two pages, even the one that the next page starts after, does no
+    // harm.
     let first = snapshot(dao, Query::default().with_page(some.clone(), 2)).await;
     let remove = at.transaction().delete_any(some.child("a-b"));
     committed(dao, remove.delete_any(some.child("b"))).await;

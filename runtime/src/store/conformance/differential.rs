@@ -1,4 +1,4 @@
-//! Random transactions, on the store and on the model: same outcomes, same contents.
+//! Runs random transactions on the store and on the model, and compares outcomes and contents.
 
 use super::{Dao, Scratch, random, snapshot};
 use doyen_core::splitmix::SplitMix64;
@@ -11,7 +11,7 @@ use doyen_core::time::Stamp;
 
 const TRANSACTIONS: usize = 400;
 
-/// Value-stable, so that a seed in a failure's text is enough.
+/// Value-stable, so that the seed in a failure's message reproduces it.
 struct Dice(SplitMix64);
 
 impl Dice {
@@ -86,7 +86,7 @@ async fn compare(dao: &Dao, model: &StoreModel, keys: &[Key], at: &Scratch, seed
     }
 }
 
-/// One to five operations; three of four fit the state that the ones before leave.
+/// One to five operations. Three in four are valid in the state that the earlier ones leave.
 fn generate(dice: &mut Dice, keys: &[Key], model: &StoreModel, id: TransactionId) -> Transaction {
     let mut ahead = model.clone();
     let mut transaction = Transaction::new(id);

@@ -1,4 +1,4 @@
-//! Faults: whatever breaks, every outcome that was told is true, and watchers learn of what they missed
+//! Under any fault, every reported outcome is true, and watchers learn that they missed events
 //! (rules W4, B1).
 
 use super::watch::{next, told};
@@ -11,27 +11,28 @@ use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::time::Duration;
 
-/// How soon after the last fault all must be answered again, on a busy machine.
+/// How soon after the last fault the store must respond again, on a busy machine.
 const BACK_WITHIN: Duration = Duration::from_secs(60);
-/// So long after the last event there comes no other.
+/// After this long without an event, no more are expected.
 const QUIET: Duration = Duration::from_secs(1);
 /// Between two writes.
 const PAUSE: Duration = Duration::from_millis(2);
-/// Records that one query asks for.
+/// Records per query.
 const AT_ONCE: usize = 50;
 
-/// A write, and what its writer was told.
+/// A write, and its reported outcome.
 struct Write {
     key: Key,
     id: TransactionId,
     outcome: CommitOutcome,
 }
 
-/// Runs the check of faults. `make` gives one more client of the same store each time; `disturb` breaks
-/// the store, or the way to it, as often and in as many ways as it can, and mends it at the end.
+/// Checks a store under faults. `make` returns a new client of the same store. `disturb` breaks the
+/// store or the network to it, in as many ways as it can, and repairs it at the end.
 ///
 /// # Panics
-/// When the store breaks a promise, or is not back within a minute.
+///
+/// If the store violates the contract, or does not recover within a minute.
 pub async fn check_faults(make: impl Fn() -> Dao, disturb: impl Future<Output = ()>) {
     let writer = make();
     let watcher = make();
@@ -71,7 +72,7 @@ pub async fn check_faults(make: impl Fn() -> Dao, disturb: impl Future<Output = 
         back.is_ok(),
         "no commit within {BACK_WITHIN:?} of the last fault"
     );
-    // What was told of the faults is no news any more.
+    // Discards the events that the faults caused.
     while timeout(QUIET, changes.next()).await.is_ok() {}
     let last = at.key("last");
     committed(&writer, at.transaction().create(last.clone(), "1".into())).await;
@@ -90,7 +91,7 @@ async fn write(dao: &Dao, at: &Scratch, number: usize) -> Write {
     Write { key, id, outcome }
 }
 
-/// Compares what writers were told with what is there.
+/// Compares the reported outcomes with the store's contents.
 async fn are_true(dao: &Dao, writes: &[Write]) {
     let query = Query::keys(writes.iter().map(|write| write.key.clone()));
     let read = async {

@@ -1,4 +1,4 @@
-//! Guards, versions, folders, names, stamps, and several clients at once.
+//! Guards, versions, folders, names, timestamps and concurrent clients.
 
 use super::{Dao, Scratch, committed, refused, snapshot, value};
 use doyen_core::store::key::{Key, escape};
@@ -277,8 +277,8 @@ pub(super) async fn check_compare_and_set(clients: &[Dao]) {
     }
 }
 
-/// Transactions of one client that are under way together have an outcome each, as if they had come one
-/// after the other.
+/// Concurrent transactions of one client each get their own outcome, as if they had run in
+/// sequence.
 pub(super) async fn check_outcomes_at_once(dao: &Dao) {
     let at = Scratch::new("at-once");
     let guard = at.key("guard");

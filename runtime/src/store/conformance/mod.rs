@@ -1,8 +1,7 @@
-//! What every backend must do, as a suite that any of them runs: what a store promises is here.
+//! The conformance suite: the contract that every store must meet, as tests.
 //!
-//! Behind the feature `conformance`. Each check works under a folder of its own with a random name,
-//! so that a store that already holds something can be checked. A promise that is not kept panics
-//! with the name of the promise.
+//! It needs the feature `conformance`. Each check uses its own folder with a random name, so the
+//! store need not be empty. A check that fails panics with the name of the violated guarantee.
 
 mod binaries;
 mod bounds;
@@ -27,10 +26,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// One client of the store that is checked.
 type Dao = Arc<dyn MetaDataDao>;
 
-/// Runs every check of metadata. `make` gives one more client of the same store each time.
+/// Runs every check of a metadata store. `make` returns a new client of the same store.
 ///
 /// # Panics
-/// When the store breaks a promise.
+///
+/// If the store violates the contract.
 pub async fn check_metadata(make: impl Fn() -> Arc<dyn MetaDataDao>) {
     let one = make();
     let other = make();
@@ -90,7 +90,7 @@ impl Scratch {
     }
 }
 
-/// Commits what must be committed.
+/// Commits, and asserts success.
 async fn committed(dao: &Dao, transaction: Transaction) -> Stamp {
     let outcome = dao.commit(transaction.clone()).await;
     let CommitOutcome::Committed { stamp } = outcome else {
@@ -99,14 +99,14 @@ async fn committed(dao: &Dao, transaction: Transaction) -> Stamp {
     stamp
 }
 
-/// Commits what must be refused at this operation.
+/// Commits, and asserts a refusal at this operation.
 async fn refused(dao: &Dao, transaction: Transaction, operation: usize) {
     let outcome = dao.commit(transaction.clone()).await;
     let wanted = CommitOutcome::Refused { operation };
     assert_eq!(outcome, wanted, "of {transaction:?}");
 }
 
-/// Reads what must be readable.
+/// Reads, and asserts success.
 async fn snapshot(dao: &Dao, query: Query) -> Snapshot {
     match dao.read(query.clone()).await {
         ReadOutcome::Snapshot(snapshot) => snapshot,

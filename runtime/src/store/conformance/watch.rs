@@ -1,4 +1,4 @@
-//! Watches: first everything, then each change of anybody (rule B1).
+//! A watch yields `Everything` first, and then every client's changes (rule B1).
 
 use super::{Dao, Scratch, committed};
 use crate::platform::timeout;

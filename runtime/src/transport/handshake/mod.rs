@@ -1,4 +1,4 @@
-//! The first frames of a connection: who is there, of which cluster and store, with what proof.
+//! The first frames of a connection: each side's identity, cluster, store and proof.
 //!
 //! ```text
 //! dialler                                   acceptor
@@ -28,16 +28,17 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio_stream::StreamExt;
 use tokio_util::codec::{Encoder, FramedRead, LengthDelimitedCodec};
 
-/// The most bytes of one frame of a handshake: a stranger makes nobody reserve more.
+/// The maximum size of a handshake frame, which limits what an unauthenticated peer can make us
+/// allocate.
 const HANDSHAKE_FRAME_BYTES_MAX: usize = 4 * 1024;
 const MAGIC: &[u8; 5] = b"DOYEN";
-/// A connection whose handshake is over.
+/// A connection whose handshake is complete.
 pub(crate) struct Established<R, W> {
     /// Frames from the peer.
     pub(crate) reader: FramedRead<R, LengthDelimitedCodec>,
     /// Bytes to the peer.
     pub(crate) writer: W,
-    /// Who is there.
+    /// The peer's identity.
     pub(crate) peer: Identity,
     /// What the connection carries.
     pub(crate) lane: Lane,
@@ -45,13 +46,13 @@ pub(crate) struct Established<R, W> {
     pub(crate) proved: bool,
     /// The peer has proved only the credential of this attempt.
     pub(crate) attempt: Option<AttemptId>,
-    /// The edition of [`Me`] that was said.
+    /// The edition of [`Me`] that the handshake used.
     pub(crate) edition: u64,
     /// Set on the main lane between two servers.
     pub(crate) close_first: Option<CloseFirst>,
 }
 
-/// The codec of all frames, for a bound.
+/// The codec for frames of at most `bytes_max`.
 pub(crate) fn codec(bytes_max: usize) -> LengthDelimitedCodec {
     LengthDelimitedCodec::builder()
         .max_frame_length(bytes_max)
@@ -80,7 +81,7 @@ async fn send<W: AsyncWrite + Unpin>(
     Ok(())
 }
 
-/// Two halves of a connection in its handshake.
+/// Both halves of a connection during its handshake.
 struct Talk<R, W> {
     reader: FramedRead<R, LengthDelimitedCodec>,
     writer: W,
@@ -116,8 +117,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Talk<R, W> {
         frame.proof.ok_or_else(|| unexpected("proof"))
     }
 
-    /// Tells the peer a refusal of ours, then waits a little for it to be read: closing with
-    /// unread bytes would reset the connection and lose what was said.
+    /// Sends our refusal, and waits briefly for the peer to read it: closing with unread bytes
+    /// would reset the connection and lose the refusal.
     async fn refuse(mut self, preface: bool, failure: Failure) -> Failure {
         if let Failure::Rejected(reason) | Failure::TooEarly(reason) = &failure {
             let frame = Frame {
@@ -134,7 +135,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Talk<R, W> {
                         }
                     }
                 };
-                // The bound of the whole handshake holds too.
+                // The timeout of the whole handshake also applies.
                 let _ = timeout(Duration::from_millis(200), rest).await;
             }
         }
@@ -146,11 +147,11 @@ fn unexpected(wanted: &str) -> Failure {
     Failure::Broken(io::Error::other(format!("expected a {wanted}")))
 }
 
-/// Reads the magic and gives the peer's version.
+/// Reads the magic, and returns the peer's version.
 async fn read_preface<R: AsyncRead + Unpin>(reader: &mut R) -> Result<u32, Failure> {
     let mut magic = [0; MAGIC.len()];
     for at in 0..magic.len() {
-        // Byte by byte, so that a stranger is known by its first one, whatever it sends after.
+        // Byte by byte, so that another protocol is detected at its first wrong byte.
         match reader.read(&mut magic[at..=at]).await {
             Ok(1) => {}
             Ok(_) if at == 0 => return Err(Failure::Unanswered),
@@ -197,7 +198,8 @@ where
         ..Frame::default()
     };
     let our_bytes = frame.encode_to_vec();
-    // A peer that refuses without reading may reset here; what it said is still to be read.
+    // A peer that refuses without reading may reset the connection here. Its refusal can still be
+    // read.
     let sent = send(&mut writer, true, our_bytes.clone()).await;
     let version = read_preface(&mut read).await?;
     let mut talk = Talk {
@@ -205,7 +207,7 @@ where
         writer,
     };
     if let Err(failure) = check_version(me, version) {
-        // Another version says why in the one frame that all versions share.
+        // Another version sends its reason in the one frame that all versions share.
         return match talk.receive().await {
             Err(said @ Failure::Rejected(_)) => Err(said),
             _ => Err(failure),
@@ -286,7 +288,7 @@ where
     })
 }
 
-/// The acceptor's answer to a hello, or why there is none.
+/// The acceptor's response to a hello, or the reason to refuse it.
 fn welcome(me: &Me, theirs: &Hello) -> Result<(Hello, Lane, Identity), Failure> {
     let attempt = theirs.attempt();
     let lane = match theirs.lane {

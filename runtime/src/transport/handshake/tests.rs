@@ -1,4 +1,4 @@
-//! Handshakes over a pipe in memory: who gets in, and what a refusal says.
+//! Handshakes over an in-memory pipe: which peers are admitted, and what refusals say.
 
 use super::*;
 use crate::transport::hello::HANDSHAKE_TIMEOUT;
@@ -180,7 +180,7 @@ async fn a_refusal_reaches_both_sides_and_names_both() {
 
 #[tokio::test]
 async fn an_acceptor_with_another_secret_is_not_believed_by_the_dialler() {
-    // A thief who knows the cluster's id but not its secret accepts, whatever is proved to it.
+    // An impostor that knows the cluster's id, but not its secret, accepts any proof.
     let ((read, write), (mut their_read, mut their_write)) = pipe();
     let me = me(1);
     let address = Address::new("h", 2);

@@ -10,7 +10,8 @@ use tokio::sync::Mutex;
 
 #[async_trait]
 pub trait FolderList: Send + Sync {
-    /// Has every subfolder of `folder` that had a record when this was called, and maybe more.
+    /// Returns every subfolder of `folder` that had a record at the time of the call, and maybe
+    /// more.
     async fn subfolders(&self, folder: &Key) -> anyhow::Result<Vec<Key>>;
 
     /// The folders with records at any depth, from `top` down.
@@ -36,7 +37,7 @@ impl FolderList for EmbeddedFolders {
     }
 }
 
-/// One more connection, which is opened at the first use.
+/// Lists folders on a separate connection, which is opened at the first use.
 pub struct PostgresFolders(PostgresOptions, Mutex<Option<PlainConnection>>);
 
 impl PostgresFolders {

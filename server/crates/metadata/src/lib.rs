@@ -20,9 +20,10 @@ use futures_util::stream::{self, StreamExt};
 use tokio::sync::broadcast;
 use tokio_stream::wrappers::BroadcastStream;
 
-/// A store's changes from now on. A subscriber that lags gets [`Change::Everything`]. A store also
-/// sends that when it connects, so the stream begins with it if the store `is_here` already. The
-/// subscription comes before that check: a duplicate is harmless, a missed change is not.
+/// Streams a store's future changes. A subscriber that lags gets [`Change::Everything`]. A store
+/// also sends that when it connects, so the stream starts with it if the store is already
+/// connected. The subscription comes before that check: a duplicate is harmless, a missed change is
+/// not.
 fn watch(changes: &broadcast::Sender<Change>, is_here: impl FnOnce() -> bool) -> Changes {
     let events = BroadcastStream::new(changes.subscribe());
     let events = events.map(|event| event.unwrap_or(Change::Everything));

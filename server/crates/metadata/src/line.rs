@@ -1,5 +1,6 @@
-//! A store behind one connection, dialled for ever: a backend says how to dial, commit and read.
-//! Operations wait for the connection and time out. A late response ends no connection; silence does.
+//! A store behind a single connection that reconnects indefinitely. A backend implements how to
+//! dial, commit and read. Operations wait for the connection, up to their timeout. A late response
+//! does not end a connection, but silence does.
 
 use super::refusal::Refusal;
 use crate::outage_log::OutageLog;
@@ -19,15 +20,16 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, broadcast, watch as s
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// Events that a watcher may be behind before it is told [`Change::Everything`].
+/// A watcher that lags by more events than this gets [`Change::Everything`].
 const EVENTS_MAX: usize = 1024;
 /// How long one dial may take.
 const DIAL_MAX: Duration = Duration::from_secs(10);
 /// Operations in flight, unless the session has a [`Concurrency`]. More wait for their turn.
 const CALLS_MAX: usize = 32;
-/// Further calls for heartbeats and leases, which do not wait for the others (rule A6).
+/// Extra operations in flight for heartbeats and leases, which do not wait for the others (rule
+/// A6).
 const URGENT_CALLS_MAX: usize = 4;
-/// For so many further timeouts a response may be missing while others arrive.
+/// A response may be missing for this many further timeouts, as long as others arrive.
 const LATE_TIMEOUTS_MAX: u32 = 4;
 /// Between two dials.
 const PAUSE: Duration = Duration::from_millis(300);
@@ -35,10 +37,10 @@ const PAUSE: Duration = Duration::from_millis(300);
 /// How a store is dialled.
 #[async_trait]
 pub trait Dial: Send + Sync + 'static {
-    /// What calls are made on.
+    /// The connection that operations run on.
     type Session: Session;
 
-    /// The store's name, for people.
+    /// The store's name in messages.
     const NAME: &'static str;
 
     /// The timeout of one store operation.
@@ -49,21 +51,23 @@ pub trait Dial: Send + Sync + 'static {
         DIAL_MAX
     }
 
-    /// Dials once, and is dropped after [`Dial::dial_timeout`]. The task that is given carries the connection: it tells
-    /// `changes`, and says why it ended.
+    /// Connects once. The future is dropped after [`Dial::dial_timeout`]. The returned task drives
+    /// the connection: it sends events to `changes`, and returns why it ended.
     ///
     /// # Errors
-    /// Why there is no session.
+    ///
+    /// The reason why no session was opened.
     async fn dial(
         &self,
         changes: &broadcast::Sender<Change>,
     ) -> Result<(Self::Session, JoinHandle<String>), String>;
 
-    /// Dials again after `previous` has ended: for a store that carries state from one connection to
-    /// the next.
+    /// Reconnects after `previous` has ended. Override it to carry state from one connection to the
+    /// next.
     ///
     /// # Errors
-    /// Why there is no session.
+    ///
+    /// The reason why no session was opened.
     async fn redial(
         &self,
         previous: &Self::Session,
@@ -74,20 +78,21 @@ pub trait Dial: Send + Sync + 'static {
     }
 }
 
-/// What is asked of a store on one connection. The promises are those of [`MetaDataDao`]; bounds,
-/// time and a lost connection are seen to by [`Line`].
+/// The operations of a store on one connection. The contract is that of [`MetaDataDao`], but
+/// [`Line`] handles limits, timeouts and reconnects.
 #[async_trait]
 pub trait Session: Send + Sync + 'static {
     /// The store's id.
     fn store_id(&self) -> &str;
 
-    /// Carries a transaction out, whole or not at all.
+    /// Applies a transaction atomically.
     async fn commit(&self, transaction: &Transaction) -> CommitOutcome;
 
-    /// Reads; sees every commit that was answered before.
+    /// Reads, and sees every commit that was acknowledged before.
     ///
     /// # Errors
-    /// Why nothing was read.
+    ///
+    /// The reason why the read failed.
     async fn read(&self, query: &Query) -> Result<Snapshot, String>;
 
     /// What operators should know although the store works; `/readyz` shows it.
@@ -95,8 +100,9 @@ pub trait Session: Send + Sync + 'static {
         None
     }
 
-    /// Why this process must not use the store again: it has lost commits. Asked after a failed
-    /// [`Dial::redial`]; an answer ends the dialling and resolves [`Line::rolled_back`].
+    /// If the store has lost commits, the reason why this process must not use it again. Called
+    /// after a failed [`Dial::redial`]. `Some` ends the dialling and resolves
+    /// [`Line::rolled_back`].
     fn rollback(&self) -> Option<String> {
         None
     }
@@ -126,7 +132,7 @@ pub struct Concurrency {
     pub(crate) commits: usize,
 }
 
-/// Why an operation has no answer.
+/// Why an operation has no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum LineError {
     #[error("not connected to {store} yet")]
@@ -145,7 +151,7 @@ enum LineError {
 /// The session, or why there is none.
 type State<S> = Result<Arc<Linked<S>>, LineError>;
 
-/// A session that can be given up.
+/// A session that can be abandoned.
 struct Linked<S> {
     session: S,
     hangs: Notify,
@@ -184,7 +190,7 @@ impl<S: Session> Linked<S> {
         outcome
     }
 
-    /// Awaits an operation that has timed out, and gives the session up if it stays silent.
+    /// Awaits an operation that has timed out, and abandons the session if it stays silent.
     async fn await_late(&self, mut operation: impl Future + Unpin, bound: Duration) {
         for _ in 0..LATE_TIMEOUTS_MAX {
             let responses = self.responses.load(Ordering::Relaxed);
@@ -200,8 +206,8 @@ impl<S: Session> Linked<S> {
     }
 }
 
-/// An operation that was sent. If it times out or its caller leaves, a task takes it over with its
-/// turn, because the store still has to work on it.
+/// An operation that was sent. If it times out or its caller leaves, a task takes over the
+/// operation and its permit, because the store still has to work on it.
 struct InFlight<S: Session, T: Send + 'static> {
     on: Arc<Linked<S>>,
     deadline: Instant,
@@ -229,14 +235,14 @@ impl<S: Session, T: Send + 'static> Drop for InFlight<S, T> {
     }
 }
 
-/// What an operation needs a turn for.
+/// The kind of operation that needs a permit.
 #[derive(Clone, Copy)]
 enum Request<'a> {
     Commit(&'a Transaction),
     Read(&'a Query),
 }
 
-/// A store for all who call it.
+/// A metadata store whose callers share one connection.
 pub struct Line<S> {
     state: state::Receiver<State<S>>,
     rollback: state::Receiver<Option<String>>,
@@ -247,8 +253,8 @@ pub struct Line<S> {
 }
 
 impl<S: Session> Line<S> {
-    /// Begins to dial, until this is dropped. Must be called on a tokio runtime with time and I/O;
-    /// returns before the store is reached.
+    /// Starts to connect, and reconnects until this is dropped. Must be called on a tokio runtime
+    /// with time and I/O. Returns before the store is connected.
     pub fn open<D: Dial<Session = S>>(dial: D) -> Self {
         let (tell, state) = state::channel(Err(LineError::NotConnectedYet { store: D::NAME }));
         let changes = broadcast::Sender::new(EVENTS_MAX);
@@ -280,19 +286,19 @@ impl<S: Session> Line<S> {
         }
     }
 
-    /// Looks at the session, if there is one now.
+    /// Applies a function to the current session, if there is one.
     pub(crate) fn with_session<T>(&self, look: impl FnOnce(&S) -> T) -> Option<T> {
         Some(look(&self.state.borrow().as_ref().ok()?.session))
     }
 
-    /// The session, waited for within the bound.
+    /// Waits for the session, up to the timeout.
     async fn linked(&self) -> State<S> {
         let mut state = self.state.clone();
         let _ = timeout(self.bound, state.wait_for(Result::is_ok)).await;
         state.borrow().clone()
     }
 
-    /// The session, once a call may be made on it: until the permit is dropped.
+    /// Waits for the session, and for a permit to run one operation on it.
     async fn turn(
         &self,
         request: Request<'_>,
@@ -311,7 +317,7 @@ impl<S: Session> Line<S> {
         }
     }
 
-    /// Runs a read of the session, in the turn that this query would get.
+    /// Runs a custom read on the session, with the permit that this query would get.
     pub(crate) async fn read_with<T, R>(&self, query: Query, read: R) -> Result<T, String>
     where
         T: Send + 'static,
@@ -404,7 +410,7 @@ impl<S: Session> MetaDataDao for Line<S> {
     }
 }
 
-/// Dials until the store is dropped, or has lost commits: then it returns the reason.
+/// Reconnects until the store is dropped. Returns the reason if it has lost commits.
 async fn stay_connected<D: Dial>(
     dial: D,
     tell: state::Sender<State<D::Session>>,
@@ -426,7 +432,7 @@ async fn stay_connected<D: Dial>(
                 }
                 let linked = previous.insert(Arc::new(Linked::new(session)));
                 let _ = tell.send_replace(Ok(Arc::clone(linked)));
-                // Nobody may watch.
+                // There may be no watcher.
                 let _ = changes.send(Change::Everything);
                 let reason = tokio::select! {
                     biased;
@@ -465,7 +471,7 @@ mod tests {
     use std::future::pending;
     use std::sync::atomic::AtomicU32;
 
-    /// A store in memory behind a connection, and how many more calls get no answer.
+    /// An in-memory store behind a connection, and how many more operations get no response.
     #[derive(Clone, Default)]
     struct Far {
         store: MemoryStore,

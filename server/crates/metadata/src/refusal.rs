@@ -1,14 +1,15 @@
-//! Why a store, though it is reached, takes no commits.
+//! Why a store that is reachable refuses commits.
 
 use doyen_core::store::transaction::CommitOutcome;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A reason is believed for so long: a server that writes nothing would never learn that it is gone.
+/// A reason expires after this long: a server that writes nothing would never learn that it is
+/// gone.
 const BELIEVED: Duration = Duration::from_secs(60);
 
-/// What people must mend, such as a full disk or a quota. Gone with the next commit that the store
-/// takes, or after a minute without another refusal.
+/// A problem that an operator must fix, such as a full disk or a quota. It is cleared by the next
+/// successful commit, or after a minute without another refusal.
 #[derive(Debug)]
 pub(super) struct Refusal {
     store: &'static str,
@@ -16,13 +17,13 @@ pub(super) struct Refusal {
 }
 
 impl Refusal {
-    /// None yet; the log calls the store so.
+    /// No refusal yet. `store` is the store's name in the log.
     pub(super) const fn new(store: &'static str) -> Self {
         let last = Mutex::new(None);
         Self { store, last }
     }
 
-    /// Takes note of what became of a commit that was sent; logged when it is news.
+    /// Records the outcome of a commit that was sent, and logs it if the state changed.
     pub(super) fn note(&self, outcome: &CommitOutcome) {
         let reason = match outcome {
             CommitOutcome::Committed { .. } => None,

@@ -1,25 +1,25 @@
-//! What of the store a process is told of. Every event goes to every client that watches it: a job
-//! that is written is no affair of the drivers of other contexts.
+//! The keys whose changes this process watches. Every event goes to every client that watches its
+//! key, and a driver does not need the jobs of other contexts.
 
 use doyen_core::store::key::Key;
 
-/// The part of the store whose changes are told.
+/// The keys whose changes a client receives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Watched {
-    /// All of it.
+    /// All keys.
     #[default]
     All,
     /// These records, and those directly in this folder.
     Part {
-        /// Single ones.
+        /// The keys of single records.
         records: Vec<Key>,
-        /// The folder.
+        /// The folder's key.
         folder: Key,
     },
 }
 
 impl Watched {
-    /// Whether changes of this record are told.
+    /// Whether this record is watched.
     pub(super) fn has(&self, key: &Key) -> bool {
         match self {
             Self::All => true,

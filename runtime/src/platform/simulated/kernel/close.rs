@@ -1,4 +1,4 @@
-//! Ends of connections: in order, by reset, by time.
+//! How connections end: gracefully, by a reset, or by a timeout.
 
 use super::super::paths::Fate;
 use super::super::queue::Event;
@@ -7,7 +7,7 @@ use super::State;
 use std::io;
 
 impl State {
-    /// A side breaks without a word to the other one.
+    /// Fails one side without notifying the other.
     pub(in super::super) fn break_end(
         &mut self,
         id: ConnectionId,
@@ -25,7 +25,7 @@ impl State {
         }
     }
 
-    /// Sends a reset to a side; lost when the way is cut.
+    /// Sends a reset to a side. It is lost in a partition.
     pub(in super::super) fn reset(&mut self, id: ConnectionId, to: Side) {
         let Some(connection) = self.connections.get(&id) else {
             return;
@@ -53,7 +53,7 @@ impl State {
         self.break_end(id, side, error);
     }
 
-    /// The process lets go of its side: an end in order, or a reset if it leaves bytes unread.
+    /// The process closes its side: gracefully, or with a reset if bytes are unread.
     pub(in super::super) fn close(&mut self, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
@@ -69,7 +69,7 @@ impl State {
                 self.finish(id, side);
             }
             Stage::Open => self.abort(id, side),
-            // An answer that comes will find nothing.
+            // A late SYN-ACK will find no socket.
             Stage::Opening => {
                 self.connections.remove(&id);
             }
@@ -78,7 +78,7 @@ impl State {
         self.sweep(id);
     }
 
-    /// Ends a side by a reset of the other one.
+    /// Ends a side, and sends a reset to the other.
     pub(in super::super) fn abort(&mut self, id: ConnectionId, side: Side) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.end_mut(side).held = false;
@@ -87,7 +87,7 @@ impl State {
         }
     }
 
-    /// No more bytes of this side will come.
+    /// Shuts down this side's writing.
     pub(in super::super) fn finish(&mut self, id: ConnectionId, side: Side) {
         if let Some(connection) = self.connections.get_mut(&id) {
             let end = connection.end_mut(side);

@@ -1,4 +1,4 @@
-//! Dials: asked, answered, refused, hung.
+//! Connection attempts, which are accepted, are refused or hang.
 
 use super::super::paths::{Fate, HostId};
 use super::super::queue::Event;
@@ -8,7 +8,7 @@ use std::io;
 use std::net::SocketAddr;
 
 impl State {
-    /// Begins a dial. `host` is whom `target` belongs to, if it belongs to anybody.
+    /// Starts a connection attempt. `target` includes the host that owns the address, if any.
     pub(in super::super) fn dial(
         &mut self,
         from: (HostId, SocketAddr),
@@ -16,7 +16,7 @@ impl State {
     ) -> ConnectionId {
         let id = self.next_connection();
         let now = self.now;
-        // Nobody has that address: packets to it vanish, as those to a host of no number do.
+        // No host has that address: packets to it are lost, like those to an unknown host id.
         let host = target.0.unwrap_or(HostId::MAX);
         let mut dialler = End::new(from.0, from.1, now);
         dialler.held = true;
@@ -30,7 +30,7 @@ impl State {
         id
     }
 
-    /// Asks for a connection, for the n-th time.
+    /// Sends the SYN for the n-th time.
     pub(in super::super) fn ask(&mut self, id: ConnectionId, n: u32) {
         let Some(connection) = self.connections.get(&id) else {
             return;
@@ -52,7 +52,7 @@ impl State {
         }
     }
 
-    /// A question reaches a machine.
+    /// A SYN reaches a machine.
     pub(in super::super) fn asked(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get(&id) else {
             return;
@@ -61,7 +61,7 @@ impl State {
         let to = connection.acceptor.host;
         let target = connection.acceptor.address;
         let answer = match self.listeners.get(&target) {
-            // A full queue loses the question.
+            // A full backlog drops the SYN.
             Some(listener) if listener.is_full() => return,
             Some(_) => Event::SynAck(id),
             None => Event::Refused(id),
@@ -71,7 +71,7 @@ impl State {
         }
     }
 
-    /// The answer reaches the dialler.
+    /// The SYN-ACK reaches the dialler.
     pub(in super::super) fn connected(&mut self, id: ConnectionId) {
         let now = self.now;
         let Some(connection) = self.connections.get_mut(&id) else {

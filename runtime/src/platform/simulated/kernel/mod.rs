@@ -1,4 +1,4 @@
-//! What the machines' kernels know, and what happens to it.
+//! The state of all machines' kernels, and its events.
 
 mod close;
 mod dial;
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::task::Waker;
 
-/// The first port that a dialler gets.
+/// The first ephemeral port.
 pub(super) const EPHEMERAL: u16 = 32_768;
 
 /// A machine.
@@ -25,11 +25,11 @@ pub(super) struct Host {
     pub(super) on: bool,
     pub(super) next_port: u16,
     pub(super) clock: Clock,
-    /// Its timers tick so long after those of a machine that began with the world.
+    /// The offset of its timer ticks from those of the world.
     pub(super) phase: u64,
 }
 
-/// Somebody who listens.
+/// A listening socket.
 #[derive(Debug)]
 pub(super) struct Listener {
     pub(super) host: HostId,
@@ -45,14 +45,14 @@ impl Listener {
     }
 }
 
-/// Everything that the machines' kernels know.
+/// The state of all kernels.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) now: u64,
     pub(super) queue: Queue,
     pub(super) connections: BTreeMap<ConnectionId, Box<Connection>>,
     pub(super) listeners: BTreeMap<SocketAddr, Listener>,
-    /// Whom to wake once the lock is open.
+    /// The tasks to wake once the lock is released.
     pub(super) woken: Vec<Waker>,
     pub(super) paths: Paths,
     pub(super) hosts: Vec<Host>,
@@ -89,7 +89,7 @@ impl State {
         self.last_connection
     }
 
-    /// Plans an event after so many nanoseconds.
+    /// Schedules an event `after` nanoseconds from now.
     pub(super) fn plan(&mut self, after: u64, event: Event) {
         self.queue.push(self.now.saturating_add(after), event);
     }
@@ -107,8 +107,8 @@ impl State {
         self.paths.send(from, to)
     }
 
-    /// Takes the first packet of a connection: its process can have it from now on. `false` when
-    /// there is none any more.
+    /// Puts a connection into its listener's accept queue, at its first packet. Returns `false` if
+    /// the connection no longer exists.
     pub(super) fn enqueue(&mut self, id: ConnectionId) -> bool {
         let Some(connection) = self.connections.get_mut(&id) else {
             return false;
@@ -129,7 +129,7 @@ impl State {
         true
     }
 
-    /// Forgets a connection that nobody holds any more.
+    /// Removes a connection that no process holds any more.
     pub(super) fn sweep(&mut self, id: ConnectionId) {
         let is_over = self.connections.get(&id).is_some_and(|connection| {
             [&connection.dialler, &connection.acceptor]
@@ -186,7 +186,7 @@ impl State {
         }
     }
 
-    /// A listener ends; those who wait in its queue are reset.
+    /// Closes a listener, and resets the connections in its queue.
     pub(super) fn unlisten(&mut self, address: SocketAddr, number: u64) {
         let is_it = |listener: &Listener| listener.number == number;
         if !self.listeners.get(&address).is_some_and(is_it) {
@@ -198,7 +198,7 @@ impl State {
         }
     }
 
-    /// Whom an address belongs to.
+    /// The host that owns an address.
     pub(super) fn owner(&self, ip: IpAddr) -> Option<HostId> {
         let at = self.hosts.iter().position(|host| host.ip == ip)?;
         HostId::try_from(at).ok()

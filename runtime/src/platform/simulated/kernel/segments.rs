@@ -1,4 +1,4 @@
-//! Bytes on their way, in order and once.
+//! Data segments, delivered in order and exactly once.
 
 use super::super::paths::Fate;
 use super::super::queue::Event;
@@ -6,7 +6,7 @@ use super::super::tcp::*;
 use super::State;
 
 impl State {
-    /// How many of these bytes the kernel takes now; none means that the writer waits.
+    /// Returns how many of these bytes fit into the send buffer. At 0 the writer must wait.
     pub(in super::super) fn write(&mut self, id: ConnectionId, side: Side, bytes: &[u8]) -> usize {
         let Some(connection) = self.connections.get_mut(&id) else {
             return 0;
@@ -21,7 +21,7 @@ impl State {
         taken
     }
 
-    /// Sends what may be sent.
+    /// Sends as much as the peer has room for.
     pub(in super::super) fn transmit(&mut self, id: ConnectionId, side: Side) {
         loop {
             let Some(connection) = self.connections.get_mut(&id) else {
@@ -81,7 +81,7 @@ impl State {
         }
     }
 
-    /// Bytes, or none, reach a side.
+    /// A segment, possibly empty, reaches a side.
     pub(in super::super) fn arrived(
         &mut self,
         id: ConnectionId,
@@ -98,7 +98,7 @@ impl State {
             return;
         };
         let (end, sender) = connection.both(to);
-        // Nobody is there to read: so says the machine.
+        // The process has closed the socket, so its kernel answers data with a reset.
         let unheard = end.stage == Stage::Orphan && bytes > 0;
         if end.stage == Stage::Gone || unheard {
             if unheard {
@@ -125,7 +125,7 @@ impl State {
         self.acknowledge(id, to);
     }
 
-    /// Tells the sender what has arrived, if the way back is open.
+    /// Acknowledges what has arrived, if the return path is open.
     pub(in super::super) fn acknowledge(&mut self, id: ConnectionId, by: Side) {
         let now = self.now;
         let Some(connection) = self.connections.get(&id) else {
@@ -164,7 +164,7 @@ impl State {
         self.transmit(id, by.other());
     }
 
-    /// The process has read: there is room again.
+    /// The process has read, which frees room in the receive buffer.
     pub(in super::super) fn has_read(&mut self, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get(&id) else {
             return;
@@ -172,7 +172,7 @@ impl State {
         let end = connection.end(side);
         let sender = connection.end(side.other());
         let starved = sender.next < sender.written();
-        // The news of it may be lost; then the sender's own retries find out.
+        // The window update may be lost. The sender's retransmissions then find out.
         if starved && matches!(self.packet(end.host, sender.host), Fate::Arrives(_)) {
             self.transmit(id, side.other());
         }

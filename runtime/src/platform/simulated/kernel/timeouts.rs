@@ -1,4 +1,4 @@
-//! What is not acknowledged, and who is not heard: sent again, asked, given up.
+//! Retransmission, keepalive probes, and the timeouts that end a connection.
 
 use super::super::paths::{Fate, nanos};
 use super::super::queue::Event;
@@ -27,7 +27,7 @@ impl State {
         }
     }
 
-    /// Looks at what is not acknowledged: sends it again, or gives up.
+    /// Retransmits unacknowledged data, or times the connection out.
     pub(in super::super) fn retry(&mut self, id: ConnectionId, side: Side) {
         let now = self.now;
         let Some(connection) = self.connections.get_mut(&id) else {
@@ -71,7 +71,7 @@ impl State {
         }
     }
 
-    /// Asks an idle peer for a sign of life.
+    /// Sends a keepalive probe to an idle peer.
     pub(in super::super) fn keepalive(&mut self, id: ConnectionId, side: Side) {
         let now = self.now;
         let Some(connection) = self.connections.get(&id) else {
@@ -86,13 +86,13 @@ impl State {
         let idle = nanos(tuning.keepalive_idle);
         let interval = nanos(tuning.keepalive_interval);
         let silent = now.saturating_sub(end.heard);
-        // What waits for an acknowledgement asks by itself.
+        // Unacknowledged data is its own probe.
         if silent < idle || end.waits() {
             let after = idle.saturating_sub(silent).max(interval.min(idle));
             self.plan(after, Event::Keepalive(id, side));
             return;
         }
-        // With a user timeout Linux counts time, not questions.
+        // With a user timeout, Linux counts time instead of probes.
         if end.probes > 0 && silent >= nanos(tuning.user_timeout) {
             self.break_end(id, side, io::ErrorKind::TimedOut);
             return;

@@ -18,20 +18,20 @@ use tokio::net::UnixStream;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
-/// Bytes that wait to be written before nothing more is taken up.
+/// No more requests are read while this many bytes are unwritten.
 const OUT_BYTES_MAX: usize = 256 * 1024;
-/// A client that stalls for so long inside a request, or before it has read the response, is
+/// A client that stalls for this long inside a request, or before it has read the response, is
 /// disconnected: its responses may hold gigabytes. Unread events are bounded, and do not count.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a connection needs of its process.
+/// The parts of the store process that a connection uses.
 pub(super) struct Serving {
     pub(super) hello: Frame,
     pub(super) jobs: mpsc::Sender<Job>,
     pub(super) idle: Idle,
     pub(super) events: broadcast::Receiver<Frame>,
     pub(super) watches: Arc<Events>,
-    /// True when the process ends: what was received is answered, nothing more is read.
+    /// True once the process is stopping: received requests are answered, and no more are read.
     pub(super) stop: watch::Receiver<bool>,
 }
 
@@ -56,8 +56,8 @@ struct Stall {
 }
 
 impl Stall {
-    /// Resolves when the client has stalled for too long. `is_held_up`: a request that has no
-    /// response yet waits for the client.
+    /// Resolves when the client has stalled for too long. `is_held_up` means that an unanswered
+    /// request waits for the client.
     fn expiry(&mut self, is_held_up: bool) -> impl Future<Output = ()> + use<> {
         let is_waiting = is_held_up || self.has_unsent_response;
         self.since = is_waiting.then(|| self.since.unwrap_or_else(Instant::now));
@@ -70,7 +70,7 @@ impl Stall {
         }
     }
 
-    /// An event that merely fits into the socket's buffer is no sign of life.
+    /// An event that merely fits into the socket's buffer does not show that the client is reading.
     fn wrote(&mut self, had_room: bool, unsent: &[u8]) {
         if self.has_unsent_response || !had_room {
             self.since = None;
@@ -79,10 +79,10 @@ impl Stall {
     }
 }
 
-/// Serves one client until it goes, breaks the rules, or the process ends.
+/// Serves one client until it disconnects or violates the protocol, or the process stops.
 pub(super) async fn serve(mut stream: UnixStream, mut with: Serving) -> Result<(), Ended> {
     let (mut source, mut sink) = stream.split();
-    // As large as the open requests, so that the worker never waits for a connection.
+    // Has room for all open requests, so that the worker never waits for a connection.
     let (reply, mut answers) = mpsc::channel::<Vec<u8>>(OPEN_MAX + 1);
     let mut received = BytesMut::new();
     let mut out = BytesMut::from(&*with.hello);
@@ -123,7 +123,7 @@ pub(super) async fn serve(mut stream: UnixStream, mut with: Serving) -> Result<(
             return Ok(());
         }
         if out.is_empty() {
-            // A large answer's memory is not kept.
+            // Frees the memory of a large response.
             out = BytesMut::new();
         }
         received.reserve(RECEIVE_BYTES);
@@ -172,7 +172,7 @@ fn next_event(events: &mut broadcast::Receiver<Frame>) -> Option<Event> {
     }
 }
 
-/// The event of a commit goes before every answer that was made after it.
+/// A commit's event is written before every response that was produced after it.
 fn push_answer(
     out: &mut BytesMut,
     answer: &[u8],

@@ -1,5 +1,5 @@
-//! Which connections hear of a change. A host may have a thousand drivers, and a job of one context
-//! must not wake the drivers of all the others.
+//! Routes changes to the connections that watch them. A host may have a thousand drivers, and a job
+//! of one context must not wake the drivers of all the others.
 
 use super::frame::{ANSWER_BYTES_MAX, Answer, encode};
 use doyen_core::store::key::Key;
@@ -10,9 +10,9 @@ use tokio::sync::broadcast;
 /// An encoded frame, shared by all connections that it goes to.
 pub(super) type Frame = Arc<[u8]>;
 
-/// Changes that are told one by one; more become "everything".
+/// Up to this many changes are sent by key; more become "everything".
 const CHANGES_MAX: usize = 512;
-/// Groups of events that a connection may be behind before it is told "everything".
+/// A connection that lags by more groups of events than this gets "everything".
 const BEHIND_MAX: usize = 256;
 /// The same for a connection that watches a part: each has a queue of its own.
 const PART_BEHIND_MAX: usize = 64;
@@ -25,7 +25,7 @@ pub(super) struct Events {
 #[derive(Default)]
 struct Parts {
     next: u64,
-    /// Who watches each record, or the records of each folder.
+    /// The connections that watch each record or folder.
     watchers: BTreeMap<Key, BTreeSet<u64>>,
     queues: BTreeMap<u64, broadcast::Sender<Frame>>,
 }
@@ -66,9 +66,10 @@ impl Events {
         (PartWatch { events, id, keys }, frames)
     }
 
-    /// Queues the changes of one group of commits for everybody who watches them.
+    /// Queues the changes of one group of commits for all their watchers.
     pub(super) fn tell(&self, changed: BTreeSet<Key>) {
-        // Held to the end: a connection that changes to a part now gets these in one of its queues.
+        // Held to the end, so that a connection that narrows its watch now gets these in one of its
+        // queues.
         let parts = self.parts();
         let mut told = BTreeMap::<u64, Vec<Key>>::new();
         for key in &changed {
@@ -121,7 +122,7 @@ fn send(queue: &broadcast::Sender<Frame>, keys: Vec<Key>) {
     let frame = encode(&answer, ANSWER_BYTES_MAX)
         .or_else(|_| encode(&Answer::ChangedEverything, ANSWER_BYTES_MAX));
     if let Ok(frame) = frame {
-        // Nobody may be listening.
+        // There may be no receiver.
         let _ = queue.send(frame.into());
     }
 }

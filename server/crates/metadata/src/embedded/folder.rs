@@ -1,4 +1,4 @@
-//! Where the embedded store lies, and whether it may lie there.
+//! The embedded store's folder, and the checks of its file system.
 
 use super::StoreError;
 use doyen_core::store::transaction::TRANSACTION_BYTES_MAX;
@@ -12,12 +12,13 @@ use std::path::{Path, PathBuf};
 pub(super) struct StoreFolder {
     /// `data-dir/store`, absolute.
     path: PathBuf,
-    /// The open folder: sockets are named through it, since their paths may have 107 bytes only.
+    /// The open folder. Sockets are addressed through it, since their paths are limited to 107
+    /// bytes.
     opened: File,
 }
 
 impl StoreFolder {
-    /// Makes the folder if needed and checks that a store can lie there.
+    /// Creates the folder if needed, and checks that it can hold a store.
     pub(super) fn open(data_dir: &Path) -> Result<Self, StoreError> {
         let data_dir = std::path::absolute(data_dir)
             .map_err(StoreError::file(data_dir, "finding its absolute path"))?;
@@ -33,12 +34,13 @@ impl StoreFolder {
             .map_err(StoreError::file(&path, "setting its mode to 0700"))?;
         let opened = File::open(&path).map_err(StoreError::file(&path, "opening"))?;
         let folder = Self { path, opened };
-        // A read-only disk is found here, and not by a store process that nobody sees.
+        // Detects a read-only disk here, and not in a store process whose error the user would not
+        // see.
         folder.open_lock()?;
         Ok(folder)
     }
 
-    /// Opens the folder anew when somebody removed or replaced it, which leaves the open one empty.
+    /// Reopens the folder if it was removed or replaced, which leaves the open one empty.
     pub(super) fn follow(&mut self) {
         let inode = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
         let named = fs::metadata(&self.path);
@@ -90,7 +92,7 @@ impl StoreFolder {
     }
 }
 
-/// Whether this process has less space there than the largest transaction takes.
+/// Whether the space available to this process is less than the largest transaction.
 pub(super) fn is_full(path: &Path) -> bool {
     rustix::fs::statvfs(path).is_ok_and(|disk| {
         let is_root = rustix::process::geteuid().is_root();

@@ -1,7 +1,9 @@
-//! What travels between the store process and its clients: a length of four bytes, then JSON.
+//! The protocol between the store process and its clients. A frame is a four-byte length, then
+//! JSON.
 //!
-//! The store speaks first: [`Answer::Hello`]. A request is written only after it, so that whoever
-//! dialled an ending store has sent nothing. Requests are pipelined; answers carry their number.
+//! The store sends [`Answer::Hello`] first. A client writes requests only after that, so one that
+//! dialled a stopping store has sent nothing. Requests are pipelined, and each response carries its
+//! request's id.
 
 use super::process::ProcessMark;
 use bytes::{Buf, BytesMut};
@@ -10,51 +12,51 @@ use doyen_core::store::transaction::{CommitOutcome, Query, ReadOutcome, Transact
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The version of this protocol; one that differs is refused with both numbers.
+/// The version of this protocol. A mismatch is refused with both numbers.
 pub(super) const PROTOCOL: u32 = 1;
 /// A transaction of 256 KiB whose every byte is escaped as six, and its operations' frames.
 pub(super) const REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// A full folder: 20,000 records of 1.6 KiB.
 pub(super) const ANSWER_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Requests that a client has open at most. The store reads on behind so many, so that a ping is
-/// answered whatever waits.
+/// The maximum number of open requests of a client. The store keeps reading beyond them, so that a
+/// ping is always answered.
 pub(super) const OPEN_MAX: usize = 127;
 
-/// Memory of a buffer that is kept from one frame to the next.
+/// The largest buffer that is kept from one frame to the next.
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
-/// Room that a buffer has for each receive: most frames fit.
+/// The free space of a buffer before each receive. Most frames fit.
 pub(super) const RECEIVE_BYTES: usize = 8 * 1024;
 
-/// What a client asks. Numbers are the client's own, each once per connection.
+/// A client's request. The client chooses the ids, which are unique within a connection.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Request {
-    /// Carry out a transaction.
+    /// Commits a transaction.
     Commit {
-        /// Its number.
+        /// The request's id.
         id: u64,
-        /// What to carry out, whole or not at all.
+        /// The transaction.
         transaction: Transaction,
     },
-    /// Read.
+    /// Reads records.
     Read {
-        /// Its number.
+        /// The request's id.
         id: u64,
         /// What to read.
         query: Query,
     },
-    /// Are you there?
+    /// Checks that the store responds.
     Ping,
-    /// From now on, tell of these changes alone. It has no answer, and is sent only to a store whose
+    /// Limits future events to these keys. It has no response, and is sent only to a store whose
     /// greeting offers it.
     Watch {
-        /// Records, and folders whose records are meant.
+        /// The keys of records, and of folders whose records are watched.
         keys: Vec<Key>,
     },
 }
 
-/// What the store says.
+/// A frame from the store: a response or an event.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Answer {
@@ -64,43 +66,43 @@ pub enum Answer {
         protocol: u32,
         /// The store's id.
         store_id: String,
-        /// Who serves.
+        /// The store process.
         process: ProcessMark,
-        /// Whether it takes [`Request::Watch`]; a store of release 0.2 does not.
+        /// Whether it accepts [`Request::Watch`]; a store of release 0.2 does not.
         #[serde(default)]
         watches_parts: bool,
     },
     /// The first and last frame of a connection that is not served.
     Refused {
-        /// Why, for people.
+        /// The reason, for users.
         reason: String,
     },
     /// The outcome of a commit.
     Committed {
-        /// Of this number.
+        /// The request's id.
         id: u64,
         /// The outcome.
         outcome: CommitOutcome,
     },
     /// The outcome of a read.
     Read {
-        /// Of this number.
+        /// The request's id.
         id: u64,
         /// The outcome.
         outcome: ReadOutcome,
     },
-    /// Here.
+    /// The response to a ping.
     Pong,
-    /// These records changed. It comes before every answer that was made after the change.
+    /// These records changed. The event precedes every response that was produced after the change.
     Changed {
         /// The keys of the records that changed.
         keys: Vec<Key>,
     },
-    /// Events were lost or are too many to tell.
+    /// Events were lost, or are too many to list.
     ChangedEverything,
 }
 
-/// Why a frame cannot be taken; the connection is of no use any more.
+/// Why a frame is invalid. The connection cannot be used afterwards.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     /// Longer than allowed.
@@ -108,15 +110,15 @@ pub enum FrameError {
     TooLong {
         /// Its length.
         length: usize,
-        /// The bound.
+        /// The limit.
         max: usize,
     },
-    /// Not understood.
+    /// It cannot be decoded.
     #[error("malformed frame: {0}")]
     Malformed(#[from] serde_json::Error),
 }
 
-/// The frame of a value.
+/// Encodes a value as a frame of at most `max` bytes.
 pub fn encode<T: Serialize>(value: &T, max: usize) -> Result<Vec<u8>, FrameError> {
     let mut frame = vec![0; 4];
     serde_json::to_writer(&mut frame, value)?;
@@ -147,7 +149,7 @@ pub fn take<T: DeserializeOwned>(
     received.advance(4);
     let frame = received.split_to(length);
     if length > KEPT_BYTES_MAX {
-        // What follows moves, so that the large memory is given back with this frame.
+        // Copies the rest, so that the large buffer is freed with this frame.
         *received = BytesMut::from(&received[..]);
     }
     Ok(Some(serde_json::from_slice(&frame)?))

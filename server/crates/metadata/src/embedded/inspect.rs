@@ -1,4 +1,4 @@
-//! Looks at an embedded store without creating it, starting it or opening its database.
+//! Inspects an embedded store without creating it, starting it or opening its database.
 
 use super::folder::refuse_network_file_system;
 use super::link::hello;

@@ -1,4 +1,5 @@
-//! A client's way to the store process: dials it, starts it when it is dead, kills it when it hangs.
+//! Connects a client to the store process. Starts that process if it is dead, and kills it if it
+//! hangs.
 
 use super::folder::StoreFolder;
 use super::frame::{ANSWER_BYTES_MAX, Answer, PROTOCOL, take};
@@ -17,49 +18,51 @@ use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
-/// A store that answered nothing for so long is killed.
+/// A store that has not responded for this long is killed.
 pub(super) const HUNG_AFTER: Duration = Duration::from_secs(2);
-/// A store process that does not open its socket for so long is killed; recovery takes milliseconds.
+/// A store process that does not open its socket within this time is killed. Recovery takes
+/// milliseconds.
 const START_MAX: Duration = Duration::from_secs(10);
-/// Pause between looks for the socket of a store that starts.
+/// How often the socket of a starting store is polled.
 const LOOK_AGAIN: Duration = Duration::from_millis(4);
-/// Clients that saw one store die wait a random part of this, so that few of them start one.
+/// After a store dies, each client waits a random fraction of this, so that few of them start a new
+/// one.
 const HERD: Duration = Duration::from_millis(8);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// A store that only lacks processor time is not killed for so long: another would lack it too, and
-/// all clients would have to connect again.
+/// A store that only lacks processor time is spared for this long: a new one would lack it too, and
+/// all clients would have to reconnect.
 const STARVED_MAX: Duration = Duration::from_secs(60);
-/// A store that was not seen starved for so long has recovered in between.
+/// A store that was not seen starved for this long has recovered in between.
 const STARVED_GAP: Duration = Duration::from_secs(15);
-/// A host may have a thousand drivers. If each looked for a missing store as often as a server does,
-/// no store would get the processor time to start. Each pause is a random part of these.
+/// A host may have a thousand drivers. If each polled for a missing store as often as a server
+/// does, no store would get the processor time to start. Each pause is a random fraction of these.
 const DRIVER_LOOKS: RetryPolicy =
     RetryPolicy::backoff(Duration::from_millis(64), Duration::from_secs(2));
-/// A driver leaves the start of a store to the servers for so long.
+/// A driver waits this long for a server to start the store.
 const DRIVER_STARTS_AFTER: Duration = Duration::from_millis(500);
-/// After the store process failed to start.
+/// The backoff after the store process failed to start.
 const RESTART: RetryPolicy = RetryPolicy::backoff(PAUSE_MIN, PAUSE_MAX);
 
-/// An open connection on which the store has spoken.
+/// An open connection on which the store has sent its greeting.
 pub(super) struct Link {
     pub(super) stream: UnixStream,
     pub(super) store_id: String,
     pub(super) process: ProcessMark,
     pub(super) watches_parts: bool,
-    /// What came behind the greeting.
+    /// The bytes that followed the greeting.
     pub(super) received: BytesMut,
 }
 
-/// One try to reach the store.
+/// The result of one attempt to connect.
 pub(super) enum Dialled {
-    /// Reached.
+    /// Connected.
     Link(Box<Link>),
-    /// Not yet; look again after this time.
+    /// Try again after this time.
     Later(Duration),
 }
 
-/// Reaches the store of one folder again and again.
+/// Connects and reconnects to the store of one folder.
 pub(super) struct Dialler {
     folder: StoreFolder,
     program: PathBuf,
@@ -67,18 +70,18 @@ pub(super) struct Dialler {
     started: Option<Started>,
     /// Another live store process without a socket, and since when.
     silent: Option<(ProcessMark, Instant)>,
-    /// The next look at a dead socket starts a store; see [`HERD`].
+    /// If the socket is still dead at the next attempt, a store is started; see [`HERD`].
     is_second_look: bool,
     restarts: Retry,
     starved: Option<Starved>,
     is_driver: bool,
-    /// Of a driver: since when it has looked for the store in vain, and its next pauses.
+    /// For a driver: when the outage began, and its backoff.
     outage: Option<(Instant, Retry)>,
-    /// Why the store is out of reach, for the reasons of outcomes.
+    /// Why the store is unavailable. Failed operations report it.
     pub(super) reason: String,
 }
 
-/// A store that was silent but runnable, from the first time that it was seen so to the last.
+/// A store that was silent but runnable, with the first and last time that this was observed.
 struct Starved {
     process: ProcessMark,
     since: Instant,
@@ -119,7 +122,8 @@ impl Dialler {
     }
 
     async fn dial_once(&mut self) -> Dialled {
-        // Read before the dial: only who was there then can be the one that does not answer.
+        // Read before the dial, so that only the process that was dialled can be blamed for not
+        // responding.
         let process = ProcessMark::read(&self.folder.lock());
         let stream = UnixStream::connect(self.folder.short("socket")).await;
         let e = match stream {
@@ -128,9 +132,9 @@ impl Dialler {
         };
         match e.kind() {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => self.start(process).await,
-            // It died between taking the connection and being asked how that went.
+            // It died after the kernel had queued the connection.
             ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Dialled::Later(LOOK_AGAIN),
-            // Its queue of connections is full: it is stopped, or very busy.
+            // Its backlog is full: it is paused, or very busy.
             ErrorKind::WouldBlock => self.wait_for(process, HUNG_AFTER),
             _ => self.later(format!("connecting to its socket failed: {e}"), PAUSE_MAX),
         }
@@ -201,7 +205,7 @@ impl Dialler {
                 self.outage = None;
                 self.restarts = RESTART.start();
                 if let Some(mut started) = self.started.take() {
-                    // Only so that it leaves no zombie: it outlives this process.
+                    // Only reaps the child, which may outlive this process.
                     tokio::spawn(async move { started.child.wait().await });
                 }
                 Dialled::Link(Box::new(link))
@@ -209,7 +213,7 @@ impl Dialler {
         }
     }
 
-    /// The socket is dead: waits for who is about to open it, or starts a store.
+    /// The socket is dead: waits for a store that is starting, or starts one.
     async fn start(&mut self, process: Option<ProcessMark>) -> Dialled {
         self.folder.follow();
         if let Some(started) = &mut self.started {
@@ -228,7 +232,7 @@ impl Dialler {
                     self.failed(format!("it did not open its socket within {START_MAX:?}"))
                 }
                 Ok(Some(status)) if status.success() => {
-                    // Another one has the lock, or it ended unused.
+                    // Another store process has the lock, or this one exited because it was idle.
                     self.started = None;
                     Dialled::Later(LOOK_AGAIN)
                 }
@@ -263,7 +267,7 @@ impl Dialler {
         }
     }
 
-    /// Waits for a living store that cannot be dialled, for so long.
+    /// Waits a limited time for a running store that cannot be dialled.
     fn wait_for(&mut self, process: Option<ProcessMark>, at_most: Duration) -> Dialled {
         let Some(process) = process else {
             return self.later("its queue of connections is full".to_owned(), PAUSE_MIN);
@@ -295,7 +299,7 @@ impl Dialler {
         Dialled::Later(pause)
     }
 
-    /// Starts a detached store process: it makes a session of its own and outlives this process.
+    /// Starts a detached store process, which creates its own session and outlives this process.
     fn spawn(&self) -> std::io::Result<Child> {
         let path = self.folder.path();
         let data_dir = path.parent().unwrap_or(path);
@@ -317,7 +321,7 @@ impl Dialler {
     }
 }
 
-/// The store's first frame; `None` when it closed the connection, the reason when it refuses.
+/// Reads the store's greeting. `None` if it closed the connection, an error if it refuses.
 pub(super) async fn hello(mut stream: UnixStream) -> anyhow::Result<Option<Link>> {
     let mut received = BytesMut::new();
     let answer = loop {
@@ -353,7 +357,7 @@ pub(super) async fn hello(mut stream: UnixStream) -> anyhow::Result<Option<Link>
     }
 }
 
-/// A random number from 0 to 1; without randomness the clients come at once, which is harmless.
+/// A random number from 0 to 1. Without randomness all clients retry together, which is harmless.
 fn random_part() -> f64 {
     let mut byte = [0];
     let _ = getrandom::fill(&mut byte);
@@ -377,7 +381,7 @@ mod tests {
         )
     }
 
-    /// The pauses of so many looks for a store that never comes.
+    /// The total pause of this many attempts to reach a store that never starts.
     async fn pauses(mut dialler: Dialler, looks: usize) -> Duration {
         let mut total = Duration::ZERO;
         for _ in 0..looks {

@@ -1,7 +1,7 @@
-//! Looks into an embedded store: its folders, or one record.
+//! Reads the folders, or one record, of an embedded store directly.
 //!
-//! This reads the database beside the store process, which WAL allows. The running process may be of
-//! an older release, whose protocol has no such request.
+//! This opens the database beside the store process, which WAL allows. The running process may be
+//! of an older release, whose protocol has no such request.
 
 use anyhow::anyhow;
 use doyen_core::store::content::Content;

@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// Where the store process says what happens.
+/// The log file of the store process.
 #[derive(Debug)]
 pub(super) struct Log(Mutex<RotatedLog>);
 
@@ -17,7 +17,7 @@ impl Log {
         Self(Mutex::new(RotatedLog::open(path)))
     }
 
-    /// Writes one line. A log that cannot be written stops nothing: the store is more important.
+    /// Writes one line. Errors are ignored: the store must keep running.
     pub(super) fn line(&self, text: &str) {
         let now = OffsetDateTime::now_utc().format(&Rfc3339);
         let line = format!(

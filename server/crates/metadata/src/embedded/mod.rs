@@ -1,16 +1,16 @@
 //! The embedded store: one small `doyen store` process per data directory, and its clients.
 //!
-//! A stopped process that holds a database's write lock stops every other writer,
-//! so one process owns the SQLite file and serves transactions, reads and
-//! events over a Unix socket. Whoever finds the socket dead starts it; a file lock
-//! admits one; one that does not answer is killed and started again.
+//! A paused process that holds a database's write lock blocks every other writer. So a single process
+//! owns the SQLite file, and serves transactions, reads and events over a Unix socket. A client that
+//! finds the socket dead starts that process, and a file lock admits only one. If it stops
+//! responding, it is killed and started again.
 //!
 //! ```text
 //! data-dir/store/          0700
-//!   lock                   held (flock) by the store process, names it
+//!   lock                   held (flock) by the store process, and names it
 //!   socket                 0600
 //!   meta.sqlite -wal -shm  the records
-//!   store.log  .1 .2 .3     what the store process says, bounded
+//!   store.log  .1 .2 .3    the store process's log, rotated
 //! ```
 
 mod client;
@@ -39,10 +39,10 @@ pub use serve::{Ended, IDLE_EXIT, run_store, serve};
 
 use std::path::{Path, PathBuf};
 
-/// Why the embedded store cannot be opened or go on. Nothing was changed.
+/// Why the embedded store cannot be opened or cannot continue. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The data directory is shared by hosts, which one process per directory cannot be.
+    /// The data directory may be shared by several hosts, but the store's process serves only one.
     #[error(
         "the embedded store is for one host, and `{path}` is on a network file system ({kind}): \
          set `doyen.data-dir` to a folder of a local disk, or `doyen.store` to a store that \
@@ -57,11 +57,11 @@ pub enum StoreError {
     /// A file or folder of the store cannot be used.
     #[error("`{path}` of the embedded store: {doing} failed: {source}; see `doyen.data-dir`")]
     File {
-        /// Which file or folder.
+        /// The file or folder.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed.
         doing: &'static str,
-        /// What the system said.
+        /// The system's error.
         source: std::io::Error,
     },
     /// A newer release wrote the data.
@@ -77,12 +77,12 @@ pub enum StoreError {
         /// The newest format that this release knows.
         known: i64,
     },
-    /// The database cannot be used, or could not be relied on any more.
+    /// The database cannot be used, or is no longer reliable.
     #[error("the database `{path}` of the embedded store: {reason}")]
     Database {
         /// The database.
         path: PathBuf,
-        /// What SQLite said.
+        /// SQLite's error.
         reason: String,
     },
 }

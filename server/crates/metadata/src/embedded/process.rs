@@ -1,5 +1,5 @@
-//! Which process a store is: told from every other one by pid, start time and boot, so that a kill
-//! hits this one (as rule E5 does for drivers).
+//! Identifies a store process by pid, start time and boot, so that a kill cannot hit another
+//! process (as rule E5 does for drivers).
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
@@ -7,14 +7,14 @@ use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom, Write};
 use std::path::Path;
 
-/// A process of this machine, for ever.
+/// Identifies a process of this machine, even after its pid is reused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessMark {
     /// The process id.
     pub(super) pid: u32,
     /// Its start in clock ticks since boot, as `/proc/<pid>/stat` has it.
     pub(super) start_time: u64,
-    /// Which boot of the machine.
+    /// The machine's boot id.
     pub(super) boot: String,
 }
 
@@ -47,7 +47,7 @@ impl ProcessMark {
         lock.write_all(text.as_bytes())
     }
 
-    /// Whether this very process still runs (one that is dead but not yet waited for does not).
+    /// Whether this process still runs. A zombie does not.
     pub(super) fn is_alive(&self) -> bool {
         let same_boot = boot().is_ok_and(|boot| boot == self.boot);
         same_boot
@@ -56,13 +56,13 @@ impl ProcessMark {
             })
     }
 
-    /// Kills this very process; `false` when it was gone already.
+    /// Kills this process. Returns `false` if it had already exited.
     pub(super) fn kill(&self) -> io::Result<bool> {
         let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
         let Some(pid) = pid else {
             return Ok(false);
         };
-        // Opened before the mark is compared: the number cannot pass to another process between.
+        // Opened before the mark is compared, so that the pid cannot be reused in between.
         let opened = match pidfd_open(pid, PidfdFlags::empty()) {
             Ok(opened) => opened,
             Err(rustix::io::Errno::SRCH) => return Ok(false),
@@ -76,13 +76,14 @@ impl ProcessMark {
     }
 }
 
-/// Whether a process waits for the disk, as the system shows it. SIGKILL waits for that, too, and would
-/// then end a store that can answer again.
+/// Whether a process is blocked on the disk. SIGKILL would wait for the disk too, and then kill a
+/// store that can respond again.
 pub(super) fn waits_for_disk(pid: u32) -> bool {
     state_and_start(pid).is_ok_and(|(state, _)| state == 'D')
 }
 
-/// Whether a thread of a process runs or waits for a processor. The others may wait for that one.
+/// Whether any thread of a process is running or runnable. Its other threads may be waiting for
+/// that one.
 pub(super) fn is_runnable(pid: u32) -> bool {
     let process = procfs::process::Process::new(pid.cast_signed());
     let threads = process.and_then(|process| process.tasks());

@@ -1,4 +1,4 @@
-//! The `doyen store` process: one per data directory, serves its clients, ends when unused.
+//! The `doyen store` process. There is one per data directory, and it exits when idle.
 
 use super::StoreError;
 use super::connection::{self, Serving};
@@ -21,38 +21,40 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
-/// How long a store that nobody uses stays.
+/// How long a store without clients keeps running.
 pub const IDLE_EXIT: Duration = Duration::from_secs(30);
 
-/// Clients at once: the servers of one host, and as many drivers as there may be contexts.
+/// The maximum number of clients: the servers of one host, and a driver for each possible context.
 const CONNECTIONS_MAX: usize = 1_200;
-/// Requests that wait for the database: all that clients may have open, since a connection that waits
-/// for room answers no ping. The channel takes memory only for what is in it.
+/// Capacity of the database's queue: all requests that clients may have open, since a connection
+/// that waits for room answers no ping. The channel allocates only for what it holds.
 const JOBS_MAX: usize = CONNECTIONS_MAX * (OPEN_MAX + 1);
-/// How often the process looks whether its files are still its own.
+/// How often the process checks that its files were not replaced.
 const LOOK_AFTER_FILES: Duration = Duration::from_secs(5);
-/// How long the commits in hand may take when the process is told to end.
+/// How long pending commits may take when the process stops.
 const DRAIN: Duration = Duration::from_secs(2);
 
-/// Why a store process ended in order.
+/// Why a store process exited gracefully.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
     /// Another process serves this data directory.
     AlreadyServed,
-    /// No connection was open for the time given.
+    /// It had no connection for the idle time.
     Unused,
-    /// It was told to.
+    /// It received a signal to stop.
     Signal,
     /// Its folder or its database was removed or replaced.
     FolderGone,
 }
 
-/// The whole of `doyen store`: a session of its own, its runtime, [`serve`].
+/// The entry point of `doyen store`: creates a session and a runtime, and runs [`serve`].
 ///
-/// Exit codes: 0 ended in order, also when another one serves the directory; 1 failed.
+/// Exits with 0 after a graceful stop, also if another process serves the directory, and with 1
+/// after a failure.
 #[must_use]
 pub fn run_store(data_dir: &Path, idle_exit: Duration) -> ExitCode {
-    // Fails for a leader of a process group, which a shell's job is: then it stays in its session.
+    // This fails for the leader of a process group, such as a shell's job, which then stays in its
+    // session.
     let _ = rustix::process::setsid();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -77,10 +79,12 @@ pub fn run_store(data_dir: &Path, idle_exit: Duration) -> ExitCode {
     }
 }
 
-/// Serves the store of a data directory until nobody used it for `idle_exit`, or SIGTERM.
+/// Serves the store of a data directory until SIGTERM, or until it has had no client for
+/// `idle_exit`.
 ///
 /// # Errors
-/// What keeps it from serving, with the path; see [`StoreError`].
+///
+/// The store's files cannot be used; see [`StoreError`].
 pub async fn serve(data_dir: &Path, idle_exit: Duration) -> Result<Ended, StoreError> {
     let folder = StoreFolder::open(data_dir)?;
     let mut lock = folder.open_lock()?;
@@ -117,9 +121,9 @@ type FileId = (u64, u64);
 
 struct Server {
     folder: StoreFolder,
-    /// Its lock, its database and what SQLite keeps beside that, as they were found.
+    /// The lock, the database and SQLite's two auxiliary files, as they were at the start.
     files: [Option<FileId>; 4],
-    /// Held for the life of the process.
+    /// Held until the process exits.
     lock: File,
     log: Arc<Log>,
     listener: UnixListener,
@@ -158,7 +162,7 @@ impl Server {
         thread
             .spawn(move || {
                 let ended = worker::run(&database, work, &sender);
-                // Closed before anybody hears of the end.
+                // Closed before the exit is reported.
                 drop(database);
                 let _ = done.send(ended);
             })
@@ -209,7 +213,7 @@ impl Server {
                     Ok(_) if !self.look_after_files()? => break Ended::FolderGone,
                     Ok((stream, _)) => self.admit(stream),
                     Err(e) => {
-                        // Out of files, most likely: a pause, else this loop is all that runs.
+                        // Most likely out of descriptors. Without a pause this loop would spin.
                         self.log.line(&format!("a connection was not accepted: {e}"));
                         tokio::time::sleep(Duration::from_millis(100)).await;
                     }
@@ -221,7 +225,7 @@ impl Server {
         Ok(ended)
     }
 
-    /// Answers what was received, then lets the lock go with the process.
+    /// Answers the requests that were received. The lock is released when the process exits.
     async fn end(mut self, why: Ended) {
         let _ = self.stop.send(true);
         let drained = timeout(DRAIN, async {
@@ -248,7 +252,7 @@ impl Server {
             self.log.line("refused a connection: too many clients");
             let reason = format!("the embedded store serves {CONNECTIONS_MAX} clients already");
             let refusal = encode(&Answer::Refused { reason }, ANSWER_BYTES_MAX);
-            // The socket's own buffer takes it at once.
+            // It fits into the socket's buffer.
             let _ = stream.try_write(&refusal.unwrap_or_default());
             return;
         }
@@ -272,7 +276,8 @@ impl Server {
         let _ = fs::remove_file(self.folder.socket());
         match how {
             Some(Err(e)) => e,
-            // Its senders live here, so without an error it can only have panicked.
+            // This process still holds its senders, so a worker that ends without an error has
+            // panicked.
             Some(Ok(())) | None => StoreError::Database {
                 path: self.folder.database(),
                 reason: "its thread ended".to_owned(),
@@ -280,8 +285,8 @@ impl Server {
         }
     }
 
-    /// Whether the files are still those that this process opened, and not of another store or a backup;
-    /// makes the socket anew when somebody removed it.
+    /// Returns whether the files are still those that this process opened, and not those of another
+    /// store or a backup. Recreates the socket if it was removed.
     fn look_after_files(&mut self) -> Result<bool, StoreError> {
         if files_of(&self.folder)[..2] != self.files[..2] {
             return Ok(false);
@@ -294,8 +299,8 @@ impl Server {
     }
 }
 
-/// What lies here by now may be another store's: only what SQLite kept beside the old database goes, for
-/// it would be taken for the new one's.
+/// The files here may belong to another store by now. Only the old database's auxiliary files are
+/// removed, since SQLite would apply them to the new one.
 fn leave_to_another(folder: &StoreFolder, files: &[Option<FileId>; 4]) {
     let found = files_of(folder);
     if found[0] != files[0] {
@@ -326,7 +331,8 @@ fn files_of(folder: &StoreFolder) -> [Option<FileId>; 4] {
     })
 }
 
-/// Makes the socket under another name and renames it, so that it is never seen half made.
+/// Creates the socket under another name and renames it, so that clients never see it before it is
+/// ready.
 fn listen(folder: &StoreFolder) -> Result<UnixListener, StoreError> {
     let fresh = folder.short("socket.new");
     let path = folder.socket();

@@ -1,4 +1,5 @@
-//! The thread that owns the database: what waits together is done together and synced once.
+//! The thread that owns the database. Commits that wait together are applied together and synced
+//! once.
 
 use super::StoreError;
 use super::database::Database;
@@ -10,11 +11,12 @@ use doyen_core::store::transaction::{
 use std::sync::{Arc, Mutex, PoisonError, TryLockError, Weak};
 use tokio::sync::mpsc;
 
-/// Commits of one group, and reads before it: bounds what the first of them waits for.
+/// The maximum number of commits in a group, and of reads before it. It limits the first commit's
+/// wait.
 const GROUP_JOBS_MAX: usize = 256;
-/// Bytes of one group, likewise.
+/// The maximum size of a group, for the same reason.
 const GROUP_BYTES_MAX: usize = 4 * TRANSACTION_BYTES_MAX;
-/// Groups after which the WAL is moved into the database as soon as nobody waits.
+/// After this many groups, the WAL is checkpointed as soon as the worker is idle.
 const CHECKPOINT_AFTER: usize = 256;
 
 /// One request and where its answer goes.
@@ -25,21 +27,22 @@ pub(super) struct Job {
     pub(super) reply: mpsc::Sender<Vec<u8>>,
 }
 
-/// What is asked.
+/// A read or a commit.
 pub(super) enum Work {
     Commit(Transaction),
     Read(Query),
 }
 
-/// The most records of a read that is worth no change of threads.
+/// A read of up to this many records is not worth a switch of threads.
 const SMALL_KEYS_MAX: usize = 64;
 
-/// The database, for reads of connections while the thread has nothing to do.
+/// Lets connections read the database while the worker is idle.
 #[derive(Clone)]
 pub(super) struct Idle(Weak<Mutex<Database>>);
 
 impl Idle {
-    /// The answer to a small read, if the thread leaves the database alone; else the thread is asked.
+    /// Answers a small read if the worker is idle. After `None`, the read must be queued for the
+    /// worker.
     pub(super) fn read(&self, id: u64, query: &Query) -> Option<Vec<u8>> {
         let records = query.folders.is_empty() && query.pages.is_empty();
         if !records || query.keys.len() > SMALL_KEYS_MAX {
@@ -54,14 +57,14 @@ impl Idle {
     }
 }
 
-/// Shares a database: the first part is the thread's, which closes it.
+/// Shares a database. The first value is for the worker, which closes it.
 pub(super) fn share(database: Database) -> (Arc<Mutex<Database>>, Idle) {
     let database = Arc::new(Mutex::new(database));
     let idle = Idle(Arc::downgrade(&database));
     (database, idle)
 }
 
-/// Serves jobs until nobody can send one any more, or the database cannot be relied on.
+/// Serves jobs until all senders are dropped, or the database is no longer reliable.
 pub(super) fn run(
     database: &Mutex<Database>,
     mut jobs: mpsc::Receiver<Job>,
@@ -76,7 +79,8 @@ pub(super) fn run(
         let Some(first) = jobs.blocking_recv() else {
             return Ok(());
         };
-        // Until the events are told: whoever reads a change was told of it before.
+        // Held until the events are queued, so that a client gets a change's event before it can
+        // read the change.
         let mut database = lock(database);
         let commits = gather(first, &mut jobs, &mut database);
         if !commits.is_empty() {
@@ -92,8 +96,8 @@ fn lock(database: &Mutex<Database>) -> std::sync::MutexGuard<'_, Database> {
 
 type Commits = Vec<(u64, Transaction, mpsc::Sender<Vec<u8>>)>;
 
-/// The commits that wait, up to the bounds of a group. Reads are answered on the way, since all that
-/// was acknowledged is in the database already. What arrives meanwhile does not wait for the flush.
+/// Collects the waiting commits, up to the limits of a group. Reads are answered at once, without
+/// waiting for the flush, since all acknowledged commits are already in the database.
 fn gather(first: Job, jobs: &mut mpsc::Receiver<Job>, database: &mut Database) -> Commits {
     let mut commits = Vec::new();
     let mut reads = 0;
@@ -132,7 +136,7 @@ fn commit(database: &mut Database, commits: &Commits, events: &Events) -> Result
 
 fn answer_commit(id: u64, outcome: CommitOutcome, reply: &mpsc::Sender<Vec<u8>>) {
     if let Ok(frame) = encode(&Answer::Committed { id, outcome }, ANSWER_BYTES_MAX) {
-        // A connection that is gone has no use for it.
+        // The connection may have closed.
         let _ = reply.try_send(frame);
     }
 }
@@ -159,7 +163,7 @@ mod tests {
     use doyen_core::store::key::Key;
     use doyen_core::store::transaction::TransactionId;
 
-    /// Queues commits, each after so many reads, and counts the flushes: each sends one event.
+    /// Queues commits, each after `reads` reads, and counts the flushes: each sends one event.
     fn flushes(commits: usize, reads: usize) -> usize {
         let folder = tempfile::tempdir().unwrap();
         let database = Database::open(&folder.path().join("meta.sqlite")).unwrap();

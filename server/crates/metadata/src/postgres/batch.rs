@@ -27,7 +27,7 @@ const BATCH_TRANSACTIONS_MAX: usize = 63;
 const BATCH_BYTES_MAX: usize = 4 * TRANSACTION_BYTES_MAX;
 /// One batch in flight, and one that fills.
 pub(super) const COMMITS_MAX: usize = 2 * BATCH_TRANSACTIONS_MAX;
-/// Without a response, at most so many batches are sent within one store timeout.
+/// Without a response, at most this many batches are sent within one store timeout.
 const BATCHES_PER_TIMEOUT: u32 = 16;
 
 /// The commit queue of one session.
@@ -156,7 +156,7 @@ impl Shared {
                     if outcomes.contains(&CommitOutcome::Unknown) {
                         return;
                     }
-                    // A decaying peak: a batch that is sent too early costs a flush of its own.
+                    // A decaying maximum: a batch that is sent too early costs an extra flush.
                     service_time = latest.max(service_time * 7 / 8).min(self.store_call);
                     self.reply(batch, outcomes);
                     if in_flight.is_empty() {

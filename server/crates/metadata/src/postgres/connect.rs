@@ -52,9 +52,9 @@ const TCP_USER_TIMEOUT: Duration = Duration::from_secs(5);
 const NOTIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a synchronous standby may take to confirm [`BARRIER`].
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Returns once the synchronous standby has all that is visible on the primary. A commit is visible
-/// earlier if its wait was cancelled or the primary restarted, and a read would then acknowledge it.
-/// The row lock is a write, and lets only one session wait for the standby.
+/// Returns once the synchronous standby has everything that is visible on the primary. A commit is
+/// visible earlier if its wait was cancelled or the primary restarted, and a read would then
+/// acknowledge it. The row lock is a write, and lets only one session wait for the standby.
 const BARRIER: &str = "
     SELECT FROM doyen_store WHERE current_setting('synchronous_standby_names') <> '' FOR UPDATE";
 
@@ -63,14 +63,14 @@ pub(super) struct Connection {
     pub(super) client: Arc<Client>,
     /// `HOST:PORT`, for messages.
     pub(super) host: String,
-    /// Grows with each promotion of a standby; 0 if the server does not tell.
+    /// Grows with each promotion of a standby; 0 if the server does not report it.
     pub(super) timeline: u32,
     /// Closes the connection, with this reason.
     pub(super) close: mpsc::Sender<String>,
     /// Drives the connection; returns why it ended.
     pub(super) task: JoinHandle<String>,
     pub(super) login: Login,
-    /// That of the first statement, up to the store's timeout.
+    /// The round trip of the first statement, capped at the store timeout.
     round_trip: Duration,
     test_notification: Arc<Notify>,
 }
@@ -161,7 +161,7 @@ impl Connection {
         })
     }
 
-    /// A timeout of whole seconds for a step that also needs so many round trips.
+    /// A timeout in whole seconds for a step that takes `work` plus this many round trips.
     pub(super) fn allow(&self, work: Duration, round_trips: u32) -> Duration {
         Duration::from_secs((work + self.round_trip * round_trips).as_secs())
     }
@@ -347,8 +347,8 @@ pub(super) async fn text(client: &Client, query: &str) -> Result<String, Error> 
     Ok(value.unwrap_or_default().to_owned())
 }
 
-/// The same for a query of `pg_stat_activity`. After `ALTER ROLE login SET role = owner`, a session
-/// could neither see nor end the other sessions of its login.
+/// Like [`text`], for a query of `pg_stat_activity`. After `ALTER ROLE login SET role = owner`, a
+/// session could otherwise neither see nor end the other sessions of its login.
 pub(super) async fn text_as_login(client: &Client, query: &str) -> Result<String, Error> {
     // The statements of one message are one transaction.
     text(client, &format!("SET LOCAL ROLE NONE; {query}")).await
@@ -372,7 +372,7 @@ async fn drive(
             Some(Ok(AsyncMessage::Notification(event))) => match event.channel() {
                 "doyen" => {
                     if let Some(changes) = &changes {
-                        // An error only means that nobody watches.
+                        // An error only means that there is no watcher.
                         let _ = changes.send(Change::Record(Key::new(event.payload())));
                     }
                 }

@@ -1,4 +1,4 @@
-//! Finds out why one more client could not connect or commit. It only reads.
+//! Finds out why a new client could not connect or commit. It only reads.
 
 use super::PostgresOptions;
 use super::connect::{CONNECT_TIMEOUT, logins, text, text_as_login};
@@ -13,7 +13,7 @@ use tokio_postgres::Client;
 /// Another probe or a starting driver may hold the last connection for a moment.
 const RETRIES: u32 = 2;
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
-/// A transaction is stuck if so many further samples find it in the same place.
+/// A transaction is stuck if this many further samples find it in the same place.
 const SAMPLES: u32 = 5;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,8 +48,8 @@ fn blocker_query(store: u32) -> String {
     )
 }
 
-/// `None` if a host of the URL is well. A pooler also queues its clients while the database is down,
-/// so [`Cause::NoConnectionLeft`] holds only if open connections work.
+/// `None` if a host of the URL is healthy. A pooler also queues its clients while the database is
+/// down, so [`Cause::NoConnectionLeft`] holds only if open connections work.
 pub async fn diagnose(options: &PostgresOptions) -> Option<Problem> {
     let config = match options.with_password() {
         Ok(config) => config,
@@ -89,7 +89,7 @@ async fn probe((host, mut login): (String, Login)) -> Option<Problem> {
     Some(problem.at(&host))
 }
 
-/// What keeps every commit waiting.
+/// The problem that blocks all commits, if any.
 pub(super) async fn blockage(client: &Client) -> Option<Problem> {
     if waits_for_standby(client).await || lasting(client, NO_STANDBY).await.is_some() {
         return Some(Problem::new(Cause::StandbyMissing, STANDBY_MISSING));

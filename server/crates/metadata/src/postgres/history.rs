@@ -1,14 +1,14 @@
 //! Detects that PostgreSQL has lost commits, as after a failover to an asynchronous standby.
 //!
 //! Versions and fencing epochs must never go back: a process that remembers a lost commit would
-//! take an old record for a new one. The table `doyen_history` counts the commits of each *run* (one
-//! PostgreSQL server from its start to its stop). A process remembers the counts that it has seen and
-//! compares them at each connection. A promoted standby is another run, so later commits cannot hide
-//! a gap.
+//! take an old record for a new one. The table `doyen_history` counts the commits of each *run*
+//! (one PostgreSQL server from its start to its stop). A process remembers the counts that it has
+//! seen and compares them at each connection. A promoted standby is another run, so later commits
+//! cannot hide a gap.
 //!
 //! The process that finds a gap records it. Every process that used the store before that record
-//! exits, also one that saw no lost commit itself: its peers may have told it of one. A server that
-//! starts finds the record, and repairs the site (rule F12).
+//! exits, also one that saw no lost commit itself: its peers may have reported one to it. A server
+//! that starts finds the record, and repairs the site (rule F12).
 
 use super::connect::{Connection, text};
 use super::problem::explain;
@@ -157,7 +157,7 @@ impl History {
         self.observed().commits.get(&run).copied().unwrap_or(0)
     }
 
-    /// Notes that the server of this run has had so many commits.
+    /// Records that the server of this run has reached this count of commits.
     pub(super) fn advance(&self, run: i64, commits: i64) {
         let mut observed = self.observed();
         let seen = observed.commits.entry(run).or_default();
@@ -177,7 +177,7 @@ impl History {
         self.observed().losses.map_or(0, i64::unsigned_abs)
     }
 
-    /// The same, with all else that a starting server decides from.
+    /// That count, with the other evidence that a starting server needs.
     pub(super) fn evidence(&self) -> StoreHistory {
         let losses = self.losses();
         let observed = self.observed();

@@ -1,4 +1,4 @@
-//! Looks into the store in PostgreSQL: its folders, or one record.
+//! Reads the folders, or one record, of the store in PostgreSQL directly.
 
 use super::problem::explain;
 use super::{PlainConnection, PostgresOptions, PostgresStore};
@@ -19,7 +19,7 @@ pub(super) const FOLDERS: &str = "
         SELECT (SELECT folder FROM doyen_records WHERE folder > found.folder ORDER BY folder LIMIT 1)
         FROM found WHERE found.folder < $2)
     SELECT folder FROM found WHERE folder < $2 LIMIT $3";
-/// Of one statement on the store's connection, where other operations wait behind it.
+/// The limit for one statement on the store's connection, where other operations wait behind it.
 const FOLDERS_MAX: u16 = 2_048;
 
 impl PostgresStore {
@@ -28,7 +28,7 @@ impl PostgresStore {
         let mut all: Vec<Key> = Vec::new();
         loop {
             let (first, to) = range(top);
-            // No text has a NUL, so this is the next one.
+            // Text cannot contain NUL, so this is the next possible value.
             let from = all.last().map_or(first, |last| format!("{last}/\u{1}"));
             let rows = self.read_with(Query::default(), move |session, _| {
                 Box::pin(async move {

@@ -138,8 +138,8 @@ impl Login {
     }
 }
 
-/// What the stores rely on, whatever the defaults of server, database or role are. Settings that the
-/// server's version lacks are left out.
+/// The session settings that the stores rely on, whatever the defaults of server, database or role
+/// are. Settings that the server's version lacks are skipped.
 fn settings(store_call: Duration) -> String {
     let lock_millis = store_call.as_millis().saturating_mul(2);
     let silence_seconds = silence::timeout(store_call).as_secs();
@@ -182,7 +182,7 @@ impl Failure {
     fn is_about_tls(&self) -> bool {
         self.error.as_ref().is_some_and(|error| match error.code() {
             Some(code) => *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-            // The library does not tell the kind of an error in another way.
+            // The library offers no other way to get the kind of an error.
             None => error.to_string().contains("TLS"),
         })
     }
@@ -201,8 +201,8 @@ impl Failure {
     }
 }
 
-/// A TLS connector that notes how far the library has come. The library asks for it once TCP is
-/// connected, in every `sslmode`.
+/// A TLS connector that records which step the library has reached. The library calls it once TCP
+/// is connected, in every `sslmode`.
 struct StepTracker<T> {
     inner: T,
     step: watch::Sender<Step>,

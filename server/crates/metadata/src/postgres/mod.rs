@@ -61,7 +61,7 @@ const READ_ONLY: &str = "the server has become read-only";
 const NO_FSYNC: &str =
     "PostgreSQL runs with `fsync = off`: a crash of its host loses acknowledged jobs";
 
-/// How the store is reached.
+/// The connection settings of the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PostgresOptions {
     /// Servers, database and user.
@@ -101,11 +101,11 @@ impl PostgresOptions {
     }
 }
 
-/// The store in PostgreSQL.
+/// The metadata store in PostgreSQL.
 pub type PostgresStore = Line<PostgresSession>;
 
 impl PostgresStore {
-    /// What it says of its own past; `None` while it is not connected.
+    /// The store's record of its runs and lost commits; `None` while it is not connected.
     #[doc(hidden)]
     #[must_use]
     pub fn history(&self) -> Option<StoreHistory> {
@@ -113,7 +113,7 @@ impl PostgresStore {
     }
 }
 
-/// A connection to it.
+/// One connection to the store.
 pub struct PostgresSession {
     reader: Reader,
     committer: Committer,
@@ -139,7 +139,7 @@ struct Primary {
 }
 
 impl Primary {
-    /// Closes the session, so that the primary is looked for again. Returns the reason.
+    /// Closes the session, so that the primary is discovered again. Returns the reason.
     fn reconnect(&self, reason: &str) -> String {
         // An error means that it is being closed already.
         let _ = self.close.try_send(reason.to_owned());
@@ -176,7 +176,8 @@ impl Dial for PostgresOptions {
     }
 }
 
-/// How a driver reaches the store. There may be hundreds, so regular sweeps are left to servers.
+/// The connection settings of a driver. There may be hundreds of drivers, so only servers sweep
+/// regularly.
 #[doc(hidden)]
 pub struct DriverOptions(pub PostgresOptions);
 

@@ -11,7 +11,7 @@ enum Treatment {
     Renamed(&'static str),
     /// `tls.rs` reads it.
     Tls,
-    /// No value asks for something that Doyen fails to do.
+    /// It can be ignored, whatever its value.
     Harmless,
     /// Only these values are harmless. The text is the remedy for others.
     Only(&'static [&'static str], &'static str),
@@ -67,8 +67,9 @@ struct Parameter<'a> {
     value: String,
 }
 
-/// Divides a URL or a text of `key=value` pairs into the text for the library, and the parameters
-/// of TLS as a query. What is malformed is left for the library to refuse. No error has a value.
+/// Splits a URL or a text of `key=value` pairs into the text for the library, and the TLS
+/// parameters as a query. Malformed parts are left for the library to refuse. No error includes a
+/// value.
 pub(super) fn divide(text: &str) -> anyhow::Result<(String, String)> {
     let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
     let (start, parameters, separator) = match text.split_once('?') {

@@ -1,4 +1,4 @@
-//! A connection to the primary for others than the metadata store: binaries, and `doyen import`.
+//! A connection to the primary for the binary store and `doyen import`.
 
 use super::PostgresOptions;
 use super::connect::Connection;
@@ -40,7 +40,7 @@ impl PlainConnection {
         silence::sweep(self.client(), self.0.login.store_call).await;
     }
 
-    /// What keeps every commit waiting.
+    /// The problem that blocks all commits, if any.
     pub async fn blockage(&self) -> Option<Problem> {
         Some(blockage(self.client()).await?.at(&self.0.host))
     }

@@ -35,7 +35,8 @@ impl Problem {
         Self { text, ..self }
     }
 
-    /// Of the problems of several hosts or addresses, one that a server has reported, or else all.
+    /// Of the problems of several hosts or addresses, returns one that a server has reported, or
+    /// else all of them combined.
     pub(super) fn most_specific(problems: &[Self]) -> Self {
         // Only a primary has the first two.
         let causes = [

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Error, Row, Statement};
 
-/// As `doyen_time`, but at the start of the statement. A later time would vouch for records that
+/// Like `doyen_time`, but at the start of the statement. A later time would vouch for records that
 /// may have changed since the snapshot.
 const TIME: &str = "
     SELECT CASE WHEN stamp > now_ms + 10000 THEN now_ms ELSE greatest(stamp, now_ms) END
@@ -28,8 +28,8 @@ const RECORDS: &str = "
     SELECT found.*, NULL, NULL, NULL
     FROM unnest($2, $3) wanted (folder, name),
         LATERAL (SELECT * FROM doyen_records WHERE folder = wanted.folder AND name = wanted.name OFFSET 0) found";
-/// One more record than each page has room for shows that there are more. What lies far behind the
-/// bytes that are left is not fetched.
+/// Fetches one more record than each page holds, to learn whether more follow. Records far beyond
+/// the remaining byte limit are not fetched.
 const PAGES: &str = "SELECT * FROM (
     SELECT found.*, sum(octet_length(value)) OVER
         (ORDER BY found.place, found.rank ROWS BETWEEN UNBOUNDED PRECEDING AND 2 PRECEDING) AS before
@@ -44,7 +44,7 @@ const PAGES: &str = "SELECT * FROM (
             ORDER BY name DESC LIMIT page.records) descending
     ) found
 ) sums WHERE before IS NULL OR before <= $8";
-/// Of [`RECORDS`], and then of [`PAGES`].
+/// The parameter types of [`RECORDS`], and then of [`PAGES`].
 static PARAMETERS: [Type; 8] = [
     Type::TEXT_ARRAY,
     Type::TEXT_ARRAY,

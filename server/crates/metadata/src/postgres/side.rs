@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::Client;
 
-/// A process is busy if so many reads began during its commits within one of the intervals below.
+/// A process is busy if this many reads began during its commits within one of the intervals below.
 const OVERLAPS_MIN: u64 = 10;
 const OPEN_INTERVAL: Duration = Duration::from_millis(500);
 const KEEP_INTERVAL: Duration = Duration::from_secs(3);

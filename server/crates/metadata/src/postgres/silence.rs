@@ -29,7 +29,7 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 const HEARTBEATS_PER_SWEEP: u32 = 3;
 
-/// When a connection ends the sessions of silent clients.
+/// When a connection sweeps: it ends the sessions of silent clients.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sweeps {
     Regularly,
@@ -42,7 +42,7 @@ pub(super) fn timeout(store_call: Duration) -> Duration {
     store_call.saturating_mul(3).max(TIMEOUT_MIN)
 }
 
-/// Sends heartbeats for ever.
+/// Sends heartbeats indefinitely.
 pub(super) async fn keep_alive(
     client: &Client,
     sweeps: Sweeps,

@@ -1,8 +1,8 @@
-//! TLS to PostgreSQL, with its parameters as libpq has them.
+//! TLS to PostgreSQL, with its parameters as in libpq.
 //!
-//! The client library's [`Config`] knows only three modes and no files. So the parameters travel at the end
-//! of its `options`, and are taken off before a connection is made. That way no copy of a configuration
-//! can lose them and connect without the checks that were asked for.
+//! The client library's [`Config`] knows only three modes and no files. So the parameters travel at
+//! the end of its `options`, and are taken off before a connection is made. That way no copy of a
+//! configuration can lose them and connect without the checks that were asked for.
 
 use anyhow::{anyhow, bail};
 use doyen_support::net::tls::verifier::Verifier;
@@ -32,15 +32,17 @@ type Parameters<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
 pub(super) struct Tls {
     pub(super) connector: MakeRustlsConnect,
     pub(super) first: SslMode,
-    /// What is tried if the server refuses the first way.
+    /// The mode to try if the server refuses the first.
     pub(super) second: Option<SslMode>,
     pub(super) checks_name: bool,
 }
 
-/// Parses a URL or a text of `key=value` pairs with `parse`, which gets only what the library knows.
+/// Parses a URL or a text of `key=value` pairs with `parse`, which gets only the parameters that
+/// the library knows.
 ///
 /// # Errors
-/// That of `parse`, or a hint that begins with `: `.
+///
+/// The error of `parse`, or a hint that begins with `: `.
 pub fn parse_with<E: Display>(
     text: &str,
     parse: impl Fn(&str) -> Result<Config, E>,
@@ -48,9 +50,10 @@ pub fn parse_with<E: Display>(
     parse_for_host(text, parse, true)
 }
 
-/// The same. For another host than this one, it opens no file.
+/// Like [`parse_with`], but opens no file if the URL is meant for another host.
 ///
 /// # Errors
+///
 /// As [`parse_with`].
 pub fn parse_for_host<E: Display>(
     text: &str,
@@ -148,7 +151,7 @@ fn default_file(name: &str) -> Option<PathBuf> {
     Some(std::env::home_dir()?.join(".postgresql").join(name)).filter(|file| file.exists())
 }
 
-/// Those that rustls has, within the limits of the URL.
+/// The TLS versions that rustls supports, within the limits of the URL.
 fn versions(given: &Parameters<'_>) -> anyhow::Result<Vec<&'static SupportedProtocolVersion>> {
     const BY_MINOR: [&str; 4] = ["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"];
     let limit = |name: &str, default| match given.get(name).filter(|value| !value.is_empty()) {

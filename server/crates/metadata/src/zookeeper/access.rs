@@ -1,4 +1,4 @@
-//! Who we are to ZooKeeper, and how we know that it is the right one.
+//! Authentication to ZooKeeper, and verification of its certificate.
 //!
 //! Only the paths of files are kept. They are read again for each connection, so that a changed
 //! password or certificate needs no restart.
@@ -15,26 +15,26 @@ use doyen_support::net::tls::pem;
 use std::path::{Path, PathBuf};
 use zookeeper_client::{Client, Connector, Error, SaslOptions, TlsOptions};
 
-/// How a user and a password are shown.
+/// How a user and password are presented to ZooKeeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheme {
-    /// ZooKeeper's scheme `digest`: whoever knows the password of a user is that user.
+    /// ZooKeeper's scheme `digest`: the user and password together are the identity.
     Digest,
-    /// SASL's DIGEST-MD5: the server knows its users.
+    /// SASL's DIGEST-MD5: the server has a list of users.
     Sasl,
 }
 
-/// Who we are. What is made with it only this user may touch.
+/// The client's identity. Only this identity may access the nodes that it creates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Login {
     /// A user with a password.
     Password {
-        /// How it is shown.
+        /// The authentication scheme.
         scheme: Scheme,
         /// The file that holds `user:password`. With [`Scheme::Digest`] it may have several lines.
         file: PathBuf,
     },
-    /// Whoever our tickets of Kerberos say; only with the feature `kerberos`.
+    /// The principal of our Kerberos tickets. Needs the feature `kerberos`.
     Kerberos,
     /// The subject of our TLS certificate: ZooKeeper's scheme `x509`.
     Certificate,
@@ -43,9 +43,10 @@ pub enum Login {
 /// TLS 1.2 or 1.3, with the server's name checked against its certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
-    /// The certificates, and revocation lists, that the server's is checked with; PEM.
+    /// The PEM file of certificates and revocation lists that the server's certificate is checked
+    /// against.
     pub ca: PathBuf,
-    /// Our own certificate and its key, if the server wants one; PEM.
+    /// The PEM files of our certificate and its key, if the server requires one.
     pub identity: Option<(PathBuf, PathBuf)>,
 }
 
@@ -62,7 +63,8 @@ impl ZooKeeperOptions {
         self.dial(&connector).await
     }
 
-    /// Why no server took a session. The crate does not say why one that was reached took none.
+    /// The message for when no server accepted a session. The crate does not say why a reachable
+    /// server refused.
     pub(super) fn nobody(&self, failures: &[DialError]) -> String {
         let servers = &self.servers;
         let tls = self.tls.as_ref().map(|tls| {
@@ -97,11 +99,12 @@ impl ZooKeeperOptions {
 }
 
 impl Login {
-    /// Finds what cannot be meant, without asking ZooKeeper.
+    /// Validates the login without contacting ZooKeeper.
     ///
     /// # Errors
-    /// The file cannot be read, or holds something else, whose content is never told; or this build
-    /// has no Kerberos.
+    ///
+    /// The file is unreadable or malformed, or this build has no Kerberos. Errors never include the
+    /// file's content.
     pub fn check(&self) -> Result<(), ZooKeeperError> {
         self.apply(Client::connector()).map(drop)
     }
@@ -179,7 +182,8 @@ impl Tls {
     /// Reads the certificates.
     ///
     /// # Errors
-    /// A file cannot be read, or holds something else.
+    ///
+    /// A file is unreadable or malformed.
     pub fn check(&self) -> Result<(), ZooKeeperError> {
         self.options().map(drop)
     }

@@ -1,8 +1,8 @@
 //! Carries a session to one server while the name servers are slow or down.
 //!
 //! The crate takes neither a resolver nor a socket, and checks a certificate against the name that
-//! it dials. So it dials a port on loopback, behind which this module looks the name up and does the
-//! TLS. Other processes are turned away there, since they would act with our certificate.
+//! it dials. So it dials a port on loopback, behind which this module looks the name up and does
+//! the TLS. Other processes are refused there, since they would act with our certificate.
 
 use super::Tls;
 use doyen_support::named_file;
@@ -23,7 +23,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio_rustls::TlsConnector;
 use zookeeper_client::Client;
 
-/// The crate usually gives up earlier.
+/// The crate usually times out earlier.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -74,7 +74,7 @@ async fn serve(listener: TcpListener, address: SocketAddr, target: Target) -> In
             continue;
         };
         if let Ok(Some(true)) = spawn_blocking(move || is_own(from, address)).await {
-            // The crate has given the last one up.
+            // The crate has abandoned the previous connection.
             connection.shutdown().await;
             let target = target.clone();
             connection.spawn(async move {

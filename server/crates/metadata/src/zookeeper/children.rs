@@ -7,9 +7,9 @@ use hashlink::LruCache;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use zookeeper_client::{Client, Error, Stat};
 
-/// A smaller folder is listed in less time than a second round trip takes.
+/// Smaller folders are not cached: listing one takes less time than a second round trip.
 const KEPT_NAMES_MIN: usize = 1_001;
-/// Of all folders together. The one that was listed last is kept whatever its size.
+/// The limit for all folders together. The folder that was listed last is kept whatever its size.
 const KEPT_NAMES_MAX: usize = 160_000;
 const KEPT_FOLDERS: usize = 8;
 

@@ -1,10 +1,10 @@
-//! The store as its users see it: each call bounded in time, and in number.
+//! The client of the store in ZooKeeper. It limits the duration and the number of operations.
 //!
-//! | when | a commit becomes | a read becomes |
+//! | when | a commit is | a read is |
 //! | --- | --- | --- |
-//! | not sent when the call's time is over | `NotSent` | `Failed` |
-//! | sent, and the connection breaks | `Unknown` | asked again |
-//! | sent, no answer in time | `Unknown` | `Failed` |
+//! | not sent before the timeout | `NotSent` | `Failed` |
+//! | sent, and the connection breaks | `Unknown` | sent again |
+//! | sent, no response in time | `Unknown` | `Failed` |
 
 use super::clock::StoreClock;
 use super::node::Root;
@@ -25,12 +25,12 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Commits, and reads, that may be under way at once. One that nobody waits for any more counts
-/// until ZooKeeper answers it or the connection breaks, so the crate's queues are bounded by this.
+/// The maximum number of commits, and of reads, in flight. One whose caller has left counts until
+/// ZooKeeper responds or the connection breaks, so this also limits the crate's queues.
 const OPEN_MAX: usize = 256;
-/// Events that a watcher may be behind before it is told [`Change::Everything`].
+/// A watcher that lags by more events than this gets [`Change::Everything`].
 const EVENTS_MAX: usize = 1024;
-/// Pause before a read is asked again on a connection that is said to be there.
+/// The pause before a read is retried on a connection that still counts as open.
 const AGAIN: Duration = Duration::from_millis(20);
 
 /// The store in ZooKeeper. Clones share one session.
@@ -47,11 +47,12 @@ pub struct ZooKeeperStore {
 }
 
 impl ZooKeeperStore {
-    /// Opens the store; must be called on a tokio runtime with time and I/O. Returns before ZooKeeper
-    /// is reached; it is dialled for ever.
+    /// Opens the store. Must be called on a tokio runtime with time and I/O. Returns before
+    /// ZooKeeper is connected, and reconnects indefinitely.
     ///
     /// # Errors
-    /// When the options cannot be meant: see [`ZooKeeperError`].
+    ///
+    /// The options are invalid: see [`ZooKeeperError`].
     pub fn open(options: ZooKeeperOptions) -> Result<Self, ZooKeeperError> {
         options.check()?;
         let root = Arc::new(Root::new(&options.dir)?);
@@ -59,7 +60,7 @@ impl ZooKeeperStore {
             reason: format!("not connected to ZooKeeper at {} yet", options.servers),
         });
         let changes = broadcast::Sender::new(EVENTS_MAX);
-        // Nothing is sent: it only tells that the last clone is gone.
+        // Nothing is sent on it. It closes when the last clone is dropped.
         let (user, users) = mpsc::channel(1);
         let store_call = options.store_call;
         let session = Session {
@@ -87,7 +88,7 @@ impl ZooKeeperStore {
         })
     }
 
-    /// The way to the store, once it is there.
+    /// Waits for the connection.
     pub(super) async fn link(&self) -> Option<Arc<Link>> {
         let mut state = self.state.clone();
         let here = state.wait_for(|state| matches!(state, State::Here(_)));
@@ -97,7 +98,7 @@ impl ZooKeeperStore {
         }
     }
 
-    /// Why there was no answer.
+    /// Why there was no response.
     fn no_answer(&self) -> String {
         self.trouble().unwrap_or_else(|| {
             let ms = self.store_call.as_millis();
@@ -124,14 +125,14 @@ impl ZooKeeperStore {
     }
 }
 
-/// Runs a session on a thread of its own: Kerberos' library stops it while it waits for a ticket.
+/// Runs a session on its own thread, which the Kerberos library blocks while it waits for a ticket.
 fn run_apart(session: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let thread = thread::Builder::new().name("zookeeper".to_owned());
     thread.spawn(move || runtime.block_on(session)).map(drop)
 }
 
-/// The crate's own check comes too late: after the first try to connect.
+/// The crate's own check comes too late: after the first attempt to connect.
 pub(super) fn check_servers(servers: &str) -> Result<(), ZooKeeperError> {
     let bad = |reason: &str| ZooKeeperError::Servers {
         servers: servers.to_owned(),
@@ -234,8 +235,8 @@ impl MetaDataDao for ZooKeeperStore {
 }
 
 impl ZooKeeperStore {
-    /// Waits until nobody wants a read's answer and the connection that may still carry its requests
-    /// is gone: until then it counts.
+    /// Waits until a read's caller has left, and the connection that may still carry its requests
+    /// has ended. Until then the read counts against the limit.
     async fn forgotten(&self, answer: &mut oneshot::Sender<ReadOutcome>) {
         answer.closed().await;
         let mut state = self.state.clone();

@@ -1,22 +1,22 @@
-//! The store's time, as far as this process can tell: ZooKeeper stamps writes and nothing else.
+//! An estimate of the store's time. ZooKeeper reports its time only in the timestamps of writes.
 
 use doyen_core::time::Stamp;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The stamp of the last own write, counted on by the own clock since its answer came: never ahead
-/// of the store but for the drift of two clocks since that write.
+/// The timestamp of this process's last write, plus the local time since its response. It is never
+/// ahead of the store, except by the clocks' drift since that write.
 #[derive(Debug, Default)]
 pub(super) struct StoreClock(Mutex<Option<(Stamp, Instant)>>);
 
 impl StoreClock {
-    /// Takes note of the stamp of an own write. It may be lower than before: another server leads,
-    /// whose clock is behind.
+    /// Records the timestamp of a write by this process. It may be lower than before, if a new
+    /// leader's clock is behind.
     pub(super) fn stamped(&self, stamp: Stamp) {
         self.set(stamp, Instant::now());
     }
 
-    /// The store's time now; `Stamp(0)` before the first own write.
+    /// The store's current time; `Stamp(0)` before this process's first write.
     pub(super) fn now(&self) -> Stamp {
         self.at(Instant::now())
     }

@@ -1,8 +1,9 @@
-//! Opens a session at the first ZooKeeper server that takes it.
+//! Opens a session at the first ZooKeeper server that accepts one.
 //!
-//! The crate looks names up itself, within the timeout by which it detects a silent server. So it
-//! gets addresses. But TLS and Kerberos need the names, and so does a password, which the crate
-//! would send to those addresses months later. Then a name that is slow gets a [`Bridge`].
+//! The crate would look names up itself, within the timeout by which it detects a silent server, so
+//! it is given addresses. But TLS and Kerberos need the names, and so does a password, which the
+//! crate would send to those addresses months later. In those cases a name that resolves slowly
+//! gets a [`Bridge`].
 
 use super::access::with_kerberos;
 use super::bridge::{Bridge, Target};
@@ -29,7 +30,7 @@ struct Server {
 }
 
 impl ZooKeeperOptions {
-    /// A name that is slower than the others is awaited only if those take no session.
+    /// A name that resolves more slowly than the others is awaited only if those accept no session.
     pub(super) async fn dial(&self, connector: &Connector) -> anyhow::Result<Client> {
         let servers = &self.servers;
         let (hosts, chroot) = servers.split_at(servers.find('/').unwrap_or(servers.len()));
@@ -90,7 +91,7 @@ impl ZooKeeperOptions {
         }
     }
 
-    /// `None` if none of these servers takes a session.
+    /// `None` if none of these servers accepts a session.
     async fn open(
         &self,
         connector: &Connector,
@@ -112,7 +113,7 @@ impl ZooKeeperOptions {
                 return Ok(Some(client));
             }
         }
-        // In turn, since the crate takes one host name for Kerberos.
+        // One at a time, since the crate takes a single host name for Kerberos.
         for server in servers {
             if server.endpoints.is_some() {
                 continue;

@@ -3,7 +3,7 @@
 //! ```text
 //! <chroot of the connection string>/<dir>/
 //!   doyen-store            the store's id and format
-//!   doyen-clock            empty; written when a process wants the store's time
+//!   doyen-clock            empty; written to get the store's time
 //!   =cluster               the record `cluster`
 //!   c/<id>/=singleton      the record `c/<id>/singleton`
 //!   c/<id>/context/=<id>   the record `c/<id>/context/<id>`
@@ -13,15 +13,15 @@
 //! transaction that wrote it (W4), the rest its content. All other nodes are folders: containers,
 //! which ZooKeeper itself removes when they are empty.
 //!
-//! | what ZooKeeper or the crate does | what is done here |
+//! | behaviour of ZooKeeper or the crate | how it is handled |
 //! | --- | --- |
-//! | persistent watches are lost at every reconnect, without a word | `session.rs`: armed again at each, then `Everything` |
+//! | persistent watches are silently lost at every reconnect | `session.rs` sets them again, then sends `Everything` |
 //! | the session expires, or a reconnect takes long | a new client, then `Everything` |
-//! | a hung server is noticed late, calls wait | every call ends within the time of a store call |
-//! | calls wait in a queue without bound | a bounded number is let in, and counted until it is answered |
-//! | a lost answer | `Unknown`; who asked reads again and finds its own id or not |
-//! | a request costs far more than an operation in it | `together.rs`: what waits together goes out together |
-//! | a folder on the way is missing | made ahead of the transaction, on the same connection |
+//! | a hung server is noticed late, and operations wait | every operation ends within the store timeout |
+//! | operations wait in an unbounded queue | a limited number is admitted, and each counts until its response |
+//! | a response is lost | `Unknown`; the caller reads the record, and looks for its transaction's id |
+//! | a request costs far more than an operation in it | `together.rs` batches the waiting transactions |
+//! | a parent folder is missing | it is created ahead of the transaction, on the same connection |
 
 mod access;
 mod bridge;
@@ -49,30 +49,31 @@ use doyen_support::net::host::is_loopback;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A reconnect that takes longer is ended for a new client; a session must last longer.
+/// A reconnect that takes longer is abandoned for a new client. The session timeout must exceed
+/// this.
 pub const RECONNECT_MAX: Duration = Duration::from_secs(2);
 
-/// How the store is reached.
+/// The connection settings of the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ZooKeeperOptions {
-    /// Its servers: `HOST:PORT`, with commas, and a chroot behind the last one if wanted.
+    /// The connection string: `HOST:PORT`, separated by commas, with an optional chroot at the end.
     pub servers: String,
-    /// The folder of everything of this cluster, below the chroot; made when it is not there.
+    /// The folder of this cluster's nodes, below the chroot. It is created if missing.
     pub dir: String,
-    /// Who we are; `None`: everything that is made here is open to everybody.
+    /// The login. With `None`, every client can access the nodes that this one creates.
     pub login: Option<Login>,
-    /// Without it, everything goes in the clear.
+    /// With `None`, connections are not encrypted.
     pub tls: Option<Tls>,
-    /// The session's time, negotiated with the server.
+    /// The session timeout to request from the server.
     pub session_timeout: Duration,
     /// The timeout of one store operation.
     pub store_call: Duration,
-    /// What this process is told of.
+    /// The keys whose changes this process watches.
     pub watched: Watched,
 }
 
 impl ZooKeeperOptions {
-    /// Whether only processes of this host reach its servers.
+    /// Whether all servers have loopback addresses.
     #[must_use]
     pub fn is_on_loopback(&self) -> bool {
         let servers = self.servers.split('/').next().unwrap_or_default();
@@ -122,7 +123,7 @@ impl ZooKeeperOptions {
         }
     }
 
-    /// The store at these servers, in this folder, with the usual times.
+    /// The options for these servers and this folder, with default timeouts.
     #[must_use]
     pub fn new(servers: &str, dir: &str) -> Self {
         Self {
@@ -136,10 +137,11 @@ impl ZooKeeperOptions {
         }
     }
 
-    /// Finds what cannot be meant, without asking ZooKeeper.
+    /// Validates the options without contacting ZooKeeper.
     ///
     /// # Errors
-    /// The first thing that is wrong.
+    ///
+    /// The first invalid option.
     pub fn check(&self) -> Result<(), ZooKeeperError> {
         client::check_servers(&self.servers)?;
         node::Root::new(&self.dir)?;
@@ -150,25 +152,25 @@ impl ZooKeeperOptions {
     }
 }
 
-/// Why a store in ZooKeeper cannot be opened at all. Nothing was asked yet.
+/// Why a store in ZooKeeper cannot be opened. No request was sent.
 #[derive(Debug, thiserror::Error)]
 pub enum ZooKeeperError {
-    /// The servers cannot be understood.
+    /// The connection string is malformed.
     #[error(
         "`{servers}` is not a ZooKeeper connection string ({reason}): write HOST:PORT, separated \
          by commas, with an optional chroot at the end, e.g. \
          `z1:2181,z2:2181,z3:2181/site`"
     )]
     Servers {
-        /// What was written.
+        /// The connection string.
         servers: String,
         /// What is wrong.
         reason: String,
     },
-    /// The folder cannot be understood.
+    /// The folder's path is malformed.
     #[error("`{dir}` is not a ZooKeeper path ({reason}): write a path such as `jobserver/db`")]
     Dir {
-        /// What was written.
+        /// The path.
         dir: String,
         /// What is wrong.
         reason: &'static str,
@@ -176,17 +178,17 @@ pub enum ZooKeeperError {
     /// A file cannot be read.
     #[error("cannot read {file}: {source}")]
     File {
-        /// Which one.
+        /// The file.
         file: PathBuf,
-        /// What the system said.
+        /// The system's error.
         source: std::io::Error,
     },
-    /// The credentials cannot be understood.
+    /// The login file is malformed.
     #[error(
         "{file} must hold a line of the form user:password; only the scheme digest takes several"
     )]
     Login {
-        /// Where they are.
+        /// The file.
         file: PathBuf,
     },
     /// This build cannot log in with Kerberos.
@@ -195,13 +197,13 @@ pub enum ZooKeeperError {
          kerberos`, or use a client certificate (`doyen.zookeeper.login-scheme = x509`)"
     )]
     NoKerberos,
-    /// The session's own thread cannot be had.
+    /// The session's thread cannot be started.
     #[error("cannot start the thread of the ZooKeeper client: {0}")]
     Thread(std::io::Error),
-    /// A certificate or key cannot be understood.
+    /// A certificate or key is malformed.
     #[error("{file} holds no usable PEM certificate or key: {reason}")]
     Certificate {
-        /// Where it is.
+        /// The file.
         file: PathBuf,
         /// What is wrong.
         reason: String,

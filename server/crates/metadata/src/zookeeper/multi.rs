@@ -1,4 +1,4 @@
-//! Transactions as one `multi` of ZooKeeper, and its answer as their outcomes.
+//! Encodes transactions as one ZooKeeper `multi`, and decodes its response into their outcomes.
 
 use super::clock;
 use super::node::{CLOCK, encode};
@@ -11,23 +11,23 @@ use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use zookeeper_client::{CreateMode, Error, MultiWriteError, MultiWriteResult, MultiWriter};
 
-/// How often transactions are sent when folders that were there are gone meanwhile.
+/// The maximum number of attempts when folders are removed concurrently.
 const ROUNDS_MAX: usize = 4;
 
-/// What became of transactions that went out together.
+/// The result of transactions that were sent together.
 pub(super) enum Sent {
-    /// The same for all of them.
+    /// All have the same outcome.
     All(CommitOutcome),
-    /// One has an outcome that hindered the others: of those nothing was carried out.
+    /// One transaction failed the `multi`. None of the others was applied.
     Without {
-        /// Which one.
+        /// The index of that transaction.
         index: usize,
         /// Its outcome.
         outcome: CommitOutcome,
     },
 }
 
-/// Carries out transactions that share only guards: all of them, or none.
+/// Commits transactions that share only guards: all of them, or none.
 pub(super) async fn commit(link: &Link, transactions: &[&Transaction]) -> Sent {
     for _ in 0..ROUNDS_MAX {
         match round(link, transactions).await {
@@ -46,9 +46,9 @@ pub(super) async fn commit(link: &Link, transactions: &[&Transaction]) -> Sent {
 
 enum Round {
     Done(Sent),
-    /// Nothing was done: a folder is not there, though it was made or seen before.
+    /// Nothing was applied: a folder is missing, although it was created or seen before.
     FolderMissing {
-        /// Of which transaction.
+        /// The index of the transaction.
         of: usize,
     },
 }
@@ -58,8 +58,8 @@ async fn round(link: &Link, transactions: &[&Transaction]) -> Round {
         Ok(planned) => planned,
         Err(sent) => return Round::Done(sent),
     };
-    // Requests go out in this order, at the calls and not at the awaits, and ZooKeeper keeps it: the
-    // folders are there when the transactions come, without a round of their own.
+    // Requests are sent at the calls, not at the awaits, and ZooKeeper keeps their order. So the
+    // folders exist when the transactions arrive, without an extra round trip.
     let parents: Vec<String> = parents(link, transactions)
         .into_iter()
         .filter(|path| !link.folders.knows(path))
@@ -80,7 +80,7 @@ async fn round(link: &Link, transactions: &[&Transaction]) -> Round {
             Err(_) => {}
         }
     }
-    // A folder that we may not make may be there all the same: the transactions tell.
+    // A folder that we may not create may exist anyway. The transactions' result shows that.
     match (plan.judge(link, outcome), denied) {
         (Round::FolderMissing { of }, Some(path)) => Round::Done(Sent::Without {
             index: of,
@@ -90,7 +90,7 @@ async fn round(link: &Link, transactions: &[&Transaction]) -> Round {
     }
 }
 
-/// Whether ZooKeeper makes a node for it.
+/// Whether ZooKeeper creates a node for it.
 const fn makes(operation: &Operation) -> bool {
     matches!(
         operation,
@@ -112,9 +112,9 @@ struct Plan(Vec<Part>);
 /// What an operation of the `multi` is for.
 enum Part {
     Operation {
-        /// Of which transaction.
+        /// The index of the transaction.
         of: usize,
-        /// Its index there.
+        /// The operation's index in that transaction.
         index: usize,
         /// It fails with "no node" only if a folder is missing.
         makes: bool,
@@ -133,7 +133,7 @@ fn plan<'a>(
     let mut guarded = BTreeSet::new();
     for (of, transaction) in transactions.iter().enumerate() {
         for (index, operation) in transaction.operations.iter().enumerate() {
-            // What an earlier transaction looks at too, none of them changes.
+            // An earlier transaction has checked this guard, and none of them changes its record.
             if guard(operation).is_some_and(|guard| guarded.contains(&guard)) {
                 continue;
             }
@@ -154,7 +154,7 @@ fn plan<'a>(
         guarded.extend(transaction.operations.iter().filter_map(guard));
     }
     if !is_stamped {
-        // Guards and deletions bring no stamp: the clock's node does.
+        // Guards and deletions return no timestamp, so the clock's node is written to get one.
         let path = link.root.own(CLOCK);
         let added = writer.add_set_data(&path, b"", None);
         added.map_err(|error| Sent::All(not_sent(&error.to_string())))?;
@@ -163,7 +163,8 @@ fn plan<'a>(
     Ok((writer, plan))
 }
 
-/// The record and version that an operation looks at, if it does nothing else; no version for absence.
+/// The record and version that a pure guard checks. No version means that the record must be
+/// absent.
 const fn guard(operation: &Operation) -> Option<(&Key, Option<Version>)> {
     match operation {
         Operation::Check { key, version } => Some((key, Some(*version))),
@@ -199,7 +200,7 @@ fn add(
     added.map_err(anyhow::Error::msg)
 }
 
-/// A version as ZooKeeper counts it; negative ones would mean "any".
+/// A version as ZooKeeper's signed number. A negative one would mean "any".
 fn number(version: Version) -> anyhow::Result<i32> {
     i32::try_from(version.0).map_err(|_| anyhow!("version {} is over the limit", version.0))
 }
@@ -245,8 +246,8 @@ fn stamp_of(results: &[MultiWriteResult]) -> Option<Stamp> {
     })
 }
 
-/// The outcome of a transaction that failed as a whole: certain only where ZooKeeper said that it
-/// did not take it.
+/// The outcome of a request that failed as a whole. It is certain only if ZooKeeper reported that
+/// it rejected the request.
 fn failed(error: &Error) -> CommitOutcome {
     match error {
         Error::NoAuth => no_rights("a node of this transaction"),

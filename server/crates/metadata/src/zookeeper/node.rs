@@ -1,21 +1,21 @@
-//! Which node a record lies in, and what the node's data says.
+//! Maps records to nodes, and encodes the nodes' data.
 
 use super::ZooKeeperError;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::TransactionId;
 
-/// What the name of a record's node begins with: so records and folders of one name never meet,
-/// and a record never has children.
+/// The prefix of a record's node name. It keeps a record apart from a folder of the same name, so a
+/// record never has children.
 const RECORD: char = '=';
-/// What a record's data begins with; the digit is the form of the data.
+/// The prefix of a record's data. The digit is the format's version.
 const MARK: &str = "doyen1 ";
 
 /// The node of the store's id.
 pub(super) const STORE: &str = "doyen-store";
-/// The node that is written for the store's time.
+/// The node that is written to get the store's time.
 pub(super) const CLOCK: &str = "doyen-clock";
 
-/// The folder of everything: empty, or a path that begins with `/` and does not end with it.
+/// The store's root folder: empty, or a path that begins with `/` and does not end with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Root(String);
 
@@ -49,7 +49,7 @@ impl Root {
         if self.0.is_empty() { "/" } else { &self.0 }
     }
 
-    /// A node of our own in it.
+    /// The path of one of the store's internal nodes.
     pub(super) fn own(&self, name: &str) -> String {
         format!("{}/{name}", self.0)
     }
@@ -67,7 +67,7 @@ impl Root {
         format!("{}/{key}", self.0)
     }
 
-    /// The folders on the way to a record, the topmost first.
+    /// The ancestor folders of a record, topmost first.
     pub(super) fn parents(&self, key: &Key) -> Vec<String> {
         let text = key.as_str();
         let ends = text.match_indices('/').map(|(at, _)| at);
@@ -75,7 +75,7 @@ impl Root {
             .collect()
     }
 
-    /// The key of the record in a node; `None` for folders and for what lies elsewhere.
+    /// The key of the record in a node; `None` for folders, and for nodes outside the root.
     pub(super) fn key(&self, path: &str) -> Option<Key> {
         let inner = path.strip_prefix(self.0.as_str())?.strip_prefix('/')?;
         match inner.rsplit_once('/') {
@@ -93,7 +93,7 @@ pub(super) fn record_name(name: &str) -> Option<&str> {
     name.strip_prefix(RECORD)
 }
 
-/// The data of a record's node; `None` when the id cannot stand in one line.
+/// The data of a record's node; `None` if the id does not fit on one line.
 pub(super) fn encode(id: &TransactionId, value: &str) -> Option<Vec<u8>> {
     if id.0.contains('\n') {
         return None;
@@ -101,8 +101,8 @@ pub(super) fn encode(id: &TransactionId, value: &str) -> Option<Vec<u8>> {
     Some(format!("{MARK}{}\n{value}", id.0).into_bytes())
 }
 
-/// The transaction that wrote a record, and its content. What another program wrote comes as it is,
-/// written by nobody: whoever decodes it names the record.
+/// The transaction that wrote a record, and its content. Data from another program is returned
+/// unchanged, with no writer, so that the error of decoding it names the record.
 pub(super) fn decode(data: Vec<u8>) -> (TransactionId, String) {
     let text = String::from_utf8(data)
         .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());

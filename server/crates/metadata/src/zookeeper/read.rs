@@ -1,4 +1,4 @@
-//! A query as a barrier round: `sync`, then reads behind it on the same connection (rule B2).
+//! Runs a query as a barrier round: `sync`, then reads on the same connection (rule B2).
 
 use super::children::Names;
 use super::clock;
@@ -14,19 +14,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use zookeeper_client::{Error, MultiReadResult};
 
-/// Records asked for in one request.
+/// Records per request.
 const BATCH: usize = 64;
 /// The same for the start of a page, which ends early if its records are large.
 const PAGE_BATCH: usize = 16;
-/// Requests of whole folders under way at once.
+/// How many requests for whole folders are in flight at once.
 const BATCHES_AT_ONCE: usize = 4;
 
-/// Why a read gave nothing.
+/// Why a read failed.
 #[derive(Debug)]
 pub(super) enum ReadError {
-    /// The connection or session broke: ask again.
+    /// The connection or session broke. A retry may succeed.
     Broken(String),
-    /// Asking again gives the same.
+    /// A retry would fail too.
     Refused(String),
 }
 
@@ -44,7 +44,7 @@ impl From<Error> for ReadError {
     }
 }
 
-/// Reads what the query names, behind everything that was answered before.
+/// Runs a query, which sees every commit that was acknowledged before.
 pub(super) async fn read(link: &Link, query: &Query) -> Result<Snapshot, ReadError> {
     let mut snapshot = Snapshot {
         stamp: link.clock.now(),
@@ -154,7 +154,7 @@ async fn part(
     Ok(())
 }
 
-/// The names of a page and of all behind it, in the page's order.
+/// The names from the start of a page onwards, in the page's order.
 fn behind<'a>(page: &Page, names: &'a [String]) -> impl Iterator<Item = &'a String> + use<'a> {
     let backwards = page.backwards;
     let split = names.partition_point(|name| match backwards {
@@ -172,7 +172,7 @@ fn behind<'a>(page: &Page, names: &'a [String]) -> impl Iterator<Item = &'a Stri
     })
 }
 
-/// Those of these records that are there, in the given order. The request goes out at the call.
+/// Reads those of the records that exist, in the given order. The request is sent at the call.
 fn batch<'a>(
     link: &'a Link,
     keys: &[Key],

@@ -1,10 +1,10 @@
-//! The way to ZooKeeper: one client at a time, made anew for ever, and its watches.
+//! Keeps a ZooKeeper client connected, and its watches set.
 //!
-//! The crate reconnects by itself and keeps its session, but it loses persistent watches then, and
-//! ZooKeeper does not tell what happened meanwhile. So after each reconnect they are set again
-//! and [`Change::Everything`] is said; so it is after a session's end. A reconnect that takes longer
-//! than [`RECONNECT_MAX`] is ended for a new client: nothing of ours hangs on a session, and the
-//! crate's pauses grow to seconds.
+//! The crate reconnects by itself and keeps its session, but it loses persistent watches, and
+//! ZooKeeper does not report what happened meanwhile. So after each reconnect or new session the
+//! watches are set again, and watchers get [`Change::Everything`]. A reconnect that takes longer
+//! than [`RECONNECT_MAX`] is abandoned for a new client: nothing of ours depends on a session, and
+//! the crate's backoff grows to seconds.
 
 use super::children::Children;
 use super::clock::{StoreClock, stamp};
@@ -38,11 +38,11 @@ const CONNECT_MAX: Duration = Duration::from_secs(90);
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(15);
 const RECONNECT: RetryPolicy =
     RetryPolicy::backoff(Duration::from_millis(50), Duration::from_millis(500));
-/// How often the store's time is asked for when no own write tells it.
+/// How often the store's time is refreshed if this process writes nothing.
 const CLOCK_EVERY: Duration = Duration::from_secs(30);
-/// Folders remembered as made; a forgotten one costs a request that changes nothing.
+/// How many folders are cached as existing. A miss costs a request that changes nothing.
 const FOLDERS_MAX: usize = 4_096;
-/// The form of the store that this release reads and writes.
+/// The format of the store that this release reads and writes.
 const FORMAT: u32 = 1;
 /// How often the file of a `digest` login is read, to log in again when it has changed.
 const LOGIN_INTERVAL: Duration = Duration::from_secs(2);
@@ -52,19 +52,19 @@ pub(super) const OTHER_USER: &str = "its ACL is for another user or another pass
      `user:password` that it was created with into `doyen.zookeeper.login-file`";
 pub(super) const QUOTA: &str = "its quota is used up: raise it (`setquota` in zkCli.sh)";
 
-/// How the store is reached now.
+/// The state of the connection.
 #[derive(Clone)]
 pub(super) enum State {
-    /// Out of reach.
+    /// The store is unavailable.
     Away {
-        /// Why, for people.
+        /// The reason, for users.
         reason: String,
     },
     /// Connected, and the watches are set.
     Here(Arc<Link>),
 }
 
-/// A client in its session, and what calls need beside it.
+/// A connected client, with the state that its operations need.
 pub(super) struct Link {
     pub(super) client: Client,
     pub(super) root: Arc<Root>,
@@ -79,7 +79,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// What everything that we make is protected with.
+    /// The ACLs of every node that we create.
     pub(super) const fn acls(&self) -> Acls<'static> {
         acls(self.is_closed)
     }
@@ -131,7 +131,7 @@ struct StoreMark {
     format: u32,
 }
 
-/// Keeps the store reached until nobody uses it any more.
+/// Keeps the store connected while it has users.
 pub(super) struct Session {
     pub(super) options: ZooKeeperOptions,
     pub(super) root: Arc<Root>,
@@ -143,8 +143,8 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Connects and serves, again and again, until the last sender of `users` is dropped; nothing is
-    /// ever sent through it.
+    /// Connects and reconnects until the last sender of `users` is dropped. Nothing is ever sent on
+    /// that channel.
     pub(super) async fn run(self, mut users: mpsc::Receiver<()>) {
         let mut retry = RECONNECT.start();
         let mut silence = SILENCE.start();
@@ -190,8 +190,8 @@ impl Session {
         self.options.login.as_ref().and_then(Login::digest_users)
     }
 
-    /// Resolves when the file of a `digest` login holds something else. A session that stayed with
-    /// the old password would go on creating nodes that the new one cannot read.
+    /// Resolves when the file of a `digest` login changes. A session that kept the old password
+    /// would go on creating nodes that the new one cannot read.
     async fn login_changes(&self, in_use: Option<Vec<(String, String)>>) {
         if in_use.is_none() {
             return std::future::pending().await;
@@ -201,7 +201,7 @@ impl Session {
         }
     }
 
-    /// Says why the store is out of reach; logged when that changes.
+    /// Marks the store unavailable, and logs the reason if it changed.
     fn away(&self, reason: String) {
         let is_news =
             !matches!(&*self.state.borrow(), State::Away { reason: said } if *said == reason);
@@ -211,7 +211,7 @@ impl Session {
         }
     }
 
-    /// Serves calls from now on; gives what this connection's events keep current.
+    /// Marks the store connected, and returns the cache that this connection's events keep current.
     fn here(&self, client: &Client, store_id: &str, events: &Events) -> Arc<View> {
         let watched = self.options.watched.clone();
         let view = Arc::new(View::new(events.clone(), watched));
@@ -235,7 +235,7 @@ impl Session {
         view
     }
 
-    /// Tells watchers; there may be none.
+    /// Notifies watchers, if there are any.
     fn changed(&self, change: Change) {
         let _ = self.changes.send(change);
     }
@@ -255,7 +255,7 @@ impl Session {
         Ok((client, watchers, store_id))
     }
 
-    /// A login protects only the nodes that are created with it, not those of earlier days.
+    /// A login protects only the nodes that are created with it, not older ones.
     async fn warn_if_open(&self, client: &Client) {
         if self.options.login.is_some()
             && let Ok((acl, _)) = client.get_acl(&self.root.own(STORE)).await
@@ -271,8 +271,9 @@ impl Session {
         }
     }
 
-    /// Sets the watches, makes what must be there, and learns the store's id and time. That takes a
-    /// write, so no new connection reads from a deposed leader, which would look like a rollback (F9).
+    /// Sets the watches, creates missing nodes, and gets the store's id and time. That takes a
+    /// write, so no new connection reads from a deposed leader, which would look like a rollback
+    /// (F9).
     async fn prepare(&self, client: &Client) -> anyhow::Result<(Watchers, String)> {
         let watchers = Watchers::set(client, &self.options.watched, &self.root);
         let watchers = watchers.await.map_err(|error| match error {
@@ -286,7 +287,7 @@ impl Session {
         if self.root.path() != "/" {
             let options = CreateMode::Persistent.with_acls(acls(self.options.login.is_some()));
             let made = match client.mkdir(self.root.path(), &options).await {
-                // Who may not make it may use the one that is there.
+                // A client that may not create it may still use an existing one.
                 Err(Error::NoAuth)
                     if matches!(client.check_stat(self.root.path()).await, Ok(Some(_))) =>
                 {
@@ -324,7 +325,7 @@ impl Session {
         }
     }
 
-    /// Reads the store's id; the first process that comes makes it.
+    /// Reads the store's id. The first process creates it.
     async fn store_id(&self, client: &Client) -> anyhow::Result<String> {
         let path = self.root.own(STORE);
         let data = match client.get_data(&path).await {
@@ -360,7 +361,7 @@ impl Session {
         Ok(mark.id)
     }
 
-    /// Writes the clock's node: ZooKeeper stamps the write.
+    /// Writes the clock's node, to get the write's timestamp.
     async fn ask_time(&self, client: &Client) -> Result<(), Error> {
         let path = self.root.own(CLOCK);
         let stat = match client.set_data(&path, b"", None).await {
@@ -378,8 +379,8 @@ impl Session {
         Ok(())
     }
 
-    /// Serves one client until it is of no use any more: says why, or `None` when nobody uses the
-    /// store.
+    /// Serves one client until it is unusable, and returns the reason. `None` if the store was
+    /// dropped.
     async fn serve(
         &self,
         client: Client,
@@ -389,10 +390,10 @@ impl Session {
     ) -> Option<String> {
         let (events, mut asked) = mpsc::unbounded_channel();
         let mut view = self.here(&client, &store_id, &events);
-        // Who wants to know when every event was noted that came before.
+        // The readers that wait until all earlier events have been processed.
         let mut asking: Vec<oneshot::Sender<()>> = Vec::new();
         let mut clock_at = Instant::now() + CLOCK_EVERY;
-        // When a reconnect has taken too long.
+        // The deadline of a reconnect in progress.
         let mut give_up = None;
         loop {
             let end = give_up.unwrap_or_else(|| Instant::now() + CLOCK_EVERY);
@@ -408,8 +409,8 @@ impl Session {
                     }
                     Noted::Back => match timeout(RECONNECT_MAX, self.prepare(&client)).await {
                         Ok(Ok((again, id))) => {
-                            // The old ones go after the new ones are there, so that the crate does
-                            // not take the watches off the server.
+                            // The old watchers are dropped after the new ones are set, so that the
+                            // crate does not remove the watches from the server.
                             watchers = again;
                             give_up = None;
                             view.end();
@@ -420,7 +421,8 @@ impl Session {
                     },
                     Noted::Over(reason) => return Some(reason),
                 },
-                // No event was left behind those who asked before it was looked for.
+                // No event is pending, so all events from before these requests have been
+                // processed.
                 () = std::future::ready(()), if !asking.is_empty() => {
                     for tell in asking.drain(..) {
                         let _ = tell.send(());
@@ -432,7 +434,7 @@ impl Session {
                 }
                 () = sleep_until(clock_at) => {
                     clock_at = Instant::now() + CLOCK_EVERY;
-                    // What fails here fails louder elsewhere.
+                    // Other operations report the same failure.
                     let _ = timeout(RECONNECT_MAX, self.ask_time(&client)).await;
                 }
             }
@@ -457,7 +459,7 @@ impl Session {
     }
 }
 
-/// What an event means for the way to the store.
+/// What an event means for the connection.
 enum Noted {
     Nothing,
     Lost,

@@ -1,8 +1,8 @@
-//! Transactions that wait together go out as one `multi`: a request costs ZooKeeper, and us, far more
-//! than an operation in it.
+//! Batches waiting transactions into one `multi`: a request costs ZooKeeper, and us, far more than
+//! an operation in it.
 //!
-//! Their outcomes stay apart. Those of one `multi` share only guards, so that a refusal of one is
-//! right whatever becomes of the others, which are then sent by themselves.
+//! Each keeps its own outcome. The transactions of a `multi` share only guards, so the refusal of
+//! one is correct whatever happens to the others, which are then sent one by one.
 
 use super::multi::{self, Sent};
 use super::session::Link;
@@ -16,21 +16,21 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-/// Requests under way at once: while one is worked on the next one is on its way.
+/// Requests in flight: one is being processed while the next is in transit.
 const UNDER_WAY: usize = 2;
 
 /// The transactions that wait on one connection.
 pub(super) struct Together {
-    /// Bounded by the permits that they hold.
+    /// Limited by the permits that they hold.
     waiting: Mutex<VecDeque<Waiting>>,
     turns: Semaphore,
 }
 
-/// A transaction, and who wants its outcome.
+/// A transaction, and the channel for its outcome.
 pub(super) struct Waiting {
     pub(super) transaction: Transaction,
     pub(super) answer: oneshot::Sender<CommitOutcome>,
-    /// Held until ZooKeeper has answered, also when the caller's time is over before.
+    /// Held until ZooKeeper has responded, even if the caller times out first.
     pub(super) _permit: OwnedSemaphorePermit,
 }
 
@@ -44,7 +44,7 @@ impl Default for Together {
 }
 
 impl Together {
-    /// Sends this transaction when its turn comes, with others that wait then.
+    /// Queues a transaction, to be sent with the others that are waiting at its turn.
     pub(super) fn send(runtime: &tokio::runtime::Handle, link: Arc<Link>, one: Waiting) {
         match is_urgent_commit(&one.transaction) {
             true => link.together.waiting().push_front(one),
@@ -63,12 +63,12 @@ impl Together {
     }
 }
 
-/// Takes those who come next and may go together; none when an earlier turn took them.
+/// Takes the next transactions that may share a batch. Empty if an earlier turn took them.
 fn next_group(waiting: &mut VecDeque<Waiting>) -> Vec<Waiting> {
     let mut touched = Touched::default();
     let mut group = Vec::new();
     while let Some(next) = waiting.front() {
-        // Nothing of it was carried out, but its caller was told "unknown" by now.
+        // It was not applied, but its caller has already reported it as unknown.
         let is_wanted = !next.answer.is_closed();
         if is_wanted && !touched.admits(&next.transaction) {
             break;
@@ -107,12 +107,12 @@ fn transactions(group: &[Waiting]) -> Vec<&Transaction> {
 
 impl Waiting {
     fn tell(self, outcome: CommitOutcome) {
-        // The caller may have given up.
+        // The caller may have timed out.
         let _ = self.answer.send(outcome);
     }
 }
 
-/// What the transactions of a group are about.
+/// The records that the transactions of a batch guard or change.
 #[derive(Default)]
 struct Touched {
     operations: usize,
@@ -122,7 +122,8 @@ struct Touched {
 }
 
 impl Touched {
-    /// Whether one more may join: the first always may. If so, it has.
+    /// Adds a transaction if it may join the batch, and returns whether it did. The first always
+    /// may.
     fn admits(&mut self, transaction: &Transaction) -> bool {
         let operations = self.operations + transaction.operations.len();
         let bytes = self.bytes + transaction.encoded_bytes();
@@ -146,7 +147,7 @@ impl Touched {
     }
 }
 
-/// Whether it leaves a record as it is. The node that tests an absence is removed at once.
+/// Whether it leaves its record unchanged. The node that tests for absence is removed at once.
 const fn is_guard(operation: &Operation) -> bool {
     matches!(
         operation,
@@ -163,7 +164,7 @@ mod tests {
         Transaction::new(TransactionId("t".to_owned()))
     }
 
-    /// How many of these go out together.
+    /// How many of these are sent in the first batch.
     fn together(all: Vec<Transaction>) -> usize {
         let permits = Arc::new(Semaphore::new(all.len()));
         let mut kept = Vec::new();

@@ -1,9 +1,9 @@
-//! What was read of the store and has not changed since: the watches keep it current, so that a
-//! barrier alone makes an answer of it (rules B1, B2).
+//! A cache of records that have not changed since they were read. The watches keep it current, so a
+//! barrier alone is enough to answer a read from it (rules B1, B2).
 //!
-//! ZooKeeper sends the events of all writes before a `sync` on the way of its answer, and the crate
-//! passes both on in that order. So once the session has taken note of all events that came before
-//! that answer, what is still known here is what the store held then, or later.
+//! ZooKeeper sends the events of all writes that precede a `sync` before its response, and the
+//! crate keeps that order. So once the session has processed all events from before that response,
+//! the cache holds what the store held then, or later.
 
 use super::Watched;
 use doyen_core::store::key::Key;
@@ -12,19 +12,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{mpsc, oneshot};
 
-/// Records that are known at most, absent ones included. Beyond it everything is forgotten: it costs
-/// a read each.
+/// The maximum number of cached records, including absent ones. Beyond it the cache is cleared,
+/// which costs one read for each.
 const RECORDS_MAX: usize = 4_096;
-/// The most bytes of their contents.
+/// The maximum total size of their contents.
 const BYTES_MAX: usize = 1024 * 1024;
 
-/// Asks the session to say when it has taken note of every event that came before the question.
+/// Asks the session to reply once it has processed every earlier event.
 pub(super) type Events = mpsc::UnboundedSender<oneshot::Sender<()>>;
 
-/// The records that are known. Each connection has its own: events between two are lost.
+/// The cached records. Each connection has its own cache, since events between connections are
+/// lost.
 pub(super) struct View {
     inner: Mutex<Inner>,
-    /// Bounded by the reads under way.
+    /// Limited by the reads in flight.
     events: Events,
     watched: Watched,
 }
@@ -39,13 +40,13 @@ struct Inner {
 }
 
 enum Known {
-    /// It is being read, and no event came since this question.
+    /// The read with this number is in flight, and no event has come since it was sent.
     Asked(u64),
-    /// It is so, or absent.
+    /// The record, or `None` if it is absent.
     Found(Option<Arc<Stored>>),
 }
 
-/// A read of records that may be kept.
+/// A read whose records may be cached.
 pub(super) struct Asked(BTreeMap<Key, u64>);
 
 impl View {
@@ -57,15 +58,15 @@ impl View {
         }
     }
 
-    /// Whether all of these were read, and have not changed as far as was heard.
+    /// Whether all of these are cached, and no event has reported a change.
     pub(super) fn knows(&self, keys: &BTreeSet<Key>) -> bool {
         let inner = self.inner();
         keys.iter()
             .all(|key| matches!(inner.records.get(key), Some(Known::Found(_))))
     }
 
-    /// Those of these records that are there, as of a barrier that was answered before; `None` when
-    /// one of them changed.
+    /// Those of the records that exist, as of a barrier that has completed. `None` if one of them
+    /// changed.
     pub(super) async fn find(&self, keys: &BTreeSet<Key>) -> Option<BTreeMap<Key, Arc<Stored>>> {
         let (tell, told) = oneshot::channel();
         self.events.send(tell).ok()?;
@@ -84,7 +85,7 @@ impl View {
         Some(found)
     }
 
-    /// These are read now: called before the request goes out.
+    /// Marks these as being read. Call it before the request is sent.
     pub(super) fn ask(&self, keys: &BTreeSet<Key>) -> Asked {
         let mut inner = self.inner();
         if inner.records.len() + keys.len() > RECORDS_MAX {
@@ -96,11 +97,11 @@ impl View {
         inner.asked += 1;
         let now = inner.asked;
         let number = |key: &Key| match inner.records.get(key) {
-            // Nothing was heard of it since that question, so nothing was since this one.
+            // No event has come since the earlier read, so none has come since this one.
             Some(Known::Asked(number)) => *number,
             Some(Known::Found(_)) | None => now,
         };
-        // Of others no change is told.
+        // Other keys get no events.
         let keys = keys.iter().filter(|key| self.watched.has(key));
         let asked: BTreeMap<Key, u64> = keys.map(|key| (key.clone(), number(key))).collect();
         for (key, number) in &asked {
@@ -109,7 +110,7 @@ impl View {
         Asked(asked)
     }
 
-    /// Keeps what such a read found, but for records that changed meanwhile.
+    /// Caches the result of a read, except for records that changed meanwhile.
     pub(super) fn keep(&self, asked: Asked, found: &BTreeMap<Key, Arc<Stored>>) {
         let mut inner = self.inner();
         for (key, number) in asked.0 {
@@ -124,12 +125,12 @@ impl View {
         }
     }
 
-    /// This record changed.
+    /// Invalidates a record.
     pub(super) fn changed(&self, key: &Key) {
         self.inner().remove(key);
     }
 
-    /// The connection broke: nothing is heard any more.
+    /// The connection broke, so no more events arrive.
     pub(super) fn end(&self) {
         let mut inner = self.inner();
         inner.clear();
@@ -175,7 +176,7 @@ mod tests {
     use doyen_core::store::transaction::{TransactionId, Version};
     use doyen_core::time::Stamp;
 
-    /// A view whose session has always taken note of everything.
+    /// A view whose session has always processed all events.
     fn view() -> View {
         view_of(Watched::All)
     }

@@ -6,7 +6,7 @@ use futures_util::future::select_all;
 use zookeeper_client::{AddWatchMode, Client, Error, PersistentWatcher, WatchedEvent};
 
 impl Watched {
-    /// The nodes that are watched, with all that is below them. They need not be there.
+    /// The nodes that are watched recursively. They need not exist.
     fn nodes(&self, root: &Root) -> Vec<String> {
         match self {
             Self::All => vec![root.path().to_owned()],
@@ -18,12 +18,12 @@ impl Watched {
     }
 }
 
-/// The watches of one connection. ZooKeeper's events come in their order as long as what has come is
-/// taken from all of them before anything else.
+/// The watches of one connection. Events keep ZooKeeper's order as long as all watchers are drained
+/// before anything else is done.
 pub(super) struct Watchers(Vec<PersistentWatcher>);
 
 impl Watchers {
-    /// Sets them.
+    /// Sets the watches.
     pub(super) async fn set(
         client: &Client,
         watched: &Watched,
@@ -37,7 +37,7 @@ impl Watchers {
         Ok(Self(all))
     }
 
-    /// The next event. What happens to the session is told by each of them.
+    /// The next event. Every watcher reports the session's events.
     pub(super) async fn changed(&mut self) -> WatchedEvent {
         if let [only] = &mut self.0[..] {
             return only.changed().await;

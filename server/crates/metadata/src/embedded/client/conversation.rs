@@ -1,4 +1,5 @@
-//! One connection's life: asks out, answers in, and what becomes of open asks when it breaks.
+//! Runs one connection: writes requests, reads responses, and settles the open requests when it
+//! breaks.
 
 use super::super::frame::{
     ANSWER_BYTES_MAX, Answer, FrameError, OPEN_MAX, RECEIVE_BYTES, REQUEST_BYTES_MAX, Request,
@@ -16,18 +17,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::{Instant, sleep_until};
 
-/// Bytes that wait to be written before no more asks are taken.
+/// No more requests are taken while this many bytes are unwritten.
 const OUT_BYTES_MAX: usize = 1024 * 1024;
-/// How often the store's silence is looked at while an answer is due. At rest nothing is looked at:
-/// each timer would wake the machine.
+/// How often silence is checked while a response is due. An idle client sets no timer, since each
+/// would wake the machine.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// What lives from one connection to the next.
+/// The state that outlasts a connection.
 pub(super) struct Conversation {
     asks: mpsc::Receiver<Ask>,
     changes: broadcast::Sender<Change>,
     watched: Watched,
-    /// Asks to be written first: reads whose connection broke, and commits that were not written.
+    /// Requests to write first: reads whose connection broke, and commits that were not written.
     again: VecDeque<Ask>,
     open: BTreeMap<u64, Open>,
     next_id: u64,
@@ -42,7 +43,7 @@ struct Open {
     begins: u64,
 }
 
-/// Why a connection is over.
+/// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Closed {
     #[error("it closed the connection")]
@@ -80,12 +81,12 @@ impl Conversation {
         self.asks.is_closed() && self.asks.is_empty()
     }
 
-    /// Tells watchers; there may be none.
+    /// Notifies watchers, if there are any.
     pub(super) fn changed(&self, change: Change) {
         let _ = self.changes.send(change);
     }
 
-    /// Makes room while the store is unavailable: calls whose time is over are taken out.
+    /// Drops requests that have timed out, to make room while the store is unavailable.
     pub(super) fn drop_forgotten(&mut self) {
         self.again.retain(|ask| !ask.is_forgotten());
         while self.again.len() < OPEN_MAX {
@@ -96,7 +97,8 @@ impl Conversation {
         }
     }
 
-    /// Talks until the connection is over. A silent store keeps it while `is_spared` says so.
+    /// Runs the connection until it ends. It stays open to a silent store while `is_spared` returns
+    /// true.
     pub(super) async fn run(&mut self, link: Link, is_spared: impl FnMut() -> bool) -> Closed {
         self.written = 0;
         self.out.clear();
@@ -105,7 +107,8 @@ impl Conversation {
         }
     }
 
-    /// After a connection: what may have been carried out is unknown, the rest is asked again.
+    /// After a connection ends, commits that may have been applied are unknown, and the other
+    /// requests are sent again.
     pub(super) fn settle(&mut self) {
         let mut again = VecDeque::new();
         for open in std::mem::take(&mut self.open).into_values() {
@@ -189,7 +192,7 @@ impl Conversation {
     }
 
     fn write(&mut self, ask: Ask) {
-        // The permit of a commit whose caller's time is over is taken: it was told "not sent".
+        // If the caller has timed out, it holds the permit and has reported "not sent".
         let void = matches!(&ask, Ask::Commit { permit, .. } if !permit.take());
         if void || ask.is_forgotten() {
             return;
@@ -239,17 +242,17 @@ impl Conversation {
                 }
             }
             Answer::ChangedEverything => self.changed(Change::Everything),
-            // A second greeting means nothing; every frame is a sign of life.
+            // A second greeting is ignored. Any frame shows that the store is responsive.
             Answer::Pong | Answer::Hello { .. } | Answer::Refused { .. } => {}
         }
     }
 }
 
-/// How long an answer has been due. Tells a store that hangs from a client that was itself stopped or
-/// starved.
+/// Tracks how long a response has been due. Distinguishes a hung store from a client that was
+/// itself paused or starved.
 struct Silence {
     looked: Instant,
-    /// When the ping was sent that is not answered yet.
+    /// When the unanswered ping was sent.
     pinged: Option<Instant>,
 }
 
@@ -268,7 +271,7 @@ impl Silence {
         }
     }
 
-    /// Waits for the next look, for ever while nothing is due.
+    /// Waits for the next check, or forever while no response is due.
     async fn look(silence: &mut Option<Self>) -> Say {
         let Some(silence) = silence else {
             return std::future::pending().await;
@@ -277,12 +280,13 @@ impl Silence {
         silence.say(Instant::now())
     }
 
-    /// What a look, made every [`LOOK`], says.
+    /// The result of one periodic check.
     fn say(&mut self, now: Instant) -> Say {
         let late = now - self.looked > LOOK * 4;
         self.looked = now;
         match &mut self.pinged {
-            // This process was stopped or starved: the answer may wait unread, the count is void.
+            // This process was paused or starved. The response may be waiting unread, so the count
+            // restarts.
             Some(pinged) if late => {
                 *pinged = now;
                 Say::Nothing
@@ -301,7 +305,7 @@ impl Silence {
 mod tests {
     use super::*;
 
-    /// Looks for so long; what was said, with the time of it in milliseconds.
+    /// Checks for `ms` milliseconds, and returns each result with its time in milliseconds.
     fn looks(silence: &mut Silence, from: Instant, ms: u64) -> Vec<(u128, Say)> {
         let times = (1..=ms / 200).map(|n| from + LOOK * u32::try_from(n).unwrap());
         let said = times.map(|now| ((now - from).as_millis(), silence.say(now)));

@@ -1,10 +1,10 @@
-//! The client of the embedded store: one connection per process, made anew for ever.
+//! The client of the embedded store: one connection per process, which reconnects indefinitely.
 //!
-//! | when | a commit becomes | a read becomes |
+//! | when | a commit is | a read is |
 //! | --- | --- | --- |
-//! | not written when the call's time is over | `NotSent` | `Failed` |
-//! | written, and the connection breaks | `Unknown` | asked again |
-//! | written, no answer in time | `Unknown` | `Failed` |
+//! | not written before the timeout | `NotSent` | `Failed` |
+//! | written, and the connection breaks | `Unknown` | sent again |
+//! | written, no response in time | `Unknown` | `Failed` |
 
 mod conversation;
 #[cfg(test)]
@@ -29,9 +29,9 @@ use tokio::time::timeout;
 
 /// The default timeout of one store operation.
 const STORE_CALL: Duration = Duration::from_millis(800);
-/// Calls that wait to be written; more wait within their time in their callers.
+/// Capacity of the request queue. Further callers wait, up to their timeout.
 const ASKS_MAX: usize = 512;
-/// Events that a watcher may be behind before it is told [`Change::Everything`].
+/// A watcher that lags by more events than this gets [`Change::Everything`].
 const EVENTS_MAX: usize = 1024;
 
 /// The embedded store of a data directory. Clones share one connection.
@@ -45,22 +45,22 @@ pub struct EmbeddedStore {
     store_call: Duration,
 }
 
-/// How the connection is.
+/// The state of the connection.
 #[derive(Clone, Debug)]
 enum State {
-    /// Out of reach.
+    /// The store is unavailable.
     Away {
-        /// Why, for people.
+        /// The reason, for users.
         reason: String,
     },
-    /// Connected, and events come.
+    /// Connected, and receiving events.
     Here {
         /// The store's id.
         store_id: String,
     },
 }
 
-/// One call on its way to the connection.
+/// A request that is queued for the connection.
 #[derive(Debug)]
 enum Ask {
     Commit {
@@ -75,7 +75,7 @@ enum Ask {
 }
 
 impl Ask {
-    /// Whether nobody waits for the answer any more.
+    /// Whether the caller has stopped waiting.
     fn is_forgotten(&self) -> bool {
         match self {
             Self::Commit { answer, .. } => answer.is_closed(),
@@ -83,7 +83,7 @@ impl Ask {
         }
     }
 
-    /// Answers a call that cannot be written.
+    /// Fails a request that cannot be written.
     fn refuse(self, reason: String) {
         match self {
             Self::Commit { answer, .. } => {
@@ -96,8 +96,8 @@ impl Ask {
     }
 }
 
-/// Decides between the caller, whose time is over, and the connection, which would write a commit:
-/// whoever takes it first. So *not sent* is certain.
+/// Settles the race between a caller that times out and the connection that is about to write its
+/// commit: the first to take the permit wins. This makes `NotSent` certain.
 #[derive(Clone, Debug, Default)]
 struct Permit(Arc<AtomicBool>);
 
@@ -106,25 +106,27 @@ impl Permit {
         !self.0.swap(true, Ordering::SeqCst)
     }
 
-    /// Given back by the connection: it has not written the commit after all.
+    /// Returns the permit: the connection has not written the commit after all.
     fn give_back(&self) {
         self.0.store(false, Ordering::SeqCst);
     }
 }
 
 impl EmbeddedStore {
-    /// Opens the store of a data directory; must be called on a tokio runtime with time and I/O.
+    /// Opens the store of a data directory. Must be called on a tokio runtime with time and I/O.
     ///
-    /// `program` is the `doyen` program, started as `doyen store` when no store process serves the
-    /// directory. Returns before the store is reached; it is dialled for ever.
+    /// `program` is the `doyen` program, which is started as `doyen store` if no store process
+    /// serves the directory. Returns before the store is connected, and reconnects indefinitely.
     ///
     /// # Errors
-    /// When a store cannot lie there: see [`StoreError`].
+    ///
+    /// The directory cannot hold a store: see [`StoreError`].
     pub fn open(data_dir: &Path, program: PathBuf) -> Result<Self, StoreError> {
         Self::open_watching(data_dir, program, Watched::All)
     }
 
-    /// The same for a driver, which needs only some changes. An older store tells it of all.
+    /// Like [`Self::open`], for a driver, which needs only some changes. An older store process
+    /// sends all of them.
     #[doc(hidden)]
     pub fn open_watching(
         data_dir: &Path,
@@ -157,14 +159,14 @@ impl EmbeddedStore {
         })
     }
 
-    /// The same, with another bound of one store call (`doyen.times.store-call`).
+    /// Sets the timeout of one store operation (`doyen.times.store-timeout`).
     #[must_use]
     pub fn with_store_call(mut self, bound: Duration) -> Self {
         self.store_call = bound;
         self
     }
 
-    /// Why there was no answer.
+    /// Why there was no response.
     fn no_answer(&self) -> String {
         self.trouble().unwrap_or_else(|| {
             let ms = self.store_call.as_millis();
@@ -245,7 +247,7 @@ impl MetaDataDao for EmbeddedStore {
     }
 }
 
-/// Connects and talks, again and again, until the last clone of the client is dropped.
+/// Connects and reconnects until the last clone of the client is dropped.
 async fn stay_connected(
     mut dialler: Dialler,
     mut conversation: Conversation,

@@ -1,4 +1,5 @@
-//! The records in SQLite: transactions in groups, each group synced once before it is answered.
+//! The records in SQLite. Transactions are committed in groups, with one sync before the group is
+//! acknowledged.
 
 use super::StoreError;
 use super::frame::ANSWER_BYTES_MAX;
@@ -17,10 +18,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The data format that this release writes; it reads all up to it. Migrations only add (W7).
+/// The data format that this release writes. It also reads all earlier ones: migrations only add
+/// (W7).
 pub const FORMAT: i64 = 1;
 
-/// What leads from each format to the next one; the n-th makes format n + 1.
+/// The migrations, in order. The one at index n produces format n + 1.
 const MIGRATIONS: [&str; 1] = ["
     CREATE TABLE meta (name TEXT PRIMARY KEY, value NOT NULL) WITHOUT ROWID;
     CREATE TABLE records (
@@ -36,10 +38,10 @@ const MIGRATIONS: [&str; 1] = ["
     INSERT INTO meta VALUES ('last_stamp', 0);
 "];
 
-/// How long another program that looks into the file may hold up a commit.
+/// How long another program that reads the file may delay a commit.
 const BUSY: Duration = Duration::from_millis(300);
 
-/// How far the store's clock may be ahead of the wall clock before it follows it back.
+/// If the store's clock is further ahead of the wall clock than this, it is set back.
 const JUMP_MS: u64 = 10_000;
 
 /// The open database.
@@ -50,18 +52,18 @@ pub(super) struct Database {
     last: Stamp,
 }
 
-/// What became of a group of transactions.
+/// The result of a group of transactions.
 pub(super) struct Group {
     /// One outcome for each transaction, in order.
     pub(super) outcomes: Vec<CommitOutcome>,
     /// The records that changed.
     pub(super) changed: BTreeSet<Key>,
-    /// Why the database cannot be relied on any more: the process must end and recover.
+    /// Set if the database is no longer reliable. The process must then exit and recover.
     pub(super) broken: Option<StoreError>,
 }
 
 impl Database {
-    /// Opens the database, makes it if needed, and brings it to this release's format.
+    /// Opens or creates the database, and migrates it to this release's format.
     pub(super) fn open(path: &Path) -> Result<Self, StoreError> {
         let error = |e: rusqlite::Error| StoreError::Database {
             path: path.to_owned(),
@@ -69,7 +71,7 @@ impl Database {
         };
         let mut connection = Connection::open(path).map_err(error)?;
         connection.busy_timeout(BUSY).map_err(error)?;
-        // Looked at before anything is written into a file that may not be ours to write.
+        // Checked before the first write, since a newer release may own the file.
         let found: i64 = connection
             .pragma_query_value(None, "user_version", |row| row.get(0))
             .map_err(error)?;
@@ -86,7 +88,7 @@ impl Database {
             ("cache_size", "-1024"),
             ("temp_store", "MEMORY"),
             ("journal_size_limit", "16777216"),
-            // Only under steady load: else the worker does it when nobody waits.
+            // Reached only under steady load. Otherwise the worker checkpoints when it is idle.
             ("wal_autocheckpoint", "4000"),
         ] {
             connection.pragma_update(None, name, value).map_err(error)?;
@@ -106,7 +108,7 @@ impl Database {
         &self.store_id
     }
 
-    /// Carries out transactions in order, each whole or not at all, and syncs once.
+    /// Applies transactions in order, each atomically, and syncs once.
     pub(super) fn commit(&mut self, transactions: &[&Transaction]) -> Group {
         let stamp = self.tick();
         match self.apply_group(transactions, stamp) {
@@ -136,16 +138,17 @@ impl Database {
         }
     }
 
-    /// Moves what the WAL holds into the database file; called when nobody waits.
+    /// Moves the WAL into the database file. Called when no request waits.
     pub(super) fn checkpoint(&self) {
-        // A reader outside may keep it from finishing; the next one tries again.
+        // An external reader may keep it from finishing. The next checkpoint tries again.
         let _ = self
             .connection
             .query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |_| Ok(()));
     }
 
-    /// The store's clock: the wall clock, never going back, also over restarts. Only a jump that was
-    /// set right is followed: else time would stand still until the wall clock is there again.
+    /// The store's clock: the wall clock, but monotonic, also across restarts. It goes back only
+    /// after a large jump was corrected, since it would otherwise stall until the wall clock caught
+    /// up.
     fn tick(&mut self) -> Stamp {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH);
         let millis = wall.map_or(0, |since| since.as_millis());
@@ -187,7 +190,7 @@ impl Database {
         Ok((outcomes, changed))
     }
 
-    /// The index of the operation that failed, `None` when all were done.
+    /// Returns the index of the operation that failed, or `None` if all succeeded.
     fn apply(
         &self,
         transaction: &Transaction,
@@ -269,15 +272,15 @@ impl Database {
         Ok(())
     }
 
-    /// Nothing of the group was done, or nobody knows: also what was refused, since that may have
-    /// been decided from a write of the same group.
+    /// The whole group was not applied, or its outcome is unknown. That includes its refusals,
+    /// which may depend on a write of the same group.
     fn failed(&self, transactions: &[&Transaction], e: &rusqlite::Error, at: Stage) -> Group {
         if !self.connection.is_autocommit() {
             let _ = self.connection.execute_batch("ROLLBACK");
         }
         let reason = format!("writing `{}` failed: {e}", self.path.display());
-        // After a failed sync the commit may be in the file all the same (W4). What was not written whole is
-        // not there: a quota may be used up.
+        // After a failed sync the commit may still be in the file (W4). An incomplete write, as
+        // under an exhausted quota, is not.
         let is_cut =
             |e: &rusqlite::ffi::Error| e.extended_code == rusqlite::ffi::SQLITE_IOERR_WRITE;
         let unsure = at == Stage::Commit
@@ -302,7 +305,7 @@ impl Database {
         }
     }
 
-    /// What the query finds, or why the answer would be too large.
+    /// The query's result, or why it would be too large.
     fn find(&self, query: &Query, stamp: Stamp) -> rusqlite::Result<anyhow::Result<Snapshot>> {
         let mut snapshot = Snapshot {
             stamp,
@@ -344,7 +347,7 @@ impl Database {
     }
 }
 
-/// Reads a page; rows that belong to a later one are not read, but for one that says so.
+/// Reads a page, and one further row to learn whether another page follows.
 fn find_page(
     connection: &Connection,
     folder: &Key,

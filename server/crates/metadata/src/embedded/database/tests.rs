@@ -1,4 +1,4 @@
-//! What SQLite itself must not get wrong; the promises of a store are in the conformance suite.
+//! Tests that are specific to SQLite. The store's contract is in the conformance suite.
 
 use super::*;
 use doyen_core::store::model::StoreModel;
