@@ -12,6 +12,7 @@ pub(super) struct HeededStore {
     pub(super) heeded: Heeded,
 }
 
+#[warn(clippy::missing_trait_methods, reason = "a wrapper forwards all")]
 #[async_trait]
 impl MetaDataDao for HeededStore {
     async fn commit(&self, transaction: Transaction) -> CommitOutcome {
@@ -35,5 +36,13 @@ impl MetaDataDao for HeededStore {
 
     fn trouble(&self) -> Option<String> {
         self.store.trouble()
+    }
+
+    fn full_disk(&self) -> Option<String> {
+        self.store.full_disk()
+    }
+
+    fn losses(&self) -> Option<u64> {
+        self.store.losses()
     }
 }

@@ -91,6 +91,7 @@ async fn check(store: &dyn MetaDataDao, folders: &dyn FolderList) -> Bootstrap {
     }
 }
 
+#[warn(clippy::missing_trait_methods, reason = "a wrapper forwards all")]
 #[async_trait]
 impl MetaDataDao for GuardedStore {
     async fn commit(&self, transaction: Transaction) -> CommitOutcome {

@@ -66,6 +66,7 @@ impl Disturbed {
     }
 }
 
+#[warn(clippy::missing_trait_methods, reason = "a wrapper forwards all")]
 #[async_trait]
 impl MetaDataDao for Disturbed {
     async fn commit(&self, transaction: Transaction) -> CommitOutcome {
@@ -82,6 +83,18 @@ impl MetaDataDao for Disturbed {
 
     async fn store_id(&self) -> Option<String> {
         None
+    }
+
+    fn trouble(&self) -> Option<String> {
+        self.world.store.trouble()
+    }
+
+    fn full_disk(&self) -> Option<String> {
+        self.world.store.full_disk()
+    }
+
+    fn losses(&self) -> Option<u64> {
+        self.world.store.losses()
     }
 }
 

@@ -74,6 +74,7 @@ impl<D: BinaryDao> Apart<D> {
     }
 }
 
+#[warn(clippy::missing_trait_methods, reason = "a wrapper forwards all")]
 #[async_trait]
 impl<D: BinaryDao> BinaryDao for Apart<D> {
     async fn put(&self, name: &str, content: Content) -> Result<u64, BinaryError> {

@@ -28,6 +28,7 @@ pub(super) fn hash_in(name: &str) -> Option<&str> {
 /// A store of binaries whose reads fail at the end when the content does not fit to the name.
 pub struct Checked<D>(pub D);
 
+#[warn(clippy::missing_trait_methods, reason = "a wrapper forwards all")]
 #[async_trait]
 impl<D: BinaryDao> BinaryDao for Checked<D> {
     async fn put(&self, name: &str, content: Content) -> Result<u64, BinaryError> {

@@ -8,7 +8,7 @@ use super::*;
 use doyen_core::identity::{ClusterId, JobId};
 use doyen_core::records::context::IntentNumber;
 use doyen_runtime::store::memory::{MemoryBinaries, MemoryStore};
-use doyen_runtime::store::{BinaryError, Content};
+use doyen_runtime::store::{BinaryError, Content, ObjectPage, Reach};
 use futures_util::StreamExt;
 use std::time::Duration;
 
@@ -51,6 +51,7 @@ async fn stored(stores: &SharedStores) -> (LogRecord, Vec<u8>) {
 /// It takes a second for each object.
 struct SlowBinaries(MemoryBinaries);
 
+#[warn(clippy::missing_trait_methods, reason = "a wrapper forwards all")]
 #[async_trait::async_trait]
 impl BinaryDao for SlowBinaries {
     async fn put(&self, name: &str, content: Content) -> Result<u64, BinaryError> {
@@ -68,6 +69,18 @@ impl BinaryDao for SlowBinaries {
 
     async fn list(&self) -> Result<Vec<String>, BinaryError> {
         self.0.list().await
+    }
+
+    async fn page(&self, after: Option<&str>) -> Result<ObjectPage, BinaryError> {
+        self.0.page(after).await
+    }
+
+    async fn delete_older(&self, name: &str, age: Duration) -> Result<bool, BinaryError> {
+        self.0.delete_older(name, age).await
+    }
+
+    fn reach(&self) -> Reach {
+        self.0.reach()
     }
 }
 

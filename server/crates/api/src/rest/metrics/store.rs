@@ -46,6 +46,7 @@ fn record(meter: &Mutex<Operations>, start: Instant, has_failed: bool) {
     meter.failures += u64::from(has_failed);
 }
 
+#[warn(clippy::missing_trait_methods, reason = "a wrapper forwards all")]
 #[async_trait]
 impl MetaDataDao for MeteredStore {
     async fn commit(&self, transaction: Transaction) -> CommitOutcome {

@@ -3,8 +3,8 @@
 use super::*;
 use async_trait::async_trait;
 use bytes::Bytes;
-use doyen_runtime::store::Content;
 use doyen_runtime::store::memory::MemoryBinaries;
+use doyen_runtime::store::{Content, ObjectPage, Reach};
 use futures_util::{StreamExt, stream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -18,6 +18,7 @@ struct Counting {
     full: Option<PathBuf>,
 }
 
+#[warn(clippy::missing_trait_methods, reason = "a wrapper forwards all")]
 #[async_trait]
 impl BinaryDao for Counting {
     async fn put(&self, name: &str, content: Content) -> Result<u64, BinaryError> {
@@ -38,6 +39,18 @@ impl BinaryDao for Counting {
 
     async fn list(&self) -> Result<Vec<String>, BinaryError> {
         self.store.list().await
+    }
+
+    async fn page(&self, after: Option<&str>) -> Result<ObjectPage, BinaryError> {
+        self.store.page(after).await
+    }
+
+    async fn delete_older(&self, name: &str, age: Duration) -> Result<bool, BinaryError> {
+        self.store.delete_older(name, age).await
+    }
+
+    fn reach(&self) -> Reach {
+        self.store.reach()
     }
 }
 
