@@ -1,7 +1,7 @@
-//! Gives a store a long history: copies its last final job again and again, over some hours; one copy
-//! in a hundred failed. What `cargo xtask bench list` lists.
+//! Gives a store a long history for `cargo xtask bench list`: copies its last finished job many
+//! times, spread over some hours. One copy in a hundred has failed.
 //!
-//! `history CONFIG_OF_A_SERVER JOBS HOURS`, while that server runs
+//! Run `history CONFIG_OF_A_SERVER JOBS HOURS` while that server runs.
 
 use doyen::config::{Settings, StoreKind};
 use doyen::store::embedded::EmbeddedStore;
@@ -22,7 +22,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use uuid::{NoContext, Timestamp, Uuid};
 
-/// Of so many jobs one failed.
+/// One in this many jobs has failed.
 const ONE_FAILED_OF: u64 = 100;
 /// Two records each: half the operations that a transaction may have.
 const JOBS_PER_TRANSACTION: u64 = 64;
@@ -76,7 +76,7 @@ async fn main() -> Given<()> {
     commits.try_collect().await
 }
 
-/// A busy store may give no answer in time: then it is asked again, and refuses what it has.
+/// A busy store may time out. The commit is then repeated, and refused if it was applied.
 async fn commit(store: &dyn MetaDataDao, transaction: Transaction) -> Given<()> {
     let mut outcome = store.commit(transaction.clone()).await;
     for _ in 0..TRIES {

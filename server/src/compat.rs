@@ -217,15 +217,15 @@ mod gateway {
         Answer::NotReady { reason }
     }
 
-    /// What the HTTP interface stands on.
+    /// The parts of the HTTP interface.
     pub struct Http {
         /// Where writes of contexts and jobs go, and what knows the cluster.
         pub gateway: Arc<dyn Gateway>,
         /// Where records are read.
         pub metadata: Arc<dyn MetaDataDao>,
-        /// Where binaries and large payloads lie.
+        /// The store of binaries and large payloads.
         pub binaries: Arc<dyn BinaryDao>,
-        /// Bounds, times and defaults.
+        /// Limits, timeouts and defaults.
         pub settings: HttpSettings,
     }
 

@@ -28,7 +28,7 @@ use tokio::sync::{Mutex, Notify, mpsc};
 use tokio::time::timeout;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
-/// A launch waits so long for a probe. After 5 s the holder would take its driver for dead.
+/// A launch waits this long for a probe. After 5 s the holder would take its driver for dead.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Longer than any probe; the next one replaces the report.
 const REPORT_LIFETIME: Duration = Duration::from_secs(60);

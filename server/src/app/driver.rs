@@ -1,4 +1,4 @@
-//! `doyen driver`: the driver of one context, put together.
+//! `doyen driver`: assembles the driver of one context.
 
 use super::DriverArgs;
 use super::driver_access::DriverStores;

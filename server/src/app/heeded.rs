@@ -1,4 +1,4 @@
-//! A driver's store: whatever the store tells of, its driver is told only of what it heeds.
+//! A driver's store, which passes on only the changes that the driver watches.
 
 use async_trait::async_trait;
 use doyen_core::jobs::driver::Heeded;

@@ -38,7 +38,7 @@ use doyen_support::text::fail;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Runs one job server until it is told to stop. The file of `settings` must still be as it was.
+/// Runs one job server until it is stopped. The file of `settings` must still be as it was.
 #[must_use]
 pub fn server(settings: Settings) -> ExitCode {
     match Configuration::complete(settings, Scope::Server) {

@@ -1,4 +1,4 @@
-//! `doyen server`: one job server, put together.
+//! `doyen server`: assembles one job server.
 
 use super::connection_limit::ConnectionLimit;
 use super::incarnation::parts;
@@ -456,7 +456,7 @@ fn http_settings(config: &Configuration, data_dir: &Path) -> Result<HttpSettings
     http.context_deletion_timeout = config.jobs.limits.context_deletion_timeout;
     let times = config.cluster.core.times();
     http.gateway_hold = times.operation_timeout();
-    // A store that may take longer is waited for by readers, too. A read may first wait for another.
+    // If the store may take longer, readers wait longer too. A read may first wait for another.
     let longest_read = times
         .store_timeout()
         .saturating_add(Duration::from_millis(200));
@@ -578,7 +578,7 @@ impl Gateway for HostGateway {
     }
 }
 
-/// The signals that ask a process to stop.
+/// The signals that stop a process.
 pub(super) struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -596,7 +596,7 @@ impl Signals {
         })
     }
 
-    /// Waits for one; says whether it is a further one.
+    /// Waits for a signal, and returns whether one came before it.
     pub(super) async fn next(&mut self) -> bool {
         tokio::select! {
             biased;

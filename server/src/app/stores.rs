@@ -36,12 +36,12 @@ enum Probing {
 }
 
 impl Stores {
-    /// Opens both; `data_dir` is the host's. A store that is out of reach is dialled for ever.
+    /// Opens both stores; `data_dir` is the host's. An unavailable store is retried indefinitely.
     pub(super) fn open(settings: &Settings, data_dir: &Path) -> Result<Self, Failure> {
         Self::open_with(settings, data_dir, Probing::On, Watched::All)
     }
 
-    /// The same for a command that is no server.
+    /// Like [`Self::open`], for a command that is not a server.
     pub(super) fn open_unprobed(settings: &Settings, data_dir: &Path) -> Result<Self, Failure> {
         Self::open_with(settings, data_dir, Probing::Off, Watched::All)
     }
@@ -62,8 +62,8 @@ impl Stores {
         })
     }
 
-    /// The same for a driver, which is told of nothing but what it heeds: a busy store has thousands
-    /// of changes a second, and a host may have many drivers.
+    /// Like [`Self::open`], for a driver, which gets only the changes that pass its filter: a busy
+    /// store has thousands of changes a second, and a host may have many drivers.
     pub(super) fn open_for(
         heeded: Heeded,
         settings: &Settings,
@@ -103,7 +103,8 @@ fn binaries(settings: &Settings, probing: Probing) -> Result<Arc<dyn BinaryDao>,
         }
         BinaryKind::Hdfs(options) => {
             let open = || HdfsBinaries::open(options.clone()).map_err(Failure::usage);
-            // Nothing bounds how long Kerberos' library waits for a ticket, with its thread stopped.
+            // The Kerberos library blocks its thread while it waits for a ticket, without a
+            // timeout.
             if options.has_kerberos() {
                 let apart = Apart::open(open, Failure::failed)?;
                 Ok(Arc::new(Checked(apart)))

@@ -177,7 +177,7 @@ pub(super) fn spares(site: &Site<'_>) -> Spares {
     spares
 }
 
-/// Starts telling the admission of failovers (rule A10).
+/// Starts reporting failovers to the admission (rule A10).
 pub(super) fn admission(site: &Site<'_>, admission: &Arc<StoreAdmission>) -> Arc<StoreAdmission> {
     let follower = Arc::clone(admission);
     follow_events(site, "the admission's epoch", move |event| {

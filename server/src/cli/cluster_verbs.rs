@@ -1,4 +1,4 @@
-//! `doyen members` and `doyen leave`: questions to a running server.
+//! `doyen members` and `doyen leave`: requests to a running server.
 
 use super::args::AskArgs;
 use super::client::drain::Drain;

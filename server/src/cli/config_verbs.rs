@@ -82,7 +82,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     ExitCode::from(if ok { exit::STOPPED } else { exit::USAGE })
 }
 
-/// What keeps this host from HDFS right now: a server would start, and wait for it.
+/// Why HDFS is unavailable from this host now. A server would start, and wait for it.
 fn out_of_reach(mut options: HdfsOptions) -> Option<String> {
     options.call_timeout = ASKED_FOR;
     // On a thread that may be left behind: the Kerberos library blocks it for a minute if a KDC hangs.

@@ -15,7 +15,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// So many lines may wait to be written.
+/// How many lines may wait to be written.
 const LINES_MAX: usize = 4_096;
 
 /// The environment variable with the filter, e.g. `info,doyen_core=debug`.
@@ -24,12 +24,13 @@ pub const FILTER: &str = "DOYEN_LOG";
 /// The verifier logs each certificate that it refuses, without the host. Its callers report that.
 const FILTER_DEFAULT: &str = "info,rustls_platform_verifier=off";
 
-/// Starts logging; a second call does nothing. Lines are written by a thread of their own, and lost when it
-/// is far behind: a stalled reader of standard error must not stall the server. What waits is
-/// written when the guard is dropped.
+/// Starts logging; a second call does nothing. A separate thread writes the lines, and they are
+/// dropped if it is far behind: a stalled reader of standard error must not stall the server.
+/// Dropping the guard flushes them.
 ///
 /// # Errors
-/// `DOYEN_LOG` is no filter.
+///
+/// `DOYEN_LOG` is not a valid filter.
 pub fn start(format: LogFormat, log: Box<dyn Write + Send>) -> Result<WorkerGuard, String> {
     let text = std::env::var(FILTER).unwrap_or_else(|_| FILTER_DEFAULT.to_owned());
     let filter = EnvFilter::try_new(crate::compat::log_filter(&text))
@@ -40,8 +41,8 @@ pub fn start(format: LogFormat, log: Box<dyn Write + Send>) -> Result<WorkerGuar
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(lines)
-        // It would say on standard error, and panic, that standard error cannot be written: a full disk
-        // would end every driver and its jobs.
+        // Otherwise it reports on standard error, and panics, if standard error cannot be written:
+        // a full disk would end every driver and its jobs.
         .log_internal_errors(false)
         .with_target(false);
     // A second start in one process (tests) keeps the first one's format.

@@ -105,7 +105,7 @@ fn parse() -> Cli {
     })
 }
 
-/// Standard error. Nobody looks after that of drivers and keepers: they bound it.
+/// Standard error. Nothing rotates that of drivers and keepers, so they limit its size themselves.
 fn log_of(verb: &Verb) -> Box<dyn Write + Send> {
     let own = match verb {
         Verb::Driver(_) | Verb::Keeper(_) => RotatedLog::of_standard_error(),

@@ -286,7 +286,7 @@ async fn import(client: &Client, args: &ImportArgs) -> Result<(), Error> {
     Ok(())
 }
 
-/// The column `in` appears when it tells something.
+/// The column `in` appears only if it is informative.
 fn show(tokens: &[Token]) {
     let has_stored = tokens.iter().any(|token| token.source != "file");
     let headings = [

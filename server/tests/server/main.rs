@@ -1,4 +1,5 @@
-//! The tests of the crate and of its program, as one program: each further one is linked anew.
+//! The tests of the crate and of its program, in one binary: each further one would be linked
+//! separately.
 #![allow(clippy::unwrap_used, reason = "a test reports a failure by panicking")]
 
 mod command_line;

@@ -1,4 +1,4 @@
-//! What single values cannot show: how they fit together, and what is refused.
+//! Checks across several keys, and refusals of unsupported features.
 
 use super::report::{Problem, Report};
 use super::types::{Cluster, Http};
@@ -13,7 +13,7 @@ pub(super) const MASTERS: &str = "spark.jobserver.ha.masters";
 const HOSTNAME: &str = "akka.remote.netty.tcp.hostname";
 const PORT: &str = "akka.remote.netty.tcp.port";
 
-/// The values and where findings go.
+/// The values, and the report that collects findings.
 pub(super) struct Context<'a> {
     pub(super) values: &'a Values,
     pub(super) report: &'a mut Report,
@@ -70,10 +70,10 @@ pub(super) fn shared_file(context: &mut Context<'_>, key: &str) -> Option<PathBu
     path(context, key)
 }
 
-/// The same, and it can be read now.
+/// Like [`shared_file`], and checks that it is readable now.
 pub(super) fn readable_file(context: &mut Context<'_>, key: &str) -> Option<PathBuf> {
     let file = shared_file(context, key)?;
-    // Opening a pipe would use it up.
+    // Opening a pipe would consume it.
     if !doyen_support::named_file::is_pipe(&file)
         && let Err(error) = std::fs::File::open(&file)
     {
@@ -105,7 +105,7 @@ pub(super) fn data_dir(context: &mut Context<'_>) -> Option<PathBuf> {
     Some(path)
 }
 
-/// Own address and seeds.
+/// This server's address, and the seed nodes.
 pub(super) fn cluster(context: &mut Context<'_>) -> Cluster {
     let values = context.values;
     let host = values.text(HOSTNAME);
@@ -168,7 +168,7 @@ fn check_seeds(context: &mut Context<'_>, own: &Address, seeds: &[Address]) {
     }
 }
 
-/// The HTTP side against itself and the cluster side.
+/// Checks the HTTP settings against each other and against the cluster's.
 pub(super) fn http(context: &mut Context<'_>, http: &Http, cluster: &Cluster) {
     if http.idle_timeout <= http.request_timeout
         && context
@@ -194,7 +194,7 @@ pub(super) fn http(context: &mut Context<'_>, http: &Http, cluster: &Cluster) {
     }
 }
 
-/// Features that a configuration may ask for and that are refused, since going on would be wrong.
+/// Refuses features that a configuration may request, but that it would be wrong to ignore.
 pub(super) fn features(context: &mut Context<'_>) {
     let values = context.values;
     if values.text("doyen.arbitration") == "gossip" {

@@ -59,8 +59,8 @@ pub enum Scope {
 }
 
 impl Configuration {
-    /// Reads as far as it goes. The report has everything, also what is wrong; a wrong value is
-    /// replaced by its default. `variables` hide those of the environment.
+    /// Reads as much as possible. The report has all findings, including errors; an invalid value
+    /// is replaced by its default. `variables` override those of the environment.
     pub fn inspect(
         input: Input<'_>,
         overrides: &[String],

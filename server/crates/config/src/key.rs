@@ -1,4 +1,4 @@
-//! One key of the configuration: what it is called, what it takes, what becomes of it.
+//! One key of the configuration: its name, its type and its effect.
 
 use super::aliases::current_name;
 use super::hocon::value::{Located, Tree};
@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 use std::time::Duration;
 
-/// What a key takes.
+/// The type of a key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Any text, number or boolean.
@@ -27,7 +27,7 @@ pub enum Kind {
     Whole(u64, u64),
     /// A TCP port, 0 included.
     Port,
-    /// A time, more than nothing.
+    /// A duration above zero.
     Duration,
     /// A time, or this word for none.
     DurationOr(&'static str),
@@ -48,7 +48,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// What is expected, for people.
+    /// The expected form, for messages.
     #[must_use]
     pub fn expected(self) -> String {
         match self {
@@ -77,10 +77,10 @@ impl Kind {
     }
 }
 
-/// What becomes of a key.
+/// Whether a key has an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It is carried out.
+    /// It takes effect.
     Used,
     /// It is read and ignored, for this reason.
     None(&'static str),
@@ -93,17 +93,17 @@ pub enum Effect {
 pub struct KeyDoc {
     /// Its path; `*` at the end stands for anything below.
     pub key: &'static str,
-    /// What it takes.
+    /// The type of its value.
     pub kind: Kind,
-    /// Its default, as HOCON; `None` when absent has a meaning of its own.
+    /// Its default, as HOCON; `None` if leaving it unset has its own meaning.
     pub default: Option<&'static str>,
-    /// What becomes of it.
+    /// Whether it has an effect.
     pub effect: Effect,
     /// What it means.
     pub meaning: &'static str,
 }
 
-/// A value that was understood.
+/// A parsed value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Typed {
     /// A text, class name or path.
@@ -125,7 +125,7 @@ pub enum Typed {
 }
 
 impl Typed {
-    /// The value for people, as the configuration would write it.
+    /// The value for messages, as the configuration would write it.
     #[must_use]
     pub fn shown(&self) -> String {
         match self {
@@ -152,7 +152,8 @@ impl KeyDoc {
     /// Reads a value of this kind.
     ///
     /// # Errors
-    /// What was expected, for people.
+    ///
+    /// A message that says what was expected.
     pub fn read(&self, value: &Located) -> Result<Typed, String> {
         self.typed(value).map_err(|error| format!("{error:#}"))
     }
@@ -234,7 +235,7 @@ fn addresses(value: &Located) -> anyhow::Result<Typed> {
     Ok(Typed::Addresses(list))
 }
 
-/// A list of texts that `read` brings into the form of browsers.
+/// A list of texts, which `read` normalises as browsers do.
 fn names(value: &Located, kind: Kind, read: fn(&str) -> Option<String>) -> anyhow::Result<Typed> {
     let expected = || anyhow!(kind.expected());
     let read =
@@ -246,13 +247,13 @@ fn names(value: &Located, kind: Kind, read: fn(&str) -> Option<String>) -> anyho
         .map(Typed::Names)
 }
 
-/// The name of a host in small letters, without a port.
+/// A host name in lower case, without a port.
 fn host_name(text: &str) -> Option<String> {
     let is_name = format!("{text}:1").parse::<Address>().is_ok();
     (is_name && !text.contains(':')).then(|| text.to_ascii_lowercase())
 }
 
-/// An origin as browsers write it: in small letters, without the usual port.
+/// An origin as browsers write it: in lower case, without the default port.
 fn origin(text: &str) -> Option<String> {
     let text = text.to_ascii_lowercase();
     let (scheme, place) = text.split_once("://")?;

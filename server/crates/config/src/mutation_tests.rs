@@ -1,6 +1,6 @@
-//! Mutations of the HA document's snippets: whatever is broken in them, and however
-//! much, both ways into HOCON answer soon with a value or an error, and the program that reads a
-//! broken file says what is wrong. The same cases in every run; `PROPTEST_CASES` asks for more.
+//! Mutations of the HA document's snippets. However broken a text is, both HOCON entry points
+//! quickly return a value or an error that says what is wrong. The cases are the same in every run;
+//! `PROPTEST_CASES` adds more.
 
 use super::settings::inspect;
 use super::{BODY_MAX, Report, parse_untrusted};
@@ -16,14 +16,15 @@ const SNIPPETS: [&str; 3] = [
     include_str!("testdata/ha-snippets.conf"),
     include_str!("testdata/ha-snippets-placeholders.conf"),
 ];
-/// What threads of the server have: an overflow ends the process, and no test could catch it.
+/// The stack size of the server's threads. An overflow ends the process, and no test could catch
+/// it.
 const STACK_BYTES: usize = 2 * 1024 * 1024;
 /// Far more than any case takes in a debug build on a busy machine, far less than one that hangs.
 const SOON: Duration = Duration::from_secs(20);
-/// What fits a line of a log, with values of people in it.
+/// What fits a log line, including the user's values.
 const MESSAGE_BYTES_MAX: usize = 1_000;
 
-/// Text that does something in HOCON, or leads back to where it is.
+/// Text with a meaning in HOCON, or that refers to itself.
 const PIECES: [&str; 30] = [
     "{",
     "}",
@@ -61,11 +62,11 @@ const PIECES: [&str; 30] = [
 enum Mutation {
     /// A character becomes another.
     Set(Index, char),
-    /// A part is left out.
+    /// A part is removed.
     Remove(Index, Index),
-    /// A part comes so many times more.
+    /// A part is repeated this many times.
     Repeat(Index, Index, usize),
-    /// This comes in between, so many times.
+    /// This text is inserted this many times.
     Insert(Index, &'static str, usize),
     /// The rest is of another snippet.
     Splice(Index, Index),
@@ -135,13 +136,13 @@ fn mutate(text: &mut String, mutation: &Mutation, other: &str) {
     }
 }
 
-/// Reads a text as a body and as a file; whether each was taken.
+/// Reads a text as a body and as a file, and returns whether each was accepted.
 fn check(text: &str, file: &Path) -> Result<[bool; 2], TestCaseError> {
     let start = Instant::now();
     let body = parse_untrusted(text);
     if let Ok(value) = &body {
-        // What substitutions made of it is plain JSON, and is that again. Its own bounds on size do
-        // not hold for the result.
+        // The resolved value is plain JSON, and stays so after a round trip. The parser's size
+        // limits do not apply to it.
         let again: serde_json::Value = serde_json::from_str(&value.to_string()).unwrap();
         prop_assert_eq!(&again, value);
     }

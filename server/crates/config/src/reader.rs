@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 /// Unknown keys that get a hint; a file with more of them is not a misspelt one.
 const HINTS_MAX: usize = 100;
 
-/// The most bytes of a key that a report shows.
+/// The maximum length of a key in a report, in bytes.
 const NAME_SHOWN_MAX: usize = 256;
 
 /// What a report shows instead of a secret.

@@ -1,4 +1,4 @@
-//! What people are told about a configuration: understood, unknown, without effect, wrong.
+//! The report on a configuration: its keys that are understood, unknown, without effect or invalid.
 
 use super::hocon::fault::{Fault, Sources, cut};
 
@@ -29,7 +29,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// A fault of the text, before any key was read.
+/// A syntax error, before any key was read.
 pub(super) fn problem(sources: &Sources, file: Option<&Path>, fault: &Fault) -> Problem {
     let place = fault.origin.map(|origin| sources.place(origin));
     let whole = || file.map(|file| file.display().to_string());
@@ -87,13 +87,13 @@ impl fmt::Display for Source {
 pub struct Understood {
     /// Its key.
     pub key: String,
-    /// Its value, for people.
+    /// Its value, for display.
     pub value: String,
     /// Where it comes from.
     pub source: Source,
 }
 
-/// A key that nobody knows.
+/// An unknown key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Unknown {
     /// The key.
@@ -104,7 +104,7 @@ pub struct Unknown {
     pub hint: Option<String>,
 }
 
-/// A known key that is not carried out.
+/// A known key that has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Aside {
     /// The key.
@@ -115,14 +115,14 @@ pub struct Aside {
     pub reason: String,
 }
 
-/// All that is to be said about a configuration.
+/// All findings about a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
     /// What keeps the program from starting.
     pub errors: Vec<Problem>,
     /// Values in use, sorted by key.
     pub understood: Vec<Understood>,
-    /// Keys that nobody knows; they do no harm.
+    /// Unknown keys. They are ignored.
     pub unknown: Vec<Unknown>,
     /// Keys that are read and ignored.
     pub without_effect: Vec<Aside>,
@@ -133,7 +133,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Cuts long texts of the configuration out of what is said about it.
+    /// Shortens long texts of the configuration in the findings.
     pub(super) fn cut(&mut self) {
         let messages = self.errors.iter_mut().map(|one| &mut one.message);
         let keys = self.unknown.iter_mut().map(|one| &mut one.key);

@@ -1,4 +1,4 @@
-//! Which stores a configuration means, and what cannot reach them.
+//! Which stores a configuration selects, and which of their settings are refused.
 
 use super::*;
 use crate::BinaryKind;

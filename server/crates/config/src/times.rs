@@ -9,11 +9,11 @@ use doyen_core::config::{Config, ConfigError, Limits, Times, ValidConfig};
 use doyen_core::identity::Address;
 use std::time::Duration;
 
-/// Min and max of an `unreachable-after` that is derived from `stable-after`: two member heartbeats,
-/// and the value that suits the default `stable-after`.
+/// Min and max of an `unreachable-after` that is derived from `stable-after`: two member
+/// heartbeats, and the value that suits the default `stable-after`.
 const DETECTION: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(5));
 
-/// What core is given; a rule that does not hold is reported by the keys of both sides.
+/// Core's configuration. A violated rule is reported with the keys of both its sides.
 pub(super) fn core(
     context: &mut Context<'_>,
     seeds: &[Address],

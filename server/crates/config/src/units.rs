@@ -1,4 +1,4 @@
-//! Durations and sizes for people. Core reads them.
+//! Formats durations and sizes for messages. Core parses them.
 
 pub use doyen_core::config::duration;
 pub(crate) use doyen_core::config::size;
@@ -14,7 +14,7 @@ pub(super) fn missing_unit(text: &str) -> Option<String> {
     ))
 }
 
-/// A duration for people: the largest unit that leaves a whole number.
+/// Formats a duration in the largest unit that gives a whole number.
 #[must_use]
 pub(crate) fn show_duration(duration: Duration) -> String {
     let millis = duration.as_millis();
@@ -29,7 +29,7 @@ pub(crate) fn show_duration(duration: Duration) -> String {
     format!("{millis} ms")
 }
 
-/// A size for people.
+/// Formats a size.
 #[must_use]
 pub(crate) fn show_size(bytes: u64) -> String {
     for (name, factor) in [("GiB", 1_u64 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)] {

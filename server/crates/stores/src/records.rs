@@ -1,4 +1,4 @@
-//! Decodes the records of a read for those who only show them.
+//! Decodes the records of a read for code that only displays them.
 
 use doyen_core::records::job::{JobError, JobRecord, JobState};
 use doyen_core::store::content::Record;
@@ -18,7 +18,7 @@ pub fn record<T: Record>(
         .ok()
 }
 
-/// The records of a folder; those that cannot be read are reported and left out.
+/// The records of a folder; those that cannot be read are reported and skipped.
 pub fn records<T: Record>(snapshot: &Snapshot, folder: &Key, what: &'static str) -> Vec<T> {
     snapshot
         .in_folder(folder)

@@ -128,7 +128,7 @@ impl<W: Write> Backup<'_, W> {
                 break record;
             }
             match self.site.read([key.clone()])?.records.get(key) {
-                // A job may have moved on to its final record, which is read later.
+                // A job may have moved on to its terminal record, which is read later.
                 None => return Ok(()),
                 // A log that grows changes all the time, and may still name what is missing.
                 Some(now) if rereads < REREADS_MAX && !still_names(now, &record, &missing) => {

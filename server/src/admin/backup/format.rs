@@ -292,7 +292,7 @@ impl<'a> Reader<'a> {
         Ok(String::from_utf8_lossy(&line).into_owned())
     }
 
-    /// The parser's message may quote a secret, so it is left out.
+    /// The parser's message may quote a secret, so it is omitted.
     fn parse<T: for<'de> Deserialize<'de>>(&self, bytes: &[u8]) -> Result<T> {
         serde_json::from_slice(bytes).map_err(|_| self.invalid("it is not the JSON of its kind"))
     }

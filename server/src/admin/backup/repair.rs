@@ -1,4 +1,4 @@
-//! Runs a repair for a person.
+//! Runs a repair from the command line.
 
 use super::{Requests, Site};
 use anyhow::{Result, anyhow};

@@ -69,7 +69,7 @@ impl Site {
         retry(|| self.read_once(&query))
     }
 
-    /// Shows the records of a folder to `see`, in order of their names.
+    /// Passes the records of a folder to `see`, in order of their names.
     fn walk(&self, folder: &Key, mut see: impl FnMut(&Key, &Stored) -> Result<()>) -> Result<()> {
         let mut walk = FolderWalk::new(folder.clone());
         while walk.query().is_some() {
@@ -84,7 +84,7 @@ impl Site {
         Ok(())
     }
 
-    /// Shows all records of a cluster to `see`, in the order that a survey needs.
+    /// Passes all records of a cluster to `see`, in the order that a survey needs.
     pub(super) fn walk_cluster(
         &self,
         layout: &Layout,

@@ -58,7 +58,8 @@ impl Finding {
         Self::new(Verdict::Skip, check, evidence, remedy)
     }
 
-    /// Compares this host's clock with another, which showed `theirs` at some moment since `asked`.
+    /// Compares this host's clock with another, which showed `theirs` at some moment since
+    /// `sent_at`.
     pub(crate) fn clock(of: &str, theirs: SystemTime, asked: SystemTime) -> Self {
         let (difference, side) = match theirs.duration_since(SystemTime::now()) {
             Ok(ahead) => (ahead, "ahead of"),

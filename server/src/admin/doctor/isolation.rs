@@ -1,4 +1,4 @@
-//! Tells a site with logins whether its job authors are administrators.
+//! Reports whether the job authors of a site with logins are administrators.
 
 use super::finding::Finding;
 use doyen_config::Configuration;

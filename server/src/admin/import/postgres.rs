@@ -102,7 +102,7 @@ impl PostgresSource {
         rows.iter().map(|row| column(row, 0)).collect()
     }
 
-    /// Binaries that were deleted since are left out, as spark-jobserver leaves them out.
+    /// Binaries that were deleted since are omitted, as spark-jobserver omits them.
     async fn class_path(&self, ids: &str, uris: &str) -> Result<Vec<ClassPathEntry>> {
         let mut entries = Vec::new();
         for row in self.query(CLASS_PATH, &[(&ids, Type::TEXT)]).await? {

@@ -1,4 +1,4 @@
-//! What an import did, and what it could not bring.
+//! What an import did, and what it could not import.
 
 use serde::Serialize;
 
@@ -27,7 +27,7 @@ pub(crate) struct Counts {
     pub(crate) failed: usize,
 }
 
-/// Something that did not come along, in whole or in part.
+/// Something that was not imported, in whole or in part.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Problem {
     /// `binary`, `job` or `context`.

@@ -1,4 +1,4 @@
-//! Drivers that stand still, with records in memory: who is killed and who is not.
+//! Which paused drivers are killed, with records in memory.
 
 use super::*;
 use doyen_core::identity::{ClusterId, Incarnation};
@@ -19,7 +19,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::process::{Child, Command};
 use tokio::sync::watch;
 
-/// A driver that was stopped, and what the store would say of it.
+/// A paused driver, and its records.
 struct Stopped {
     context: ContextId,
     owner: Owner,

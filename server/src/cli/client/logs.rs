@@ -42,7 +42,7 @@ impl Ending {
 
 /// How one response has ended.
 enum Part {
-    /// All is printed, or nobody reads the output any more.
+    /// All is printed, or the output was closed.
     Done,
     /// The log may have more.
     Open,

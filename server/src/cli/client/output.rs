@@ -73,7 +73,7 @@ pub(super) fn table(headings: &[&str], wrapped: &[&str], rows: Vec<Vec<String>>)
     text::line(&text::rendered(&table));
 }
 
-/// A table whose last columns are left out while they are empty, as with an older server.
+/// A table whose last columns are omitted while they are empty, as with an older server.
 pub(super) fn table_with(
     headings: &[&str],
     optional: &[&str],

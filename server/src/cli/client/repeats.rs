@@ -1,4 +1,4 @@
-//! Tells a job that this command has submitted from one that its idempotency key has found.
+//! Distinguishes a job that this command has submitted from one that its idempotency key has found.
 
 use super::output;
 use crate::client::message::{Request, Response};
@@ -25,7 +25,7 @@ struct Accepted {
 }
 
 impl Origin {
-    /// For the response to a submission that was first sent so long ago.
+    /// For the response to a submission that was first sent `waited` ago.
     pub(super) fn of(request: &Request, response: &Response, waited: Duration) -> Self {
         let time = match response.header("doyen-submitted") {
             _ if !request.has_users_key => None,

@@ -74,7 +74,7 @@ fn request(args: &SqlArgs) -> Result<Request, Error> {
         }
     }
     let mut body = json!({"sql": sql, "parameters": parameters});
-    // Older servers refuse these fields, so empty ones are left out. The last value of a name wins.
+    // Older servers refuse these fields, so empty ones are omitted. The last value of a name wins.
     for (field, pairs) in [("conf", &args.conf), ("variables", &args.variables)] {
         for (name, value) in pairs {
             body[field][name] = value.as_str().into();

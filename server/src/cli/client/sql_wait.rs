@@ -11,7 +11,7 @@ use std::io::{self, IsTerminal};
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-/// How long a command that is told to end waits for the id of its query.
+/// How long an interrupted command waits for the id of its query.
 const ID_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the query's job once it has ended.
@@ -31,7 +31,7 @@ pub(super) async fn run(
             origin.note_if_earlier(&client.progress, "following", &id);
             let left = timeout.saturating_sub(start.elapsed());
             match interrupts.until(ended(client, &id, left)).await {
-                // Whoever takes this for a refusal would run the query twice.
+                // A user who took this for a refusal would run the query twice.
                 Ok(Err(Error::Denied(why))) => {
                     return Err(Error::Denied(format!(
                         "job {id} was submitted and goes on, but following it needs jobs:read: {why}"

@@ -1,4 +1,4 @@
-//! A driver's launcher on trial: its folder, its binaries, its reports.
+//! A driver's launcher under test, with its folder, binaries and reports.
 
 use super::roles;
 use async_trait::async_trait;
@@ -32,7 +32,7 @@ use tokio::sync::{Mutex as AsyncMutex, mpsc};
 /// Far more than anything here takes on a busy machine, also a JVM that starts.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
 
-/// A driver's launcher with an engine that was told to start.
+/// A driver's launcher whose engine was started.
 pub(crate) struct Trial {
     pub(crate) context: ContextId,
     pub(crate) incarnation: Incarnation,
@@ -54,7 +54,8 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// How long a result is that was kept as an object whose name ends so, behind its hash.
+    /// The length of the result that was stored as an object whose name has this suffix after its
+    /// hash.
     pub(crate) fn length_of(&self, result: &Payload, end: &str) -> usize {
         let Payload::Object(name) = result else {
             panic!("{result:?}");
@@ -94,7 +95,7 @@ impl ResultStore for Store {
     }
 }
 
-/// A number that no other trial has: trials know their processes by it.
+/// A number that is unique to this trial, by which it recognises its processes.
 fn drawn() -> u64 {
     use std::hash::{BuildHasher, RandomState};
     RandomState::new().hash_one(std::process::id())
@@ -113,7 +114,7 @@ impl Trial {
         trial
     }
 
-    /// In a folder of another's.
+    /// Uses a folder that another trial owns.
     pub(crate) async fn at(data_dir: PathBuf, settings: &str) -> Self {
         let context = ContextId::new("018e2b1c-5f00-7000-8000-000000000001");
         let incarnation = Incarnation(drawn());
@@ -219,7 +220,7 @@ impl Trial {
         self.begin(Effect::KillJob { job }).await;
     }
 
-    /// Stops the engine and sees that nothing is left of it.
+    /// Stops the engine, and checks that nothing is left of it.
     pub(crate) async fn stop(&self) {
         self.begin(Effect::StopEngine).await;
         loop {

@@ -63,7 +63,7 @@ async fn a_job_is_told_what_it_leaves_behind() {
     trial.expect_nothing_left().await;
 }
 
-/// Who prunes logs sees by it that the job runs.
+/// The pruning of logs takes this file as the sign that the job runs.
 #[tokio::test]
 async fn a_large_configuration_lies_beside_the_log_while_the_job_runs() {
     let trial = ready(PROCESS).await;

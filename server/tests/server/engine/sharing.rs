@@ -5,7 +5,7 @@ use super::spark::{entry, ready, ready_with, run, submit, wheel};
 use doyen_core::input::EffectReport;
 use serde_json::json;
 
-/// Whose batches the function of a job got.
+/// The jobs whose batches this job's function received.
 fn batches(trial: &Trial, job: &str) -> Vec<String> {
     let log = trial.folder.jobs().join(format!("{job}.log"));
     let log = std::fs::read_to_string(log).unwrap_or_default();
@@ -50,7 +50,7 @@ async fn spark_keeps_nothing_of_a_job_that_is_over() {
     trial.stop().await;
 }
 
-/// What Spark's workers have read once they know, so each task gets a new one.
+/// Spark's workers cache what they have read, so each task gets a new worker.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Spark"]
 async fn a_view_outlives_the_job_with_all_that_its_function_needs() {

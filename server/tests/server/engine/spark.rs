@@ -352,7 +352,7 @@ async fn nothing_of_a_job_runs_on_in_spark_when_it_is_over() {
     let report = run(&trial, "left", "trials.LeftJob", json!({})).await;
     assert_eq!(report, finished("left", "[0, 0]"));
 
-    // Whom `spark.proxy.user` names.
+    // The user that `spark.proxy.user` names.
     let report = run(&trial, "user", "trials.UserJob", json!({})).await;
     assert_eq!(report, finished("user", "\"anna\""));
     let config = json!({"input": {"strings": ["a"]}});

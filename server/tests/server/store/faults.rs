@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 /// How long an outage takes is what `cargo xtask bench store` measures: about a second after a kill,
 /// three after a stop. Here it only must end, on the busiest machine too.
 const BACK_WITHIN: Duration = Duration::from_secs(15);
-/// A call is given up after 800 ms; the rest is for a busy machine.
+/// An operation times out after 800 ms; the rest is for a busy machine.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
 
-/// What writers saw until they were told to stop.
+/// The outcomes that writers got until they were stopped.
 #[derive(Default)]
 struct Seen {
     acknowledged: BTreeSet<String>,
@@ -131,7 +131,7 @@ async fn an_idle_client_notices_a_stopped_store_and_one_that_dials_it_too() {
     let client = data.patient();
     commit_at_last(&client, "a").await;
     let victim = data.signal(Signal::STOP);
-    // The one pings, the other dials a socket behind which nobody greets.
+    // One client pings; the other dials a socket that sends no greeting.
     let late = data.patient();
     let took = until("the victim's end", Duration::from_secs(5), || {
         !alive(victim)

@@ -1,4 +1,4 @@
-//! Starting, ending, and what a store refuses.
+//! How the store process starts and stops, and what it refuses.
 
 use super::support::{Data, alive, commit_at_last, create, program, snapshot, start, until};
 use doyen::store::embedded::EmbeddedStore;

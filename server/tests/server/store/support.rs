@@ -37,12 +37,12 @@ impl Data {
         self.path().join("store").join(name)
     }
 
-    /// A client that waits long for answers: for promises, which hold on the busiest machine.
+    /// A client with a long timeout, for guarantees that must hold on the busiest machine.
     pub(crate) fn patient(&self) -> EmbeddedStore {
         self.hasty_client().with_store_call(BUSY)
     }
 
-    /// A client that gives a call up as soon as a server does: for what is told when no answer comes.
+    /// A client with a server's timeout, for tests of the outcomes after one.
     pub(crate) fn hasty_client(&self) -> EmbeddedStore {
         EmbeddedStore::open(self.path(), program()).unwrap()
     }
@@ -113,7 +113,7 @@ pub(crate) fn create(id: &str, key: &str) -> Transaction {
     transaction(id).create(Key::new(key), "{\"n\":1}".to_owned().into())
 }
 
-/// Reads until it is answered: on a busy machine a read may take longer than a call may.
+/// Retries a read until it succeeds: on a busy machine it may exceed the store timeout.
 pub(crate) async fn snapshot(store: &EmbeddedStore, query: Query) -> Snapshot {
     let end = Instant::now() + BUSY;
     loop {

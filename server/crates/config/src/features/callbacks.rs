@@ -130,7 +130,7 @@ enum Hosts {
     Name(String),
     /// Names with this ending, which begins with a dot.
     Below(String),
-    /// Addresses that share so many leading bits with this one.
+    /// Addresses that share this many leading bits with this one.
     Network(IpAddr, u32),
 }
 

@@ -105,7 +105,7 @@ pub(crate) fn rename(document: &mut Document, report: &mut Report) {
     }
 }
 
-/// The strategy of a cluster with so many seed nodes.
+/// The strategy of a cluster with this many seed nodes.
 pub(crate) fn read(context: &mut Context<'_>, seeds: usize) -> Strategy {
     let is_akkas = has_akkas_provider(context);
     let strategy = chosen(context, is_akkas).unwrap_or_else(|(key, problem)| {
@@ -180,7 +180,7 @@ fn unsupported(name: &str) -> String {
     format!("{name} is not supported, because {reason}: set keep-majority")
 }
 
-/// Why a quorum does not suit so many servers, with the remedy.
+/// Why a quorum does not suit this many servers, with the remedy.
 fn misfit(size: NonZeroUsize, servers: usize) -> Option<String> {
     let problem = if size.get() <= servers / 2 {
         "two sides of a partition can have a quorum"
@@ -250,7 +250,8 @@ mod tests {
     const OLD: &str = "downing-provider-class=akka.downing.KeepOldestDowningProvider";
     const QUORUM: &str = ".active-strategy=static-quorum";
 
-    /// So many servers with these keys below `akka.cluster`; a leading dot stands for the resolver.
+    /// This many servers with these keys below `akka.cluster`; a leading dot stands for the
+    /// resolver.
     fn load(servers: u16, keys: &[&str]) -> (Settings, Report) {
         let seeds: Vec<_> = (0..servers)
             .map(|n| format!("127.0.0.1:{}", 2552 + n))

@@ -1,5 +1,5 @@
-//! The table of keys. What reads the configuration works from it, and `doyen config keys` prints
-//! it, so that the two cannot differ.
+//! The table of keys. The reader works from it, and `doyen config keys` prints it, so the two
+//! cannot differ.
 
 mod akka;
 mod doyen;

@@ -20,7 +20,7 @@ use doyen_core::config::switch;
 /// A key without which a server, or its connection to a store, is less protected.
 struct Guard {
     key: &'static str,
-    /// How many of its last parts tell it from the keys of other programs.
+    /// How many of its last parts distinguish it from the keys of other programs.
     telling: usize,
 }
 

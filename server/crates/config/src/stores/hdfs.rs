@@ -1,4 +1,4 @@
-//! How HDFS is reached, as the predecessor's keys and ours say it.
+//! The HDFS options, from spark-jobserver's keys and ours.
 
 use crate::checks::{Context, readable_file};
 use doyen_stores::binaries::hdfs::HdfsOptions;
@@ -7,7 +7,7 @@ pub(crate) const DIR: &str = "spark.jobserver.binarydao.dir";
 const PRINCIPAL: &str = "doyen.hdfs.kerberos-principal";
 const KEYTAB: &str = "doyen.hdfs.kerberos-keytab";
 
-/// Everything that the store is opened with; what cannot be meant is refused.
+/// Reads the store's options, and refuses invalid ones.
 pub(crate) fn options(context: &mut Context<'_>) -> HdfsOptions {
     let dir = context.values.maybe_text(DIR);
     let mut options = HdfsOptions::new(dir.as_deref().unwrap_or_default());

@@ -238,7 +238,7 @@ fn overridden(context: &mut Context<'_>) {
     }
 }
 
-/// What lies on one host cannot serve servers of several.
+/// Refuses stores on a single host if the servers are on several.
 fn one_host(
     context: &mut Context<'_>,
     cluster: &Cluster,
@@ -253,7 +253,7 @@ fn one_host(
             host => host,
         })
         .collect();
-    // Whoever names a folder for binaries says that all hosts mount it.
+    // Setting a folder for binaries declares that all hosts mount it.
     let mut errors = context.report.errors.iter();
     let is_refused = errors.any(|error| error.key.as_deref() == Some(BINARY));
     let is_shared = context.values.maybe_text(BINARIES_DIR).is_some();

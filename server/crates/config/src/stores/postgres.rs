@@ -1,4 +1,4 @@
-//! How PostgreSQL is reached, as Doyen's keys or spark-jobserver's JDBC settings say it.
+//! The PostgreSQL options, from Doyen's keys or spark-jobserver's JDBC settings.
 
 use super::jdbc::{self, Database, PostgresUrl};
 use crate::checks;

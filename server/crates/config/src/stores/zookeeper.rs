@@ -1,4 +1,4 @@
-//! How ZooKeeper is reached, as the predecessor's keys and ours say it.
+//! The ZooKeeper options, from spark-jobserver's keys and ours.
 
 use crate::checks::{Context, shared_file as file};
 use crate::units::show_duration;
@@ -17,7 +17,7 @@ const CA: &str = "doyen.zookeeper.tls.ca-file";
 const CERTIFICATE: &str = "doyen.zookeeper.tls.certificate-file";
 const KEY: &str = "doyen.zookeeper.tls.key-file";
 
-/// Everything that the store is opened with; what cannot be meant is refused.
+/// Reads the store's options, and refuses invalid ones.
 pub(crate) fn options(context: &mut Context<'_>) -> ZooKeeperOptions {
     let values = context.values;
     let mut options = ZooKeeperOptions::new(&values.text(SERVERS), &values.text(DIR));

@@ -1,5 +1,5 @@
-//! A store of binaries on threads of its own: a client that stops its thread while it waits, as the
-//! library of Kerberos does, stops nothing else.
+//! Runs a binary store on its own threads, so that a client that blocks its thread, as the Kerberos
+//! library does, blocks nothing else.
 
 use async_trait::async_trait;
 use doyen_runtime::store::{BinaryDao, BinaryError, Content, ObjectPage, Reach};
@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 /// While one waits, the other moves data.
 const THREADS: usize = 2;
 
-/// The store, and the threads that work for it.
+/// A binary store with its own threads.
 pub struct Apart<D> {
     store: Arc<D>,
     threads: Threads,
@@ -23,7 +23,7 @@ pub struct Apart<D> {
 struct Threads(Option<Runtime>);
 
 impl Drop for Threads {
-    /// Whoever drops this cannot wait for them.
+    /// Does not join the threads, which may be blocked.
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
@@ -40,10 +40,11 @@ impl Threads {
 }
 
 impl<D: BinaryDao> Apart<D> {
-    /// Opens a store among its threads.
+    /// Opens a store on its own threads.
     ///
     /// # Errors
-    /// Those of `open`, and what `failed` makes of threads that cannot be had.
+    ///
+    /// Those of `open`, and the result of `failed` if the threads cannot be started.
     pub fn open<E>(
         open: impl FnOnce() -> Result<D, E>,
         failed: impl FnOnce(io::Error) -> E,
@@ -55,7 +56,7 @@ impl<D: BinaryDao> Apart<D> {
         Ok(Self { store, threads })
     }
 
-    /// Works there; given up with the caller.
+    /// Runs `work` on the store's threads. Dropping the future cancels it.
     async fn call<T, F>(&self, work: impl FnOnce(Arc<D>) -> F) -> Result<T, BinaryError>
     where
         T: Send + 'static,
@@ -151,7 +152,7 @@ mod tests {
         .await;
     }
 
-    /// Stops its thread, as a client does that asks a hung server for a ticket.
+    /// Blocks its thread, as a client does that requests a ticket from a hung server.
     struct Blocking;
 
     #[async_trait]

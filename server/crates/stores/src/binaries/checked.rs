@@ -1,5 +1,6 @@
-//! Objects that no cache checks, configurations and results, have the hash of their content in their
-//! names: `<SHA-256>-result-<job>`. One that is damaged ends with an error.
+//! Verifies the objects that no cache checks: configurations and results. Their names have the hash
+//! of their content, as in `<SHA-256>-result-<job>`. The stream of a damaged one ends with an
+//! error.
 
 use async_trait::async_trait;
 use doyen_runtime::store::{BinaryDao, BinaryError, Content, ObjectPage, Reach};
@@ -19,13 +20,13 @@ pub fn name_of(what: &str, content: &[u8]) -> String {
     format!("{}-{what}", hex(&Sha256::digest(content)))
 }
 
-/// The hash that the content of an object of this name has, if the name says it.
+/// The content hash in an object's name, if it has one.
 pub(super) fn hash_in(name: &str) -> Option<&str> {
     let hash = name.split('-').next()?;
     (hash.len() == HASH_DIGITS).then_some(hash)
 }
 
-/// A store of binaries whose reads fail at the end when the content does not fit to the name.
+/// A binary store whose reads fail at the end if the content does not match the name.
 pub struct Checked<D>(pub D);
 
 #[warn(clippy::missing_trait_methods, reason = "a wrapper forwards all")]
@@ -69,7 +70,7 @@ pub fn checked(name: &str, content: Content) -> Content {
     }
 }
 
-/// The same content, and an error behind it if its hash is another.
+/// The same content, followed by an error if its hash differs.
 fn check(content: Content, name: &str, hash: &str) -> Content {
     let name = name.to_owned();
     let hash = hash.to_owned();
@@ -88,7 +89,7 @@ fn check(content: Content, name: &str, hash: &str) -> Content {
                 None => {
                     let found = hex(&digest.finalize());
                     let damaged = || {
-                        // Whoever began to answer with it can only break off.
+                        // A response that is already streaming it can only be aborted.
                         tracing::error!(name, found, "an object of the binary store is damaged");
                         let text = format!("the object `{name}` of the binary store is damaged");
                         (Err(BinaryError::Content(text)), None)

@@ -32,11 +32,12 @@ pub struct FileBinaries {
 }
 
 impl FileBinaries {
-    /// Opens `binaries` in this folder, makes it if needed (mode 0700), and removes temporary files that
-    /// crashed processes left behind more than an hour ago.
+    /// Opens `binaries` in this folder, creates it if needed (mode 0700), and removes temporary
+    /// files that crashed processes left more than an hour ago.
     ///
     /// # Errors
-    /// When the folder cannot be made or read; the path is named.
+    ///
+    /// The folder cannot be created or read; the error names the path.
     pub fn open(folder: &Path) -> Result<Self, BinaryError> {
         let folder = folder.join("binaries");
         let temporaries = folder.join(TEMPORARIES);
@@ -94,7 +95,7 @@ impl BinaryDao for FileBinaries {
         let written = match temporary::write(&mut file, content, |_| ()).await {
             Ok(written) => written,
             Err(error) => {
-                // A server of files that is away keeps both waiting.
+                // An unavailable file server blocks both.
                 let _ = blocking(move || {
                     drop((file, temporary));
                     Ok(())
@@ -214,7 +215,7 @@ fn list(folder: &Path) -> io::Result<Vec<String>> {
             continue;
         }
         for object in fs::read_dir(shard.path())? {
-            // What was not written by us has no place here and no name.
+            // Files that we did not write are skipped.
             let name = object?.file_name().to_str().and_then(unescape);
             names.extend(name);
         }
@@ -223,7 +224,7 @@ fn list(folder: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// The objects behind the place `SHARD/ESCAPED NAME`, in order of shards and names.
+/// The objects after the position `SHARD/ESCAPED NAME`, ordered by shard and name.
 fn page(folder: &Path, after: Option<&str>) -> io::Result<ObjectPage> {
     let (from, behind) = after
         .and_then(|after| after.split_once('/'))
@@ -337,14 +338,15 @@ mod tests {
         }
     }
 
-    /// Whoever's put was answered finds the object, whatever is deleted at the same time.
+    /// After a successful put the object exists, whatever is deleted concurrently.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn an_object_that_is_put_while_it_is_deleted_for_its_age_is_there() {
         let temporary = tempfile::tempdir().unwrap();
         let store = FileBinaries::open(temporary.path()).unwrap();
         let path = store.path("a").unwrap();
         let day = Duration::from_secs(86_400);
-        // Who is first is up to the machine: the sweep's lead grows until it has won at least once.
+        // The winner depends on the machine, so the sweep's lead grows until it has won at least
+        // once.
         let mut round = 0;
         let mut deleted = 0;
         let mut lead = Duration::ZERO;

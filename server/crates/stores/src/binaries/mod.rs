@@ -14,7 +14,7 @@ mod removal;
 pub mod s3;
 mod temporary;
 
-/// Whether an error of a binary store may pass without anybody acting.
+/// Whether an error of a binary store may go away without an operator's action.
 pub const fn is_transient(kind: std::io::ErrorKind) -> bool {
     use std::io::ErrorKind::{
         BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, TimedOut, UnexpectedEof,

@@ -1,4 +1,4 @@
-//! Files that become visible whole or not at all: written under a temporary name, then renamed.
+//! Files that become visible atomically: written under a temporary name, then renamed.
 
 use doyen_runtime::store::{BinaryError, Content};
 use futures_util::StreamExt;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use tokio::io::AsyncWriteExt;
 
-/// Age from which a temporary file belongs to nobody: no upload lasts so long.
+/// A temporary file of this age is abandoned: no upload lasts that long.
 const LEFTOVER_AFTER: Duration = Duration::from_secs(3600);
 /// One sync of a whole large file could outlast its request's timeout.
 const UNSYNCED_BYTES_MAX: u64 = 64 << 20;
@@ -37,14 +37,14 @@ impl Temporary {
         Ok((temporary, file))
     }
 
-    /// Gives the file its name, unless something has it: `false` then. The file was synced.
+    /// Renames the synced file. Returns `false` if the name exists.
     pub(super) async fn publish(mut self, name: PathBuf) -> io::Result<bool> {
         let from = self.path.clone();
         let renamed = blocking(move || {
             let renamed = match renameat_with(CWD, &from, CWD, &name, RenameFlags::NOREPLACE) {
                 Ok(()) => true,
                 Err(rustix::io::Errno::EXIST) => return Ok(false),
-                // Not every file system can; a link fails when the name is taken, too.
+                // Not every file system supports that. A link also fails if the name exists.
                 Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOSYS) => {
                     match fs::hard_link(&from, &name) {
                         Ok(()) => false,

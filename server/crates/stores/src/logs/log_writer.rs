@@ -23,7 +23,7 @@ const OPEN_TAIL_BYTES_MAX: usize = 4 * 1024;
 const CLOSED_TAIL_BYTES_MAX: usize = 1024;
 /// Each attempt leaves a short segment, and the record has a size limit.
 const SEGMENTS_MAX: usize = 2_000;
-/// A source that never runs dry still gets its record written after so many reads.
+/// A source that never runs dry still gets its record written after this many reads.
 const READS_PER_ROUND_MAX: usize = 48;
 const OBJECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// A job's end waits only briefly for its log, and an ended job without a record has an empty log.
@@ -48,7 +48,7 @@ pub struct LogWriter {
     /// The output from `open_start` on, which is in no full segment.
     open: Vec<u8>,
     open_start: u64,
-    /// So much of `open` is in short segments.
+    /// This much of `open` is in short segments.
     open_stored: usize,
     /// Segments to delete once the record no longer names them.
     obsolete: Vec<Segment>,

@@ -1,4 +1,5 @@
-//! The stored summary of what a job ran in Spark. `doyen.host.Summaries` makes and bounds it.
+//! The stored summary of what a job ran in Spark. `doyen.host.Summaries` creates it and limits its
+//! size.
 
 use doyen_core::records::context::IntentNumber;
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,7 @@ const CHARACTERS_MAX: usize = 1_000;
 const BYTES_MAX: usize = 12 * 1024;
 const MORE: &str = "more warnings are in the application's standard error";
 
-/// The first distinct warnings. If some were left out, the last one says so.
+/// The first distinct warnings. If some were dropped, the last one says so.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Warnings(Vec<String>);
 

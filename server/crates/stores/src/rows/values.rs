@@ -13,7 +13,7 @@ use serde::Serialize;
 use std::io::{self, Write};
 use std::ops::Range;
 
-/// The most text in a buffer. An array of nulls is far larger as text than as Arrow.
+/// The maximum text in a buffer. An array of nulls is far larger as text than as Arrow.
 const TEXT_BYTES_MAX: usize = 32 * 1024 * 1024;
 const MICROS_PER_DAY: i64 = 86_400_000_000;
 
@@ -26,7 +26,7 @@ pub(crate) fn is_null(array: &dyn Array, row: usize) -> bool {
     array.data_type() == &DataType::Null || array.is_null(row)
 }
 
-/// The cells of one row for people, each cut to so many characters; `None` for a null.
+/// The cells of one row for display, each cut to a number of characters; `None` for a null.
 pub fn cells(
     batch: &RecordBatch,
     row: usize,

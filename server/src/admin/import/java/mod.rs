@@ -9,7 +9,8 @@ mod stream;
 use serde_json::{Map, Value};
 use stream::{DEPTH_MAX, DecodeError, HEADER, Node, Object};
 
-/// The most JSON of one result, roughly. References let a small stream stand for any amount.
+/// The maximum size of one result's JSON, roughly. References let a small stream stand for any
+/// amount.
 const JSON_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// What a value counts for besides its text.
 const VALUE_BYTES: usize = 16;

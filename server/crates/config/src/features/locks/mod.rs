@@ -88,7 +88,7 @@ impl Locks {
             .map(|(key, rule)| (key.as_str(), rule.value()))
     }
 
-    /// The rules of a misspelt role would bind nobody.
+    /// The rules of a misspelt role would apply to no user.
     pub(crate) fn verify(&self, access: &AccessSettings, report: &mut Report) {
         if self.roles.is_empty() || !report.errors.is_empty() {
             return;

@@ -1,7 +1,7 @@
-//! The local cache of binaries: files that engines can open, made from any [`BinaryDao`].
+//! The local cache of binaries: files that engines can open, fetched from any [`BinaryDao`].
 //!
-//! The predecessor's `spark.jobserver.daorootdir`. Files are named by their content, so that a name
-//! means one content for ever; several processes may share the folder.
+//! This is spark-jobserver's `spark.jobserver.daorootdir`. Files are named by the hash of their
+//! content, so they never change, and several processes may share the folder.
 
 use super::temporary::{self, Temporary, at, blocking};
 use doyen_runtime::store::{BinaryDao, BinaryError};
@@ -15,14 +15,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::SystemTime;
 
-/// The default bound of all files together.
+/// The default limit of all files together.
 pub const CACHE_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 
 /// The folder of temporaries inside of the cache.
 const TEMPORARIES: &str = "tmp";
 
-/// A folder of cached binaries, bounded; the least recently used files go first. A file above the
-/// bound stays alone, until the next download: what a server has accepted must be able to run.
+/// A folder of cached binaries with a size limit; the least recently used files are evicted first.
+/// A file above the limit stays, alone, until the next download: a binary that a server has
+/// accepted must be able to run.
 #[derive(Debug)]
 pub struct BinaryCache {
     folder: PathBuf,
@@ -32,16 +33,18 @@ pub struct BinaryCache {
 }
 
 impl BinaryCache {
-    /// Opens a cache in `folder`, makes it if needed, and removes old temporary files.
+    /// Opens a cache in `folder`, creates it if needed, and removes old temporary files.
     ///
     /// # Errors
-    /// When the folder cannot be made or read; the path is named. [`io::ErrorKind::InvalidInput`]
-    /// when others could change what lies there: another folder must be configured.
+    ///
+    /// The folder cannot be created or read; the error names the path.
+    /// [`io::ErrorKind::InvalidInput`] if other users could change its files: another folder must
+    /// be configured.
     pub fn open(folder: &Path, bytes_max: u64) -> Result<Self, BinaryError> {
         check_link(folder).map_err(at(folder))?;
         let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
         made.map_err(at(folder))?;
-        // The way to it may be a link, as systemd makes them.
+        // The path may include a link, as systemd creates them.
         let folder = fs::canonicalize(folder).map_err(at(folder))?;
         prepare(&folder)?;
         let temporaries = folder.join(TEMPORARIES);
@@ -53,14 +56,15 @@ impl BinaryCache {
         })
     }
 
-    /// The path of a file with the content of this hash, downloaded if it is not here yet.
+    /// The path of the file with this hash, which is downloaded if it is not cached.
     ///
-    /// `hash` is the SHA-256 in lower-case hex, also in the predecessor's form without leading
-    /// zeros; it is the object's name in `dao`. `extension` is `jar`, `egg`, `whl`, …
+    /// `hash` is the SHA-256 in lower-case hex, or spark-jobserver's form without leading zeros; it
+    /// is the object's name in `dao`. `extension` is `jar`, `egg`, `whl`, …
     ///
     /// # Errors
-    /// What `dao` says; [`BinaryError::Content`] when the object is of another content, or
-    /// hash or extension are none. Nothing is left behind then.
+    ///
+    /// Those of `dao`, or [`BinaryError::Content`] if the object has another hash, or the hash or
+    /// extension is malformed. No file is left behind.
     pub async fn fetch(
         &self,
         dao: &dyn BinaryDao,
@@ -76,7 +80,7 @@ impl BinaryCache {
         }
         match self.download(dao, hash, &path).await {
             Err(error) if is_full(&error) => {
-                // Files that can be fetched again give way on a full disk.
+                // On a full disk, files that can be fetched again are evicted.
                 self.make_room(self.bytes_max).await?;
                 self.download(dao, hash, &path).await?;
             }
@@ -131,7 +135,7 @@ impl BinaryCache {
         touched.await.map_err(at(path))
     }
 
-    /// Removes the least recently used files until so many bytes more fit.
+    /// Removes the least recently used files until `bytes` more fit.
     async fn make_room(&self, bytes: u64) -> Result<(), BinaryError> {
         let folder = self.folder.clone();
         let keep = self.bytes_max.saturating_sub(bytes);
@@ -165,8 +169,8 @@ pub fn inspect(folder: &Path) -> io::Result<()> {
     existing.try_for_each(|folder| check_ours(folder))
 }
 
-/// Makes the folders, and sees that they are ours. Below `/tmp` somebody cleans them away after some days
-/// without use, and anybody may make them anew.
+/// Creates the folders, and checks that they are ours. Below `/tmp` they are cleaned up after some
+/// days without use, and any user may create them again.
 fn prepare(folder: &Path) -> Result<(), BinaryError> {
     let temporaries = folder.join(TEMPORARIES);
     let made = DirBuilder::new()
@@ -180,7 +184,7 @@ fn prepare(folder: &Path) -> Result<(), BinaryError> {
     Ok(())
 }
 
-/// Where everybody may make links, as in `/tmp`, one of another user leads where that user wants.
+/// Where any user may create links, as in `/tmp`, another user's link may point anywhere.
 fn check_link(folder: &Path) -> io::Result<()> {
     // Without a slash at its end, which would follow the link.
     let folder: PathBuf = folder.components().collect();
@@ -203,7 +207,7 @@ fn refusal(text: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, text)
 }
 
-/// Jobs run what lies here: whoever may write into it, or made it for us, could change that.
+/// Jobs run these files, so no other user may own the folder or write to it.
 fn check_ours(folder: &Path) -> io::Result<()> {
     let found = fs::symlink_metadata(folder)?;
     let ours = found.is_dir() && found.uid() == rustix::process::getuid().as_raw();
@@ -240,7 +244,7 @@ fn cached(folder: &Path) -> io::Result<Vec<(SystemTime, u64, PathBuf)>> {
 
 fn file_name(hash: &str, extension: &str) -> Result<String, BinaryError> {
     let is_hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-    // The predecessor's form has 32 digits at least.
+    // spark-jobserver's form has at least 32 digits.
     if !(32..=64).contains(&hash.len()) || !hash.bytes().all(is_hex) {
         return Err(BinaryError::Content(format!(
             "`{hash}` is not a SHA-256 in lower-case hex"

@@ -9,17 +9,17 @@
 //!   job_results/<job>              its results, the same
 //! ```
 //!
-//! | what HDFS or the crate does | what is done here |
+//! | behaviour of HDFS or the crate | how it is handled |
 //! | --- | --- |
-//! | a NameNode that hangs is waited for without end, also when the other one is active | `names.rs`: every call has a bound; then each NameNode is asked by itself |
-//! | the NameNode offers a dead DataNode for minutes, the crate takes it | `upload.rs`: new names and fewer replicas, which are made up for later |
-//! | a write that lost a DataNode looks for another one, and fails without | policy `NEVER`: the others go on |
-//! | a close that fails may have closed the file; one that succeeds may have lost bytes | the lease is recovered, the length compared |
+//! | the crate waits forever for a hung NameNode, even if the other one is active | `names.rs`: every request has a timeout, after which each NameNode is probed |
+//! | the NameNode offers a dead DataNode for minutes, and the crate accepts it | `upload.rs`: retries with new names and fewer replicas, which are added later |
+//! | a write that lost a DataNode needs a replacement, and fails without one | policy `NEVER`: the others continue |
+//! | a close that fails may have closed the file; one that succeeds may have lost bytes | the lease is recovered, and the length compared |
 //! | a dropped writer keeps its connections | a task ends each writer |
-//! | `create` with `overwrite` takes a file from a live writer | every file has a random name until it is whole |
-//! | reading past the end panics | only what is there is asked for |
-//! | the library of Kerberos stops its thread, for a minute when a KDC hangs | `apart.rs` beside this folder: threads of its own |
-//! | exceptions with their stack traces | `trouble.rs`: one line, the place, the remedy |
+//! | `create` with `overwrite` takes a file from a live writer | every file has a random name until it is complete |
+//! | reading past the end panics | reads stop at the file's length |
+//! | the Kerberos library blocks its thread, for a minute if a KDC hangs | `apart.rs` beside this folder: dedicated threads |
+//! | exceptions include their stack traces | `failure.rs`: one line, with the place and the remedy |
 //!
 //! | failure | effect |
 //! | --- | --- |
@@ -69,18 +69,18 @@ pub struct HdfsOptions {
     /// Where `core-site.xml` and `hdfs-site.xml` lie; `None`: `HADOOP_CONF_DIR`, else
     /// `HADOOP_HOME/etc/hadoop`.
     pub config_dir: Option<PathBuf>,
-    /// Who we are without Kerberos; `None`: `HADOOP_USER_NAME`, else the user of this process.
+    /// The user without Kerberos; `None`: `HADOOP_USER_NAME`, else the user of this process.
     pub user: Option<String>,
-    /// Who we are with Kerberos; `None`: the principal of the ticket cache.
+    /// The Kerberos principal; `None`: that of the ticket cache.
     pub kerberos_principal: Option<String>,
     /// The key of the principal; `None`: its tickets are in the cache.
     pub kerberos_keytab: Option<PathBuf>,
-    /// The bound of one answer of a NameNode.
+    /// The timeout of one request to a NameNode.
     pub call_timeout: Duration,
 }
 
 impl HdfsOptions {
-    /// This folder, with the usual time.
+    /// The options for this folder, with the default timeout.
     #[must_use]
     pub fn new(dir: &str) -> Self {
         Self {
@@ -93,10 +93,11 @@ impl HdfsOptions {
         }
     }
 
-    /// Whether this names a folder of HDFS; HDFS itself is not asked.
+    /// Validates the options without contacting HDFS.
     ///
     /// # Errors
-    /// What is wrong.
+    ///
+    /// The first invalid option.
     pub fn check(&self) -> Result<(), HdfsConfigError> {
         site::Site::find(self).map(|_| ())
     }
@@ -123,20 +124,20 @@ impl HdfsOptions {
         environment
     }
 
-    /// Whether Hadoop's files say that everybody shows a ticket of Kerberos.
+    /// Whether Hadoop's files require Kerberos.
     #[must_use]
     pub fn has_kerberos(&self) -> bool {
         site::Site::find(self).is_ok_and(|site| site.has_kerberos)
     }
 }
 
-/// Why binaries in HDFS cannot be opened at all. Nothing was asked yet.
+/// Why the binary store in HDFS cannot be opened. No request was sent.
 #[derive(Debug, thiserror::Error)]
 pub enum HdfsConfigError {
-    /// The folder cannot be understood.
+    /// The folder's URL is malformed.
     #[error("`{dir}` is not an HDFS folder ({reason}): write e.g. hdfs://namenode:8020/doyen")]
     Dir {
-        /// What was written.
+        /// The configured value.
         dir: String,
         /// What is wrong.
         reason: String,
@@ -154,7 +155,7 @@ pub enum HdfsConfigError {
     Client {
         /// The HDFS.
         url: String,
-        /// What the client says.
+        /// The client's error.
         reason: String,
     },
 }

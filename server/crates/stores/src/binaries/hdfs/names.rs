@@ -1,8 +1,8 @@
-//! Calls to the NameNodes: each ends in time, whatever they do.
+//! Requests to the NameNodes, each with a timeout.
 //!
-//! The crate waits for ever on a NameNode that hangs, and its client of a pair stays with it when
-//! the other one has become active. So each call has a bound; after one that was not answered each
-//! NameNode is asked by a client of its own, and a new client begins with the one that answers.
+//! The crate waits forever for a NameNode that hangs, and stays with it after the other one of its
+//! pair has become active. So after a timeout each NameNode is probed by its own client, and a new
+//! client starts with the one that responds.
 
 use super::dial::{self, Addresses, ProbeRuntime};
 use super::site::Site;
@@ -21,11 +21,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
-/// The pause before a call that may succeed soon is made again.
+/// The pause before a request is retried.
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// What the NameNode's clock said is believed for so long.
+/// How long a reading of the NameNode's clock is used.
 const CLOCK_HOLDS: Duration = Duration::from_secs(600);
-/// `-1` of Java, by which a time is left as it is.
+/// Java's `-1`, which leaves a time unchanged.
 const UNCHANGED: u64 = u64::MAX;
 /// Folders and files are for this user alone.
 const FOLDER_MODE: u32 = 0o700;
@@ -38,7 +38,7 @@ pub(super) struct NameNodes {
     is_located: AtomicBool,
     options: HdfsOptions,
     client: RwLock<Current>,
-    /// Held by whoever probes the NameNodes; when the last probe ended.
+    /// Held while the NameNodes are probed. The value is when the last probe ended.
     connecting: tokio::sync::Mutex<Option<Instant>>,
     /// When the NameNode's clock was read, and what it said, in milliseconds since 1970.
     clock: Mutex<Option<(Instant, u64)>>,
@@ -55,7 +55,7 @@ struct Current {
 }
 
 impl NameNodes {
-    /// Asks nobody yet.
+    /// Sends no request yet.
     pub(super) fn new(options: HdfsOptions) -> Result<Self, HdfsConfigError> {
         let site = Site::find(&options)?;
         let addresses = Addresses::new();
@@ -83,12 +83,12 @@ impl NameNodes {
         })
     }
 
-    /// The bound of one answer.
+    /// The timeout of one request.
     pub(super) const fn call(&self) -> Duration {
         self.options.call_timeout
     }
 
-    /// The bound of a step that moves data: DataNodes have a call's time each to take part.
+    /// The timeout of a step that moves data. It allows a request's timeout for each DataNode.
     pub(super) const fn data_step(&self) -> Duration {
         self.options.call_timeout.saturating_mul(3)
     }
@@ -98,8 +98,8 @@ impl NameNodes {
         current.clone()
     }
 
-    /// Makes a call until it is answered, for two calls' time, or three in safe mode. A call that
-    /// changes something may be carried out and made again: who asks must bear that.
+    /// Retries a request until it gets a response, for two timeouts, or three in safe mode. A
+    /// request may be applied and then repeated, so callers must tolerate that.
     pub(super) async fn ask<T, F>(&self, call: impl Fn(Client) -> F) -> Result<T, Trouble>
     where
         F: Future<Output = hdfs_native::Result<T>>,
@@ -148,9 +148,9 @@ impl NameNodes {
         Ok(())
     }
 
-    /// After silence: a new client, since a connection that was cut off stays silent for minutes
-    /// after the network has healed. The NameNode of a pair that answers as the active one comes
-    /// first in it. While none answers the client stays: the crate would not close its connection.
+    /// Replaces the client after a timeout, since a partitioned connection stays silent for minutes
+    /// after the network has healed. The new client tries the active NameNode of a pair first.
+    /// While none responds the old client stays, because the crate would not close its connection.
     async fn connect_anew(&self, silent: u64) -> Trouble {
         if self.current().number != silent {
             return Trouble::silent(self.call());
@@ -197,8 +197,9 @@ impl NameNodes {
         }
     }
 
-    /// Whether a NameNode of a pair has what another one did not know: one that stood still calls
-    /// itself active until its next write, and answers from before. It is asked last from now on.
+    /// Whether the other NameNode of a pair has a file that this one lacks. A NameNode that was
+    /// paused considers itself active until its next write, and serves stale reads. It is tried
+    /// last from now on.
     pub(super) async fn another_has(&self, path: &str) -> bool {
         if self.site.service.is_none() {
             return false;
@@ -211,7 +212,7 @@ impl NameNodes {
         found.is_some()
     }
 
-    /// The first NameNode that answers as the active one and has this, each asked by itself.
+    /// The first NameNode that responds as active and has this path. Each is queried separately.
     async fn one_that_has(&self, path: &str) -> Option<&str> {
         let runtime = &ProbeRuntime::start();
         let addresses = &self.current().addresses;
@@ -250,15 +251,15 @@ impl NameNodes {
             .await
     }
 
-    /// Removes a file; one that is not there is removed already.
+    /// Removes a file. A missing file is no error.
     pub(super) async fn delete(&self, path: &str) -> Result<(), Trouble> {
         self.ask(|client| async move { client.delete(path, false).await })
             .await
             .map(|_| ())
     }
 
-    /// Gives a file another name unless something has it. Makes the folder when it is missing, and
-    /// knows a rename again whose answer was lost.
+    /// Renames a file unless the target exists. Creates a missing folder, and recognises an earlier
+    /// rename whose response was lost.
     pub(super) async fn rename(&self, from: &str, to: &str) -> Result<(), Trouble> {
         let rename = || self.ask(|client| async move { client.rename(from, to, false).await });
         let missing = match rename().await {
@@ -270,12 +271,13 @@ impl NameNodes {
             self.make_folder(folder).await?;
             return rename().await;
         }
-        // Nobody else knows `from`: it is `to` by now, or somebody took it from there again.
+        // No other client knows `from`, so it has become `to`, which may have been moved again
+        // since.
         self.status(to).await.map(|_| ()).map_err(|_| missing)
     }
 
-    /// Makes the folder for what is being written: who may do that may store objects, once HDFS has
-    /// left safe mode.
+    /// Creates the folder for temporary files. A user who may do that may store objects, once HDFS
+    /// has left safe mode.
     pub(super) async fn prepare(&self) -> Result<(), Trouble> {
         self.make_folder(&self.temporaries()).await
     }
@@ -299,7 +301,7 @@ impl NameNodes {
             .await
     }
 
-    /// Makes a file as young as a new one.
+    /// Resets a file's age.
     pub(super) async fn renew(&self, path: &str) -> Result<(), Trouble> {
         let now = self.now().await?;
         self.ask(|client| async move { client.set_times(path, now, UNCHANGED).await })
@@ -313,7 +315,8 @@ impl NameNodes {
         Ok(Duration::from_millis(age))
     }
 
-    /// The time of the NameNode's clock, which stamps files. It is not told; so a folder is made.
+    /// The time on the NameNode's clock. No request returns it, so this creates a folder and reads
+    /// its timestamp.
     async fn now(&self) -> Result<u64, Trouble> {
         let known = *self.clock.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((at, said)) = known.filter(|(at, _)| at.elapsed() < CLOCK_HOLDS) {
@@ -361,8 +364,8 @@ fn build(
     runtime: Option<Handle>,
 ) -> Result<Client, HdfsConfigError> {
     let millis = options.call_timeout.as_millis().to_string();
-    // The defaults are minutes; and a write that lost a DataNode is to go on with the others,
-    // where the default wants a new one and fails without.
+    // The default timeouts are minutes. A write that lost a DataNode should continue with the
+    // others; by default it needs a replacement, and fails without one.
     let attempts = if order.is_some() { "3" } else { "0" };
     let mut properties: BTreeMap<String, String> = [
         ("dfs.client.failover.max.attempts", attempts),

@@ -1,4 +1,4 @@
-//! Whether HDFS is reached: asked now and then, so that nobody who wants to know need wait.
+//! Probes HDFS periodically, so that callers learn its availability without waiting.
 
 use super::HdfsOptions;
 use super::names::NameNodes;
@@ -8,14 +8,14 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The pause between two questions.
+/// The pause between two probes.
 const ASKED_EVERY: Duration = Duration::from_secs(5);
 
-/// What the last question found.
+/// The result of the last probe.
 pub(super) struct Reached(Arc<Mutex<Reach>>);
 
 impl Reached {
-    /// Asks from now on, until the NameNodes are dropped; the log tells each change.
+    /// Probes until the NameNodes are dropped, and logs each change.
     pub(super) fn watch(names: &Arc<NameNodes>) -> Self {
         let place = place(names);
         let first = Reach::NotYet(format!("{place} has not answered yet"));
@@ -76,10 +76,11 @@ fn place(names: &NameNodes) -> String {
     format!("{}{}/doyen", names.site.url, names.site.folder)
 }
 
-/// Asks once and changes nothing.
+/// Probes once, and changes nothing.
 ///
 /// # Errors
-/// Why HDFS is out of reach, and what to do about it.
+///
+/// Why HDFS is unavailable, and the remedy.
 pub async fn ask(options: HdfsOptions) -> Result<(), String> {
     let names = NameNodes::new(options).map_err(|error| error.to_string())?;
     let folder = format!("{}/", names.site.folder);

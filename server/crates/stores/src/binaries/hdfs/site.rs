@@ -7,9 +7,9 @@ use anyhow::{Context as _, anyhow, bail};
 use std::path::PathBuf;
 use url::Url;
 
-/// A NameNode listens here when nothing else is said.
+/// The default port of a NameNode.
 const PORT: u16 = 8020;
-/// The block of a file when nothing else is said.
+/// The default block size.
 const BLOCK_BYTES: u64 = 128 * 1024 * 1024;
 
 /// An HDFS and a folder of it.
@@ -17,7 +17,7 @@ const BLOCK_BYTES: u64 = 128 * 1024 * 1024;
 pub(super) struct Site {
     /// `hdfs://HOST:PORT`, or `hdfs://NAME` of a name service.
     pub(super) url: String,
-    /// The folder, without a slash behind it.
+    /// The folder, without a trailing slash.
     pub(super) folder: String,
     pub(super) service: Option<NameService>,
     /// What `core-site.xml` and `hdfs-site.xml` say.
@@ -26,7 +26,7 @@ pub(super) struct Site {
     pub(super) replication: Option<u32>,
     /// Bytes of a block of new files.
     pub(super) block_bytes: u64,
-    /// Whether everybody shows a ticket of Kerberos.
+    /// Whether Kerberos is required.
     pub(super) has_kerberos: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The objects: files of HDFS that become visible whole or not at all.
+//! The objects, as files of HDFS that become visible atomically.
 
 use super::names::NameNodes;
 use super::reach::Reached;
@@ -16,11 +16,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Age from which a temporary file belongs to nobody: no upload lasts so long.
+/// A temporary file of this age is abandoned: no upload lasts that long.
 const LEFTOVER_AFTER: Duration = Duration::from_secs(24 * 3600);
-/// The longest escaped name: HDFS takes 255 bytes, and there is more before it while it is taken away.
+/// The longest escaped name. HDFS allows 255 bytes, and a sweep adds a prefix while it moves the
+/// object aside.
 const NAME_BYTES_MAX: usize = 200;
-/// Between the name of a temporary file and that of the object that it is.
+/// Separates a temporary file's own name from that of the object that it holds.
 const TAKEN: &str = ".is.";
 /// A position in the list of the overflow begins with this; no escaped name does.
 const OVERFLOW_START: &str = "/";
@@ -29,14 +30,16 @@ const OVERFLOW_START: &str = "/";
 pub struct HdfsBinaries {
     names: Arc<NameNodes>,
     reach: Reached,
-    /// The list behind the last page, so that the next one need not begin at the front.
+    /// The rest of the listing after the last page, so that the next page need not start from the
+    /// beginning.
     listing: Mutex<Option<(String, ListStatusIterator)>>,
 }
 
 impl HdfsBinaries {
-    /// Reads the configuration, and begins to ask whether HDFS is reached. Needs tokio.
+    /// Reads the configuration, and starts probing HDFS. Needs tokio.
     ///
     /// # Errors
+    ///
     /// The configuration names no HDFS.
     pub fn open(options: HdfsOptions) -> Result<Self, HdfsConfigError> {
         let names = Arc::new(NameNodes::new(options)?);
@@ -106,8 +109,8 @@ impl HdfsBinaries {
         }
     }
 
-    /// An object that a sweep has taken away. A put may have renewed it just before, and a sweep that
-    /// stalls does not bring it back.
+    /// An object that a sweep has moved aside. A put may have renewed it just before, and a stalled
+    /// sweep does not move it back.
     async fn find_taken(
         &self,
         name: &str,
@@ -123,7 +126,7 @@ impl HdfsBinaries {
         Ok(None)
     }
 
-    /// The copies of an object that sweeps have taken away.
+    /// The copies of an object that sweeps have moved aside.
     async fn taken(&self, name: &str) -> Result<Vec<String>, Trouble> {
         let end = format!("{TAKEN}{}", escape(name));
         let paths = self.temporaries().await?.into_iter().map(|file| file.path);
@@ -143,7 +146,7 @@ impl HdfsBinaries {
         Ok(self.names.ask(list).await?.0)
     }
 
-    /// Where the predecessor has what we call so.
+    /// spark-jobserver's path for the object of this name.
     fn of_predecessor(&self, name: &str) -> Option<String> {
         let folder = &self.names.site.folder;
         let plain = |text: &str| !text.is_empty() && escape(text) == text;
@@ -163,7 +166,7 @@ impl HdfsBinaries {
         move |trouble| trouble.at(&url, &path)
     }
 
-    /// The length of an object that is there, which is as young as a new one from now on.
+    /// Resets the age of an object and returns its length; `None` if it does not exist.
     async fn renew(&self, path: &str) -> Result<Option<u64>, Trouble> {
         if there(self.names.renew(path).await)?.is_none() {
             return Ok(None);
@@ -188,7 +191,7 @@ impl HdfsBinaries {
         let (files, more) = listed.await?;
         let mut found = ObjectPage::default();
         for file in &files {
-            // What was not written by us has no place here and no name.
+            // Files that we did not write are skipped.
             if let Some(name) = unescape(last_part(file)) {
                 found.objects.push((name, self.names.age(file).await?));
             }
@@ -216,7 +219,7 @@ impl HdfsBinaries {
         Ok(())
     }
 
-    /// What is not there is as good as young.
+    /// A missing object counts as young.
     async fn is_young(&self, path: &str, than: Duration) -> Result<bool, Trouble> {
         match there(self.names.status(path).await)? {
             Some(file) => Ok(self.names.age(&file).await? < than),
@@ -228,9 +231,9 @@ impl HdfsBinaries {
         if self.is_young(path, than).await? {
             return Ok(false);
         }
-        // HDFS has no lock. A put may renew the object right now: so it is taken away, looked at
-        // once more where nobody else can change it, and brought back if it is young.
-        // If we do not get so far, the next sweep brings it back: its name tells where to.
+        // HDFS has no lock, and a put may renew the object right now. So it is moved aside, checked
+        // again where no other client can change it, and moved back if it is young. If this is
+        // interrupted, the next sweep moves it back: its name says where to.
         let name = path.rsplit('/').next().unwrap_or_default();
         let taken = format!("{}{TAKEN}{name}", self.names.temporary());
         if there(self.names.rename(path, &taken).await)?.is_none() {
@@ -245,7 +248,7 @@ impl HdfsBinaries {
         }
     }
 
-    /// An object that was taken away is there again, unless it was stored anew meanwhile.
+    /// Moves an object back, unless it was stored again meanwhile.
     async fn bring_back(&self, taken: &str, name: &str) -> Result<(), Trouble> {
         let path = format!("{}/{name}", self.folder());
         match there(self.publish(taken, &path).await.1) {
@@ -343,7 +346,7 @@ impl BinaryDao for HdfsBinaries {
     }
 }
 
-/// The files behind a name, as many as a page has, and the list if it has more.
+/// A page of the files after a name, and the listing if it has more.
 async fn page(
     client: Client,
     folder: String,

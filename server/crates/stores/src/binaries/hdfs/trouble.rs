@@ -1,4 +1,4 @@
-//! What goes wrong in HDFS, in the words of whoever must mend it.
+//! Classifies the errors of HDFS, and adds their remedies.
 
 use doyen_runtime::store::BinaryError;
 use doyen_support::net::dial::Step;
@@ -9,21 +9,21 @@ use std::time::Duration;
 /// `KRB5_KDC_UNREACH` of Kerberos' library.
 const KDC_UNREACHABLE: u32 = 2_529_639_068;
 
-/// What a failure means for whoever asked.
+/// What an error means for the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Nothing has this name.
     Missing,
     /// Something has this name.
     Taken,
-    /// A server is out of reach, or no NameNode is active.
+    /// A server is unavailable, or no NameNode is active.
     Away,
-    /// A server ended the connection: maybe no NameNode, maybe one that wants tickets of Kerberos, of
-    /// which Hadoop's files say nothing.
+    /// A server closed the connection. It may be no NameNode, or require Kerberos although Hadoop's
+    /// files do not say so.
     HungUp,
     /// A NameNode answers, and is not the active one of its pair.
     Standby,
-    /// No answer came in time: it may have been carried out.
+    /// No response came in time. The request may have been applied.
     Silent,
     /// The NameNode takes no changes yet.
     SafeMode,
@@ -35,11 +35,11 @@ pub(super) enum Kind {
     Quota,
     /// The folder has as many entries as HDFS allows.
     FolderFull,
-    /// This user may not.
+    /// Permission denied.
     Denied,
-    /// HDFS does not know who we are.
+    /// HDFS did not authenticate this client.
     Unknown,
-    /// Nobody gives tickets: Kerberos is out of reach.
+    /// The Kerberos KDC is unavailable.
     NoTickets,
     /// The library of Kerberos is not installed.
     NoLibrary,
@@ -49,7 +49,7 @@ pub(super) enum Kind {
     Other,
 }
 
-/// A failure: what it means, and what HDFS said, in one line.
+/// An error's kind, and HDFS's message in one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Trouble {
     pub(super) kind: Kind,
@@ -62,19 +62,19 @@ impl Trouble {
         Self { kind, said }
     }
 
-    /// No answer within this time.
+    /// No response within this time.
     pub(super) fn silent(limit: Duration) -> Self {
         let cause = format!("no answer within {limit:?}");
         Self::new(Kind::Silent, Step::Response.failed("the NameNode", cause))
     }
 
-    /// No answer within this time while data moved, which mostly waits for a DataNode.
+    /// A transfer made no progress within this time, usually because of a DataNode.
     pub(super) fn stalled(limit: Duration) -> Self {
         let said = format!("no answer within {limit:?} while data moved");
         Self::new(Kind::DataNode, said)
     }
 
-    /// Of a call that moves data: a connection that fails is mostly one to a DataNode.
+    /// The error of a transfer, where a failed connection is usually one to a DataNode.
     pub(super) fn of_data(error: HdfsError) -> Self {
         let mut trouble = Self::from(error);
         if matches!(trouble.kind, Kind::Away | Kind::Other) {
@@ -83,7 +83,7 @@ impl Trouble {
         trouble
     }
 
-    /// Whether the same call may succeed in a moment.
+    /// Whether a retry may succeed soon.
     pub(super) const fn may_pass(&self) -> bool {
         matches!(
             self.kind,
@@ -144,7 +144,7 @@ impl Trouble {
         BinaryError::Backend(io::Error::new(self.error_kind(), text))
     }
 
-    /// Callers try again after those of a connection.
+    /// Callers retry the kinds that mean a failed connection.
     const fn error_kind(&self) -> ErrorKind {
         match self.kind {
             Kind::Away | Kind::HungUp | Kind::Standby | Kind::NoTickets => {

@@ -1,7 +1,7 @@
-//! A file of HDFS that is written under a temporary name.
+//! Writes a file to HDFS under a temporary name.
 //!
-//! A task of its own writes, so that it can end and clean up when whoever put the object has given
-//! up: a writer of the crate that is dropped keeps its DataNodes busy for ever.
+//! A separate task writes, so that it can clean up after the caller has gone: a dropped writer of
+//! the crate keeps its DataNodes busy forever.
 
 use super::names::NameNodes;
 use super::trouble::{Kind, Trouble};
@@ -26,7 +26,7 @@ const SLOW: Duration = Duration::from_secs(1);
 const ONE_BLOCK_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 /// An abandoned writer ends by itself after the crate's minute without an acknowledgement.
 const ABANDONED: Duration = Duration::from_secs(150);
-/// The pause between two looks whether a file is closed, or whole.
+/// How often it is checked whether a file is closed, or complete.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// A closed file of the right length; deleted when dropped before it was published.
@@ -68,7 +68,7 @@ pub(super) async fn write(
     let mut writing = tokio::spawn(carry(Arc::clone(names), pieces));
     let limit = names.data_step();
     loop {
-        // `None` ends the content; without it the task knows that this put was given up.
+        // `None` ends the content. Without it, the task knows that this put was cancelled.
         let piece = content.next().await.transpose()?;
         let is_last = piece.is_none();
         match timeout(limit, sender.send(piece)).await {
@@ -119,10 +119,10 @@ async fn carry(
     })
 }
 
-/// Opens a file and writes the first bytes, by which its DataNodes are found. The NameNode offers
-/// a dead one for minutes, and the crate takes what is offered: so tries under new names, with
-/// fewer replicas. Tells how many the file should have, if it has fewer. When these bytes are the
-/// whole content, as they mostly are, the file is closed, too: that can fail for the same reasons.
+/// Opens a file and writes the first bytes, which selects its DataNodes. The NameNode offers a dead
+/// one for minutes, and the crate accepts it, so this retries under new names, with fewer replicas.
+/// Returns the intended replication if the file has less. If these bytes are the whole content, as
+/// is usual, it also closes the file, which can fail for the same reasons.
 async fn begin(
     names: &Arc<NameNodes>,
     first: Bytes,
@@ -191,7 +191,7 @@ impl Open {
         block: u64,
     ) -> Result<Self, Trouble> {
         let created = names.ask(|client| {
-            // A name for each try: one whose answer was lost has the name and the lease.
+            // Each attempt has a new name: one whose response was lost holds its name and lease.
             let path = names.temporary();
             let mut options = WriteOptions::default()
                 .permission(FILE_MODE)
@@ -218,7 +218,7 @@ impl Open {
         Ok(())
     }
 
-    /// Sees that all DataNodes of the block take it: each may be dead.
+    /// Checks that all DataNodes of the block accept it, since any may be dead.
     async fn sync(&mut self, limit: Duration) -> Result<(), Trouble> {
         let writer = Arc::clone(&self.writer);
         // Never dropped in the middle: the writer would forget its DataNodes, and keep them busy.
@@ -242,7 +242,7 @@ impl Open {
         Ok(())
     }
 
-    /// Closes the file and sees that it is whole.
+    /// Closes the file, and checks that it is complete.
     async fn close(mut self, names: &NameNodes) -> Result<(Temporary, u64), Trouble> {
         let path = &self.temporary.path.clone();
         if !self.is_closed && self.end(names.data_step()).await.is_err() {
@@ -256,15 +256,16 @@ impl Open {
             let said = format!("{found} of {} bytes arrived", self.length);
             return Err(Trouble::new(Kind::DataNode, said));
         }
-        // A NameNode may close a file before a DataNode has told of its last block
-        // (`dfs.namenode.file.close.num-committed-allowed`): until then readers get it without that block.
+        // A NameNode may close a file before a DataNode has reported its last block
+        // (`dfs.namenode.file.close.num-committed-allowed`): until then readers get it without that
+        // block.
         let is_whole =
             |client: Client| async move { Ok(client.read(path).await?.file_length() == found) };
         until(names, is_whole).await?;
         Ok((self.temporary, self.length))
     }
 
-    /// Lets go of the DataNodes, then deletes the file.
+    /// Releases the DataNodes, then deletes the file.
     fn abandon(mut self) {
         tokio::spawn(async move {
             let _ = self.end(ABANDONED).await;
@@ -273,8 +274,8 @@ impl Open {
     }
 }
 
-/// Polls the NameNode until the answer is `true`, for at most the timeout of one request. A NameNode
-/// that keeps answering `false` is well, and waits for a DataNode.
+/// Polls the NameNode until the answer is `true`, for at most the timeout of one request. A
+/// NameNode that keeps answering `false` is healthy, and waits for a DataNode.
 async fn until<F: Future<Output = hdfs_native::Result<bool>>>(
     names: &NameNodes,
     question: impl Fn(Client) -> F,
