@@ -68,14 +68,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drivers_heartbeats_are_spread_over_the_second() {
+    fn driver_heartbeats_are_spread() {
         let phase = |driver| Clock::of_driver(Incarnation(driver)).start % 1_000_000_000;
         let phases: std::collections::BTreeSet<_> = (0..1_000).map(phase).collect();
         assert_eq!(phases.len(), 50);
     }
 
     #[test]
-    fn a_clock_begins_a_moment_ago_and_does_not_step_back() {
+    fn starts_recently_and_is_monotonic() {
         let clock = Clock::start();
         let mut last = clock.now();
         assert!(last.as_millis() < 10_000, "{last} since start");

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_name_of_this_machine_is_taken_off_loopback() {
+    fn only_own_name_leaves_loopback() {
         for (host, address, machine, expected) in [
             ("a.example.org", "127.0.1.1", "other", true),
             ("a.example.org", "127.0.0.1", "A\n", true),

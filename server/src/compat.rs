@@ -445,7 +445,7 @@ mod tests {
     use tracing_subscriber::filter::Targets;
 
     #[test]
-    fn a_log_filter_follows_a_module_that_has_moved() {
+    fn log_filter_follows_moved_module() {
         for (filter, target, level) in [
             (
                 "doyen::store::zookeeper=debug",

@@ -28,20 +28,20 @@ fn main() -> Result<ExitCode> {
         return Ok(counter::main());
     }
     // As much of a harness as `cargo test` and nextest need.
-    let name = "the_counter_survives_kill_9_of_its_holder";
+    let name = "survives_kill_of_its_holder";
     if has("--ignored") {
         return Ok(ExitCode::SUCCESS);
     }
     if has("--list") {
         writeln!(stdout(), "{name}: test")?;
     } else {
-        the_counter_survives_kill_9_of_its_holder()?;
+        survives_kill_of_its_holder()?;
         writeln!(stdout(), "test {name} ... ok")?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn the_counter_survives_kill_9_of_its_holder() -> Result<()> {
+fn survives_kill_of_its_holder() -> Result<()> {
     let mut cluster = Cluster::start()?;
     cluster.wait(|cluster| cluster.joined == 2 && cluster.counts.len() >= 3)?;
     let last = *cluster.counts.iter().max().ok_or("no count")?;

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_store_in_memory_passes_the_conformance_suite() {
+    async fn metadata_passes_conformance() {
         let store = MemoryStore::new();
         check_metadata(|| Arc::new(store.clone())).await;
         let disturb = async {
@@ -276,13 +276,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_binaries_in_memory_pass_the_conformance_suite() {
+    async fn binaries_pass_conformance() {
         let store = MemoryBinaries::new();
         check_binaries(|| Arc::new(store.clone())).await;
     }
 
     #[tokio::test]
-    async fn an_object_that_is_put_again_is_young_again() {
+    async fn second_put_resets_age() {
         let store = MemoryBinaries::new();
         let day = Duration::from_secs(86_400);
         let content = || stream::iter([Ok(Bytes::from_static(b"x"))]).boxed();
@@ -295,8 +295,9 @@ mod tests {
         assert!(store.delete_older("a", day).await.unwrap());
     }
 
+    /// The commit is applied exactly once.
     #[tokio::test]
-    async fn a_lost_answer_is_unknown_and_carried_out_once() {
+    async fn lost_response_is_unknown() {
         let store = MemoryStore::new();
         store.lose_next_answer();
         assert_eq!(store.commit(create("1", "a")).await, CommitOutcome::Unknown);
@@ -305,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_away_store_does_nothing_and_tells_watchers_when_it_is_back() {
+    async fn outage_fails_operations_then_notifies_watchers() {
         let store = MemoryStore::new();
         let mut changes = store.watch().await;
         assert_eq!(changes.next().await, Some(Change::Everything));
@@ -321,7 +322,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_watcher_that_fell_behind_is_told_everything() {
+    async fn lagging_watcher_gets_everything() {
         let store = MemoryStore::new();
         let mut changes = store.watch().await;
         assert_eq!(changes.next().await, Some(Change::Everything));

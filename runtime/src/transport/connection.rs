@@ -164,8 +164,9 @@ mod tests {
     use tokio::io::AsyncReadExt;
     use tokio::time::Instant;
 
+    /// A peer that reads nothing for five seconds is disconnected.
     #[tokio::test(start_paused = true)]
-    async fn a_peer_that_reads_nothing_for_five_seconds_is_given_up_but_a_slow_one_is_not() {
+    async fn write_timeout_spares_slow_reader() {
         let (mut here, mut there) = tokio::io::duplex(16);
         let slow = tokio::spawn(async move {
             for _ in 0..4 {

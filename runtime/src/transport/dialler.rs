@@ -295,7 +295,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     #[tokio::test]
-    async fn a_refusal_is_not_reported_if_the_peer_connects_meanwhile() {
+    async fn incoming_connection_suppresses_refusal() {
         let closed = tokio::net::TcpSocket::new_v4().unwrap();
         closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let mut peer = me(2).identity;
@@ -328,7 +328,7 @@ mod tests {
 
     /// A server moved, and another process took its address.
     #[tokio::test]
-    async fn who_is_not_the_one_that_was_there_is_not_dialled_again_without_a_look_at_the_name() {
+    async fn wrong_peer_forces_a_look_up() {
         let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let there = other.local_addr().unwrap();
         tokio::spawn(async move { while other.accept().await.is_ok() {} });
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_from_20_ms_to_a_second_and_begin_anew_after_a_good_connection() {
+    fn backoff_doubles_and_resets() {
         let mut pause = Pause::new();
         let made: Vec<u128> = (0..8).map(|_| pause.next().as_millis()).collect();
         assert_eq!(made, [20, 40, 80, 160, 320, 640, 1_000, 1_000]);
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn the_dial_after_a_break_is_at_once_but_not_in_a_loop() {
+    fn immediate_redial_is_rate_limited() {
         let mut pause = Pause::new();
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn drivers_dial_a_lost_server_later_and_at_different_times() {
+    fn drivers_redial_later_and_spread() {
         let made = Instant::now();
         let first_pause = |address: &str, incarnation| {
             let mut pause = Pause::of(&Identity {

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_holds_for_its_secret_its_maker_and_its_hellos_only() {
+    fn covers_secret_prover_and_hellos() {
         let secret = Secret("s".into());
         let proof = prove(&secret, Prover::Dialler, b"one", b"two");
         assert_eq!(proof.len(), 32);

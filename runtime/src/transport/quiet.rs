@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_warning_a_second_and_the_next_one_tells_how_many_were_left_out() {
+    fn counts_suppressed_warnings() {
         let quiet = Quiet::default();
         let start = Instant::now();
         let admit = |ms| quiet.admit_at(start + Duration::from_millis(ms), "garbage");
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_redials_just_after_another_has_its_own_warning() {
+    fn each_cause_has_its_own_limit() {
         let quiet = Quiet::default();
         let start = Instant::now();
         let admit = |ms, cause| quiet.admit_at(start + Duration::from_millis(ms), cause);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_gains_little_by_varying_the_cause() {
+    fn number_of_causes_is_limited() {
         let quiet = Quiet::default();
         let now = Instant::now();
         let written = (0..100).filter_map(|cause| quiet.admit_at(now, &cause.to_string()));

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn own_dialled_links_are_preferred_and_unproved_ones_carry_free_messages_only() {
+    fn prefers_dialled_and_proved_links() {
         let mut table = Table::default();
         let (accepted, mut by_accepted) = link(Direction::Accepted, true);
         let (dialled, mut by_dialled) = link(Direction::Dialled, true);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_link_is_up_and_only_the_last_one_down() {
+    fn first_link_up_last_link_down() {
         let mut table = Table::default();
         let first = table.enter(&peer(1), link(Direction::Accepted, true).0);
         let second = table.enter(&peer(1), link(Direction::Dialled, true).0);
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_link_of_one_direction_replaces_the_older_one_without_event() {
+    fn second_link_replaces_first_silently() {
         let mut table = Table::default();
         let (old, _receiver) = link(Direction::Accepted, true);
         let token = old.token.clone();
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_links_of_an_older_life_end_without_event() {
+    fn old_incarnations_links_end_silently() {
         let mut table = Table::default();
         let (one, _receiver) = link(Direction::Accepted, true);
         let token = one.token.clone();
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn dialling_keeps_what_it_has_ends_what_is_gone_and_names_what_is_new() {
+    fn dialled_set_is_updated() {
         let root = CancellationToken::new();
         let address = |port| Address::new("h", port);
         let mut table = Table::default();

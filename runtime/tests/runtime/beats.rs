@@ -19,7 +19,7 @@ fn plan(from: &Identity, targets: &[(&Identity, u64)]) -> BeatPlan {
 }
 
 #[tokio::test]
-async fn beats_count_up_stop_without_renewal_and_go_on_with_it() {
+async fn sent_only_while_renewed() {
     let one = Peer::member(identity(1)).await;
     let mut two = Peer::member(identity(2)).await;
     let thread = BeatThread::start(&one.transport).unwrap();
@@ -70,7 +70,7 @@ async fn a_new_interval_keeps_the_connection() {
 }
 
 #[tokio::test]
-async fn a_dead_target_delays_no_other_one() {
+async fn dead_target_delays_no_other() {
     let one = Peer::member(identity(1)).await;
     let mut two = Peer::member(identity(2)).await;
     let nobody = Identity::new(free_address(), Incarnation(3));
@@ -89,8 +89,9 @@ async fn a_dead_target_delays_no_other_one() {
     }
 }
 
+/// Nor do they wait for a full host.
 #[tokio::test]
-async fn beats_pass_while_the_main_lane_is_full_and_do_not_wait_for_a_full_host() {
+async fn pass_a_full_main_lane() {
     let mut one = Peer::member(identity(1)).await;
     let mut two = Peer::member(identity(2)).await;
     one.dial(&[&two.me]);
@@ -115,7 +116,7 @@ async fn beats_pass_while_the_main_lane_is_full_and_do_not_wait_for_a_full_host(
 }
 
 #[tokio::test]
-async fn a_beat_in_another_name_is_dropped() {
+async fn wrong_sender_is_dropped() {
     let one = Peer::member(identity(1)).await;
     let mut two = Peer::member(identity(2)).await;
     let thread = BeatThread::start(&one.transport).unwrap();
@@ -129,7 +130,7 @@ async fn a_beat_in_another_name_is_dropped() {
 }
 
 #[tokio::test]
-async fn beats_follow_a_new_life() {
+async fn follow_a_new_incarnation() {
     let one = Peer::member(identity(1)).await;
     let mut two = Peer::member(identity(2)).await;
     let thread = BeatThread::start(&one.transport).unwrap();
@@ -149,7 +150,7 @@ async fn beats_follow_a_new_life() {
 }
 
 #[tokio::test]
-async fn a_full_host_loses_beats_and_nothing_else() {
+async fn full_host_loses_only_heartbeats() {
     let one = Peer::member(identity(1)).await;
     let small = crate::peer::config(identity(2));
     let to = small.identity.clone();

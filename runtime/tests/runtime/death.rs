@@ -40,8 +40,9 @@ fn start(address: &Address, dials: &Address, open_files: &str) -> Child {
         .unwrap()
 }
 
+/// A new incarnation at its address is then reported as up.
 #[tokio::test]
-async fn a_killed_peer_is_down_then_refused_and_another_life_there_is_up() {
+async fn killed_peer_is_down_then_refused() {
     let victim = Identity::new(free_address(), Incarnation(9));
     let mut one = Peer::member(identity(1)).await;
     one.dial(&[&victim]);
@@ -104,7 +105,7 @@ fn closes_on_exec(pid: u32, descriptor: u32) -> bool {
 }
 
 #[tokio::test]
-async fn listener_and_server_links_close_before_drivers() {
+async fn server_sockets_close_before_drivers() {
     for (open_files, driver_count) in [(HARD_LIMIT, 300), ("256", 80)] {
         let victim = Identity::new(free_address(), Incarnation(9));
         let mut server = Peer::member(identity(1)).await;

@@ -34,7 +34,7 @@ fn serve(script: &mut Script, _: Time, input: &Input) {
 }
 
 #[tokio::test]
-async fn store_calls_are_answered_once_each_whatever_becomes_of_them() {
+async fn store_operations_are_answered_once() {
     fn begin(script: &mut Script) {
         for (ticket, id) in ["answered", "slow", "dies"].into_iter().enumerate() {
             script.outputs.push_back(Output::Commit {
@@ -70,7 +70,7 @@ async fn store_calls_are_answered_once_each_whatever_becomes_of_them() {
 }
 
 #[tokio::test]
-async fn a_wake_comes_when_it_is_due_and_not_before() {
+async fn timer_fires_when_due() {
     fn begin(script: &mut Script) {
         script.wake = Some(script.born.after(Duration::from_millis(80)));
     }
@@ -88,7 +88,7 @@ async fn a_wake_comes_when_it_is_due_and_not_before() {
 }
 
 #[tokio::test]
-async fn the_store_is_watched_again_when_its_watch_ends() {
+async fn ended_watch_is_set_again() {
     let mut run = run(idle, |_, _, _| {}).await;
     for _ in 0..2 {
         run.until(|input| *input == Input::StoreChanged(Change::Everything))
@@ -97,7 +97,7 @@ async fn the_store_is_watched_again_when_its_watch_ends() {
 }
 
 #[tokio::test]
-async fn requests_are_answered_and_those_whose_callers_are_gone_are_forgotten() {
+async fn requests_are_answered_or_dropped() {
     let mut run = run(idle, serve).await;
     assert_eq!(
         run.handle.call(call("now")).await,
@@ -120,7 +120,7 @@ async fn requests_are_answered_and_those_whose_callers_are_gone_are_forgotten() 
 }
 
 #[tokio::test]
-async fn effects_are_begun_and_their_reports_come_back() {
+async fn effects_start_and_report() {
     let mut run = run(idle, serve).await;
     let job = JobId::new("j");
     assert_eq!(run.handle.kill(job.clone()).await, Answer::JobNotFound);
@@ -132,7 +132,7 @@ async fn effects_are_begun_and_their_reports_come_back() {
 }
 
 #[tokio::test]
-async fn a_stop_ends_the_host_and_answers_whoever_waits() {
+async fn stop_answers_pending_requests() {
     let run = run(idle, serve).await;
     let handle = run.handle.clone();
     let waiting = tokio::spawn(async move { handle.call(call("later")).await });
@@ -163,7 +163,7 @@ async fn a_stop_ends_the_host_and_answers_whoever_waits() {
 }
 
 #[tokio::test]
-async fn the_view_follows_and_is_exact_on_demand() {
+async fn view_is_exact_on_demand() {
     fn react(script: &mut Script, now: Time, input: &Input) {
         if let Input::Command(Command::Call { request, .. }) = input {
             script.ready = !script.ready;
@@ -185,7 +185,7 @@ async fn the_view_follows_and_is_exact_on_demand() {
 }
 
 #[tokio::test]
-async fn a_fresh_incarnation_replaces_the_process_without_exit() {
+async fn new_incarnation_without_exit() {
     fn react(script: &mut Script, _: Time, input: &Input) {
         if let Input::Command(Command::Call { call, .. }) = input
             && call.operation.context_name() == "again"
@@ -235,7 +235,7 @@ async fn a_fresh_incarnation_replaces_the_process_without_exit() {
 }
 
 #[tokio::test]
-async fn links_messages_and_beats_reach_the_process_and_its_own_go_out() {
+async fn transport_works_in_both_directions() {
     fn begin(script: &mut Script) {
         let credentials = crate::peer::credentials();
         script.outputs.push_back(Output::Credentials(credentials));
@@ -278,7 +278,7 @@ async fn links_messages_and_beats_reach_the_process_and_its_own_go_out() {
 }
 
 #[tokio::test]
-async fn a_slow_host_skips_outdated_driver_heartbeats() {
+async fn slow_host_skips_outdated_driver_heartbeats() {
     const SENT: u64 = 200;
     fn begin(script: &mut Script) {
         let credentials = crate::peer::credentials();

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 #[tokio::test]
-async fn three_members_hear_each_other_over_one_link_or_two() {
+async fn three_members_exchange_messages() {
     let ids = [identity(1), identity(2), identity(3)];
     let mut one = Peer::member(ids[0].clone()).await;
     let mut two = Peer::member(ids[1].clone()).await;
@@ -47,7 +47,7 @@ async fn three_members_hear_each_other_over_one_link_or_two() {
 }
 
 #[tokio::test]
-async fn a_driver_listens_nowhere_and_is_reached_on_the_connection_it_made() {
+async fn driver_is_reached_without_listening() {
     let mut server = Peer::member(identity(1)).await;
     let driver = Identity::new(Address::new("127.0.0.1", 0), Incarnation(5));
     let mut driver = Peer::member(driver).await;
@@ -57,8 +57,9 @@ async fn a_driver_listens_nowhere_and_is_reached_on_the_connection_it_made() {
     driver.until(&message(&server.me, "work")).await;
 }
 
+/// The link is reconnected once the cluster is known.
 #[tokio::test]
-async fn without_a_cluster_only_contacts_pass_and_the_link_is_made_anew_with_one() {
+async fn only_contacts_pass_without_cluster() {
     let mut one = Peer::with(config(identity(1))).await;
     let mut two = Peer::with(config(identity(2))).await;
     one.dial(&[&two.me]);
@@ -84,7 +85,7 @@ async fn without_a_cluster_only_contacts_pass_and_the_link_is_made_anew_with_one
 }
 
 #[tokio::test]
-async fn nobody_is_dialled_before_the_store_is_known() {
+async fn no_dial_before_store_id() {
     let two = Peer::member(identity(2)).await;
     let mut early = config(identity(1));
     early.store_id = None;
@@ -98,7 +99,7 @@ async fn nobody_is_dialled_before_the_store_is_known() {
 }
 
 #[tokio::test]
-async fn a_new_incarnation_is_told_as_up_where_the_old_one_was_dialled() {
+async fn new_incarnation_is_reported_up() {
     let mut one = Peer::member(identity(1)).await;
     let mut two = Peer::member(identity(2)).await;
     one.dial(&[&two.me]);
@@ -127,7 +128,7 @@ async fn a_new_incarnation_is_told_as_up_where_the_old_one_was_dialled() {
 }
 
 #[tokio::test]
-async fn an_address_that_is_dialled_no_more_is_left() {
+async fn removed_address_is_disconnected() {
     let mut one = Peer::member(identity(1)).await;
     let mut two = Peer::member(identity(2)).await;
     one.dial(&[&two.me]);
@@ -143,7 +144,7 @@ async fn an_address_that_is_dialled_no_more_is_left() {
 }
 
 #[tokio::test]
-async fn what_is_queued_goes_out_before_an_orderly_end() {
+async fn graceful_close_flushes_queue() {
     let mut one = Peer::member(identity(1)).await;
     let mut two = Peer::member(identity(2)).await;
     one.dial(&[&two.me]);
@@ -158,7 +159,7 @@ async fn what_is_queued_goes_out_before_an_orderly_end() {
 }
 
 #[tokio::test]
-async fn a_port_in_use_is_named_with_the_setting_to_change() {
+async fn port_in_use_names_setting() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = Address::new("127.0.0.1", taken.local_addr().unwrap().port());
     let (sender, _events) = mpsc::channel::<TransportEvent>(1);
@@ -176,7 +177,7 @@ async fn a_port_in_use_is_named_with_the_setting_to_change() {
 }
 
 #[tokio::test]
-async fn a_link_to_nobody_is_refused_again_and_again_with_growing_pauses() {
+async fn refused_dials_back_off() {
     let nobody = Identity::new(free_address(), Incarnation(1));
     let mut one = Peer::member(identity(1)).await;
     one.dial(&[&nobody]);

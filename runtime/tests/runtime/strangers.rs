@@ -29,7 +29,7 @@ async fn rejection(mut change: impl FnMut(&mut TransportConfig, &mut Credentials
 }
 
 #[tokio::test]
-async fn a_peer_of_another_cluster_store_or_secret_is_rejected_by_name() {
+async fn wrong_cluster_store_or_secret() {
     let reason = rejection(|config, _| config.cluster_name = "other".into()).await;
     assert!(reason.contains("cluster name `other`") && reason.contains("`test`"));
     let reason = rejection(|config, _| config.store_id = Some("mine".into())).await;
@@ -39,7 +39,7 @@ async fn a_peer_of_another_cluster_store_or_secret_is_rejected_by_name() {
 }
 
 #[tokio::test]
-async fn garbage_closes_its_connection_and_the_server_lives() {
+async fn garbage_closes_only_its_connection() {
     let mut server = Peer::member(identity(1)).await;
     let target = (
         server.me.address.host().to_owned(),
@@ -67,8 +67,9 @@ async fn garbage_closes_its_connection_and_the_server_lives() {
     server.until_link(up(&two.me)).await;
 }
 
+/// Other peers are served meanwhile.
 #[tokio::test]
-async fn who_says_nothing_is_closed_after_two_seconds_and_others_are_served_meanwhile() {
+async fn silent_peer_times_out() {
     let mut server = Peer::member(identity(1)).await;
     let target = (
         server.me.address.host().to_owned(),
@@ -97,7 +98,7 @@ async fn who_says_nothing_is_closed_after_two_seconds_and_others_are_served_mean
 
 /// The connection that has been silent the longest is evicted.
 #[tokio::test]
-async fn a_member_gets_in_however_many_say_nothing() {
+async fn silent_peers_cannot_block_member() {
     let server = Peer::member(identity(1)).await;
     let target = (
         server.me.address.host().to_owned(),
@@ -122,7 +123,7 @@ async fn a_member_gets_in_however_many_say_nothing() {
 }
 
 #[tokio::test]
-async fn a_listener_that_never_answers_is_silence_and_no_proof() {
+async fn silent_listener_proves_nothing() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let mute = Identity::new(
@@ -137,7 +138,7 @@ async fn a_listener_that_never_answers_is_silence_and_no_proof() {
 }
 
 #[tokio::test]
-async fn what_is_no_doyen_is_rejected_as_such() {
+async fn other_protocol_is_rejected() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
@@ -158,7 +159,7 @@ async fn what_is_no_doyen_is_rejected_as_such() {
 }
 
 #[tokio::test]
-async fn a_peer_that_falls_256_frames_behind_is_disconnected_and_may_come_again() {
+async fn lagging_peer_is_disconnected() {
     let mut one = Peer::member(identity(1)).await;
     let two_me = identity(2);
     // Two's host does not read: its inbox of one is full at once, so its reader waits.
@@ -186,7 +187,7 @@ async fn a_peer_that_falls_256_frames_behind_is_disconnected_and_may_come_again(
 }
 
 #[tokio::test]
-async fn a_message_too_long_for_a_frame_is_dropped_by_its_sender_and_the_link_stays() {
+async fn oversized_message_keeps_the_link() {
     let mut one = Peer::member(identity(1)).await;
     let mut two = Peer::member(identity(2)).await;
     one.dial(&[&two.me]);

@@ -246,13 +246,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_refused_login_counts_only_without_standbys() {
+    fn refused_login_counts_only_without_standbys() {
         assert!(needs_two_probes(Cause::LoginRefused, true));
         assert!(!needs_two_probes(Cause::LoginRefused, false));
     }
 
     #[test]
-    fn a_database_with_only_binaries_causes_no_outage() {
+    fn binaries_database_causes_no_outage() {
         for cause in [Cause::StandbyMissing, Cause::CommitsBlocked] {
             let severity = |usage| shown_as(cause, usage).map(Cause::severity);
             assert_eq!(severity(Usage::Records), Some(health::Severity::Outage));

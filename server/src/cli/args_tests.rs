@@ -11,7 +11,7 @@ fn the_command_line_is_well_formed() {
 }
 
 #[test]
-fn a_driver_is_launched_by_its_arguments() {
+fn driver_arguments_are_parsed() {
     let words = [
         "doyen",
         "driver",
@@ -59,7 +59,7 @@ fn a_keeper_gets_its_arguments_untouched() {
 }
 
 #[test]
-fn the_idle_timeout_of_the_store_has_two_names() {
+fn store_idle_timeout_has_two_names() {
     for flag in ["--idle-timeout", "--idle-exit"] {
         let words = ["doyen", "store", "--data-dir", "/d", flag, "5s"];
         let Verb::Store(args) = Cli::try_parse_from(words).unwrap().verb else {
@@ -97,7 +97,7 @@ fn wrong_usage_exits_with_2() {
 }
 
 #[test]
-fn no_line_of_the_examples_is_wider_than_80_columns() {
+fn examples_fit_80_columns() {
     for text in [
         EXAMPLES,
         SERVER_EXAMPLES,

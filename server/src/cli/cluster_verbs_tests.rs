@@ -47,7 +47,7 @@ fn view(members: Vec<MemberView>) -> ClusterView {
 }
 
 #[test]
-fn members_are_a_table_that_fits_80_columns() {
+fn members_table_fits_80_columns() {
     let text = for_people(
         &view(vec![
             member(2552, Some(0), true, None),
@@ -81,7 +81,7 @@ fn members_are_a_table_that_fits_80_columns() {
 }
 
 #[test]
-fn a_pods_address_stays_on_one_line() {
+fn pod_address_stays_on_one_line() {
     let host = "jobs-doyen-0.jobs-doyen-peers.default.svc.cluster.local";
     let mut pod = member(2552, Some(0), true, None);
     pod.identity.address = Address::new(host, 2552);

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_help_has_each_command_in_one_group_and_begins_with_run_and_sql() {
+    fn each_command_is_in_one_group() {
         let mut command = command();
         let help = command.render_help().to_string();
         let (list, _) = help.split_once("Options:").unwrap();

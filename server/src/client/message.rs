@@ -273,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_wait_is_told_in_plain_words() {
+    fn timeout_is_reported_plainly() {
         let body = r#"{"result": "Ask timed out: job j is still running; ask GET /jobs/j. Why"}"#;
         let response = Response {
             url: Url::parse("http://host").unwrap(),
@@ -287,13 +287,13 @@ mod tests {
     }
 
     #[test]
-    fn advice_names_a_command_in_place_of_a_route() {
+    fn advice_names_command_not_route() {
         let advice = in_plain_words("no such file: GET /data lists yours".to_owned());
         assert_eq!(advice, "no such file: `doyen data` lists yours");
     }
 
     #[test]
-    fn names_stay_one_segment_below_the_prefix_of_the_server() {
+    fn names_stay_one_path_segment() {
         let request = Request::get(&["contexts", "a/../b?\n%2e ü"]).query("k&", Some("v=+"));
         let url = request.url(&Url::parse("https://host/spark/").unwrap());
         assert_eq!(

@@ -36,7 +36,7 @@ fn written(folder: &Path, text: &str) -> String {
 }
 
 #[test]
-fn wrong_usage_exits_with_2_and_help_with_0() {
+fn exit_codes_of_usage_and_help() {
     for words in [&["serve"][..], &["server", "--port", "1"], &["config"], &[]] {
         let output = doyen(words);
         assert_eq!(output.status.code(), Some(2), "{words:?}: {}", err(&output));
@@ -77,7 +77,7 @@ fn the_version_is_text_or_json() {
 }
 
 #[test]
-fn the_ha_snippets_are_printed_in_full() {
+fn ha_snippets_are_printed_in_full() {
     let file = testdata("ha-snippets.conf");
     let output = doyen(&["config", "check", "--config", &file]);
     let text = out(&output);
@@ -103,7 +103,7 @@ fn the_ha_snippets_are_printed_in_full() {
 }
 
 #[test]
-fn a_server_refuses_what_is_not_built_by_its_place_with_2() {
+fn unsupported_feature_exits_with_2() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let class = "spark.jobserver.binarydao.class = com.example.OwnBinaryDAO";
     let file = written(folder.path(), class);
@@ -116,7 +116,7 @@ fn a_server_refuses_what_is_not_built_by_its_place_with_2() {
 }
 
 #[test]
-fn a_check_in_json_has_everything_on_one_line() {
+fn json_check_is_one_line() {
     let file = testdata("ha-complete.conf");
     // Only root may create the folder that the file names.
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -154,7 +154,7 @@ fn a_good_configuration_exits_with_0() {
 }
 
 #[test]
-fn what_kills_the_parser_does_not_kill_the_program() {
+fn pathological_file_does_not_crash() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     for text in [
         "[".repeat(100_000),
@@ -186,7 +186,7 @@ fn every_key_can_be_listed() {
 }
 
 #[test]
-fn a_filter_that_is_none_exits_with_2() {
+fn invalid_filter_exits_with_2() {
     let output = Command::new(env!("CARGO_BIN_EXE_doyen"))
         .args(["version"])
         .env("DOYEN_LOG", "doyen=loudly")
@@ -201,7 +201,7 @@ fn a_filter_that_is_none_exits_with_2() {
 }
 
 #[test]
-fn a_driver_sets_its_full_log_aside() {
+fn driver_rotates_its_full_log() {
     const FULL: u64 = 4 * 1024 * 1024;
     let folder = tempfile::tempdir().expect("a temporary folder");
     let log = folder.path().join("driver.log");

@@ -93,7 +93,7 @@ mod tests {
     const MS: u64 = 1_000_000;
 
     #[tokio::test]
-    async fn an_alarm_rings_at_its_time_and_again_at_the_next() {
+    async fn fires_repeatedly_on_time() {
         let mut alarm = Alarm::new();
         for _ in 0..20 {
             let at = boot_nanos() + 2 * MS;
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_ring_that_nobody_waited_for_is_not_taken_for_the_next() {
+    async fn abandoned_wait_does_not_fire_next() {
         let mut alarm = Alarm::new();
         let first = boot_nanos() + 5 * MS;
         let early = timeout(Duration::from_millis(1), alarm.ring(first)).await;
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_descriptor_an_alarm_rings_all_the_same() {
+    async fn fires_without_a_descriptor() {
         let mut alarm = Alarm {
             timer: None,
             set: None,
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_alarm_can_be_set_to_an_earlier_time() {
+    async fn reset_to_an_earlier_time() {
         let mut alarm = Alarm::new();
         let far = boot_nanos() + 3_600 * SECOND;
         let waited = timeout(Duration::from_millis(1), alarm.ring(far)).await;

@@ -343,8 +343,9 @@ mod tests {
         vec![([127, 0, 0, last], 1).into()]
     }
 
+    /// Abandoned look-ups share one thread.
     #[tokio::test]
-    async fn abandoned_look_ups_share_a_thread_and_old_addresses_serve_until_the_new_come() {
+    async fn slow_look_up_serves_old_addresses() {
         static ANSWER: Barrier = Barrier::new(2);
         static CALLS: AtomicU8 = AtomicU8::new(0);
         let ask = |_: &str| {
@@ -388,7 +389,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_that_has_vanished_is_reported_once_it_is_used() {
+    async fn vanished_name_reported_once_used() {
         let ask = |_: &str| {
             Err(Failure {
                 message: "not known".to_owned(),
@@ -404,7 +405,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_old_name_awaits_its_look_up_and_is_checked_again() {
+    async fn old_name_awaits_its_look_up() {
         let ask = |_: &str| {
             thread::sleep(REFRESH_TIMEOUT * 2);
             Ok(address(2))
@@ -423,7 +424,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_caller_can_refuse_old_addresses_even_if_they_are_inherited() {
+    async fn age_limit_covers_inherited_addresses() {
         let ask = |_: &str| {
             Err(Failure {
                 message: "no answer".to_owned(),

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_drifts_jumps_and_stands_still_and_never_steps_back() {
+    fn monotonic_under_drift_jump_and_stall() {
         let mut clock = Clock::default();
         assert_eq!(clock.read(5_000_000), 5_000_000);
         clock.settle(5_000_000);

@@ -119,7 +119,7 @@ fn kind<T>(result: io::Result<T>) -> Option<ErrorKind> {
 }
 
 #[test]
-fn bytes_arrive_in_order_and_the_end_after_them() {
+fn bytes_then_fin_arrive_in_order() {
     World::run(async |world| {
         let (dialled, accepted) = world.connected().await;
         let (_, mut writer) = dialled.into_split();
@@ -140,8 +140,9 @@ fn bytes_arrive_in_order_and_the_end_after_them() {
     });
 }
 
+/// It is refused without a listener, and hangs in a partition.
 #[test]
-fn a_dial_is_refused_where_nobody_listens_and_hangs_in_a_cut() {
+fn dial_is_refused_or_hangs() {
     World::run(async |world| {
         let refused = world.on(&world.a, dial()).await;
         assert_eq!(kind(refused), Some(ErrorKind::ConnectionRefused));
@@ -160,7 +161,7 @@ fn a_dial_is_refused_where_nobody_listens_and_hangs_in_a_cut() {
 }
 
 #[test]
-fn a_dial_that_hung_comes_through_with_the_question_after_the_heal() {
+fn hung_dial_connects_after_repair() {
     World::run(async |world| {
         let _listener = world.on(&world.b, bind()).await.expect("free");
         world.cut();
@@ -176,7 +177,7 @@ fn a_dial_that_hung_comes_through_with_the_question_after_the_heal() {
 }
 
 #[test]
-fn a_killed_process_is_seen_at_once_but_not_through_a_cut() {
+fn partition_hides_a_killed_process() {
     World::run(async |world| {
         let (dialled, accepted) = world.connected().await;
         let (mut reader, _writer) = dialled.into_split();
@@ -196,7 +197,7 @@ fn a_killed_process_is_seen_at_once_but_not_through_a_cut() {
 }
 
 #[test]
-fn whoever_writes_to_a_dead_process_is_reset_by_its_machine() {
+fn write_to_dead_process_is_reset() {
     World::run(async |world| {
         let (dialled, accepted) = world.connected().await;
         let (mut reader, mut writer) = dialled.into_split();
@@ -222,7 +223,7 @@ fn whoever_writes_to_a_dead_process_is_reset_by_its_machine() {
 }
 
 #[test]
-fn a_process_that_leaves_bytes_unread_resets() {
+fn close_with_unread_bytes_resets() {
     World::run(async |world| {
         let (dialled, accepted) = world.connected().await;
         let (mut reader, mut writer) = dialled.into_split();
@@ -235,7 +236,7 @@ fn a_process_that_leaves_bytes_unread_resets() {
 }
 
 #[test]
-fn a_short_cut_delays_and_a_long_one_breaks_what_waits_for_an_acknowledgement() {
+fn only_long_partition_breaks_connection() {
     World::run(async |world| {
         let (dialled, accepted) = world.connected().await;
         let (mut reader, _keeps) = accepted.into_split();
@@ -265,7 +266,7 @@ fn a_short_cut_delays_and_a_long_one_breaks_what_waits_for_an_acknowledgement() 
 }
 
 #[test]
-fn bytes_pass_a_one_way_cut_once_but_their_acknowledgements_do_not() {
+fn one_way_partition_loses_acknowledgements() {
     World::run(async |world| {
         let (dialled, accepted) = world.connected().await;
         let (mut reader, _keeps) = accepted.into_split();
@@ -280,7 +281,7 @@ fn bytes_pass_a_one_way_cut_once_but_their_acknowledgements_do_not() {
 }
 
 #[test]
-fn an_idle_peer_without_power_is_found_by_keepalive() {
+fn keepalive_detects_power_loss() {
     World::run(async |world| {
         let (dialled, accepted) = world.connected().await;
         let (mut reader, _writer) = dialled.into_split();
@@ -298,7 +299,7 @@ fn an_idle_peer_without_power_is_found_by_keepalive() {
 }
 
 #[test]
-fn a_reader_that_stands_still_makes_the_writer_wait() {
+fn stalled_reader_blocks_writer() {
     World::run(async |world| {
         let (dialled, accepted) = world.connected().await;
         let (mut reader, _keeps) = accepted.into_split();
@@ -323,7 +324,7 @@ fn a_reader_that_stands_still_makes_the_writer_wait() {
 }
 
 #[test]
-fn a_stopped_process_takes_connections_and_bytes_in_its_machine() {
+fn kernel_accepts_for_paused_process() {
     World::run(async |world| {
         let listener = world.on(&world.b, bind()).await.expect("free");
         let taking = world.b.spawn(async move {
@@ -346,7 +347,7 @@ fn a_stopped_process_takes_connections_and_bytes_in_its_machine() {
 }
 
 #[test]
-fn a_lossy_path_delays_and_loses_nothing() {
+fn lossy_path_only_delays() {
     World::run(async |world| {
         let (dialled, accepted) = world.connected().await;
         world.net.path("a", "b", |path| path.lost_per_mille = 300);

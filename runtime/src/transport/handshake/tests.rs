@@ -60,14 +60,14 @@ fn with(port: u16, change: impl FnOnce(&mut Me)) -> Me {
 }
 
 #[tokio::test]
-async fn members_of_one_cluster_prove_it_both_ways() {
+async fn members_authenticate_both_ways() {
     let (dialled, accepted) = shake(&me(1), &me(2), Lane::Main).await;
     assert_eq!(dialled.unwrap(), (me(2).identity, true));
     assert_eq!(accepted.unwrap(), (me(1).identity, true));
 }
 
 #[tokio::test]
-async fn two_that_know_no_cluster_are_linked_without_proof_but_not_for_beats() {
+async fn unproved_link_excludes_heartbeats() {
     let one = with(1, |me| me.credentials = None);
     let two = with(2, |me| me.credentials = None);
     let (dialled, accepted) = shake(&one, &two, Lane::Main).await;
@@ -82,7 +82,7 @@ async fn two_that_know_no_cluster_are_linked_without_proof_but_not_for_beats() {
 
 /// Otherwise an ordinary start leaves a warning in the log and a notice in the console.
 #[tokio::test]
-async fn both_sides_know_whether_a_refusal_is_only_for_a_server_that_is_starting() {
+async fn both_sides_recognise_early_refusal() {
     for (dialler, acceptor, is_starting) in [
         (me(1), with(2, |me| me.credentials = None), true),
         (me(1), with(2, |me| me.store_id = None), true),
@@ -109,7 +109,7 @@ fn other(id: &str, secret: &str) -> Option<Credentials> {
 }
 
 #[tokio::test]
-async fn a_refusal_reaches_both_sides_and_names_both() {
+async fn refusal_reaches_and_names_both_sides() {
     let dialler = "h:1#0000000000000001";
     let acceptor = "h:2#0000000000000002";
     for (dialling, accepting, words) in [
@@ -179,7 +179,7 @@ async fn a_refusal_reaches_both_sides_and_names_both() {
 }
 
 #[tokio::test]
-async fn an_acceptor_with_another_secret_is_not_believed_by_the_dialler() {
+async fn dialler_rejects_wrong_secret() {
     // An impostor that knows the cluster's id, but not its secret, accepts any proof.
     let ((read, write), (mut their_read, mut their_write)) = pipe();
     let me = me(1);
@@ -223,14 +223,14 @@ async fn accept_bytes(bytes: &[u8]) -> (Failure, Vec<u8>) {
 }
 
 #[tokio::test]
-async fn garbage_is_known_by_its_first_byte_and_gets_no_answer() {
+async fn garbage_is_detected_at_first_byte() {
     let (failure, answer) = accept_bytes(b"GET / HTTP/1.1\r\n\r\n").await;
     assert!(matches!(failure, Failure::Stranger(seen) if seen == "G"));
     assert!(answer.is_empty());
 }
 
 #[tokio::test]
-async fn another_version_is_told_in_the_frame_that_all_versions_share() {
+async fn version_mismatch_uses_shared_frame() {
     let (failure, answer) = accept_bytes(b"DOYEN\0\0\0\x02whatever comes there").await;
     let text = "the peer speaks version 2 of the protocol, but h:2#0000000000000002 speaks 1";
     assert_eq!(failure.to_string(), text);
@@ -240,7 +240,7 @@ async fn another_version_is_told_in_the_frame_that_all_versions_share() {
 }
 
 #[tokio::test]
-async fn a_frame_too_long_for_a_handshake_ends_it() {
+async fn oversized_frame_ends_handshake() {
     let mut bytes = b"DOYEN\0\0\0\x01".to_vec();
     bytes.extend_from_slice(&8_000_u32.to_be_bytes());
     bytes.extend_from_slice(&[0; 8_000]);
@@ -271,7 +271,7 @@ fn driver_as(claimed: AttemptId) -> Me {
 }
 
 #[tokio::test]
-async fn a_credential_proves_its_own_attempt_and_nothing_else() {
+async fn credential_proves_only_its_attempt() {
     let own = driver_as(attempt("own", 1, 7));
     for lane in [Lane::Main, Lane::Store] {
         let (dialled, accepted) = shake(&own, &me(2), lane).await;
@@ -298,7 +298,7 @@ async fn a_credential_proves_its_own_attempt_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_server_without_the_secret_takes_no_attempt_at_its_word() {
+async fn server_without_secret_refuses_attempts() {
     let driver = Me {
         credentials: None,
         ..driver_as(attempt("own", 1, 7))

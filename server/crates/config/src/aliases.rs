@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_name_sets_the_same_time_as_the_current_one() {
+    fn older_name_sets_same_time() {
         for (older, current) in ALIASES {
             // Close to the default, so that the rules between times hold.
             let default = row(older).unwrap().default.and_then(duration);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_line_overrides_the_file_under_either_name() {
+    fn command_line_overrides_either_name() {
         let older = "doyen.times.heartbeat_interval()";
         let current = "doyen.times.heartbeat-interval";
         for (in_file, on_command_line) in [(older, current), (current, older)] {
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn both_names_in_one_file_are_an_error() {
+    fn both_names_are_an_error() {
         let (_, report) = load("doyen.times { beat = 100, heartbeat-interval = 150 }", &[]);
         let errors: Vec<String> = report.errors.iter().map(ToString::to_string).collect();
         let expected =

@@ -110,7 +110,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn the_file_cannot_set_the_state_of_the_server() {
+    fn file_cannot_set_server_state() {
         let overrides = ["defaulted", "class-path"]
             .map(|name| format!("spark.context-settings.doyen.{name}=x"));
         let (read, report) = Configuration::inspect(

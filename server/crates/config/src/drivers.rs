@@ -127,7 +127,7 @@ mod tests {
     use crate::{Configuration, Input, Scope};
 
     #[test]
-    fn a_driver_gets_resolved_values_and_named_files_but_nothing_of_the_http_side() {
+    fn resolved_values_without_http_settings() {
         let folder = tempfile::tempdir().unwrap();
         let [file, password] = ["site.conf", "password"].map(|name| folder.path().join(name));
         std::fs::write(&password, "secret").unwrap();
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_driver_without_direct_access_gets_the_servers_times_and_no_login() {
+    fn relayed_driver_gets_no_login() {
         let folder = tempfile::tempdir().unwrap();
         for name in ["ca", "private"] {
             std::fs::write(folder.path().join(name), "text").unwrap();

@@ -347,7 +347,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn origins_are_written_as_browsers_write_them() {
+    fn origins_are_normalised() {
         for (text, expected) in [
             ("https://jobs.example.org", Some("https://jobs.example.org")),
             (

@@ -218,14 +218,14 @@ fn run_all() {
 }
 
 #[test]
-fn mutated_snippets_are_read_or_refused_with_words_and_soon() {
+fn mutated_snippets_are_handled_quickly() {
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
     thread.spawn(run_all).unwrap().join().unwrap();
 }
 
 /// What is known to overflow parsers, at the end of each snippet.
 #[test]
-fn cycles_and_a_hundred_thousand_brackets_in_a_file_are_told_with_their_place() {
+fn cycles_and_deep_nesting_are_located() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("site.conf");
     let brackets = |bracket: &str| format!("a = {}", bracket.repeat(100_000));

@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_context_setting_at_the_top_level_is_sent_to_its_block() {
+    fn top_level_context_setting_gets_hint() {
         for path in context_settings::known().chain(["spark.driver.memory", "spark.jars"]) {
             assert_eq!(hint(path), Some(format!("spark.context-settings.{path}")));
         }

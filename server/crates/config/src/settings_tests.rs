@@ -45,7 +45,7 @@ fn bad(text: &str, expected: &[&str]) {
 }
 
 #[test]
-fn the_file_limit_follows_the_older_key() {
+fn file_limit_follows_older_key() {
     let own = "doyen.max-application-file-size";
     let older = "akka.http.server.parsing.max-content-length";
     let limits = |text: &str| {
@@ -78,7 +78,7 @@ fn the_file_limit_follows_the_older_key() {
 }
 
 #[test]
-fn without_a_file_there_is_one_server_on_loopback() {
+fn default_is_one_loopback_server() {
     let (settings, report) = Settings::load(None).unwrap();
     let own = Address::new("127.0.0.1", 2552);
     assert_eq!(settings.http.bind, "127.0.0.1");
@@ -96,7 +96,7 @@ fn without_a_file_there_is_one_server_on_loopback() {
 }
 
 #[test]
-fn the_defaults_of_the_table_are_those_of_core() {
+fn defaults_equal_those_of_core() {
     let (settings, _) = Settings::load(None).unwrap();
     assert_eq!(*settings.core.times(), doyen_core::config::Times::default());
     assert_eq!(
@@ -134,7 +134,7 @@ fn values_are_read_with_their_places() {
 }
 
 #[test]
-fn the_command_line_wins_over_the_file() {
+fn command_line_overrides_file() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("site.conf");
     fs::write(&file, "spark.jobserver.port = 9000").unwrap();
@@ -148,7 +148,7 @@ fn the_command_line_wins_over_the_file() {
 }
 
 #[test]
-fn drivers_read_the_same_wherever_they_run() {
+fn drivers_read_the_same_values() {
     let (settings, _) = good(
         "doyen { data-dir = data, binaries-dir = data }\nspark.master = ${?PATH}\n\
          spark.context-settings.python { executable = venv/python, paths = [lib] }",
@@ -166,7 +166,7 @@ fn drivers_read_the_same_wherever_they_run() {
 }
 
 #[test]
-fn every_bad_value_is_told_at_once_with_place_key_found_and_expected() {
+fn all_bad_values_are_reported() {
     bad(
         "spark.jobserver {\n  port = eighty\n  max-jobs-per-context = 0\n}\n\
          custom-downing.stable-after = soon\nakka.http.server.parsing.max-content-length = 30 KB\n\
@@ -191,7 +191,7 @@ fn every_bad_value_is_told_at_once_with_place_key_found_and_expected() {
 }
 
 #[test]
-fn a_broken_text_is_told_with_its_place() {
+fn syntax_error_has_its_place() {
     bad(
         "spark {\n  master = \"x\n}",
         &["site.conf:2:12: unterminated string"],
@@ -278,7 +278,7 @@ fn masters_are_checked() {
 }
 
 #[test]
-fn times_that_do_not_fit_name_both_keys() {
+fn conflicting_times_name_both_keys() {
     bad(
         "custom-downing.stable-after = 4s",
         &[
@@ -304,7 +304,7 @@ fn times_that_do_not_fit_name_both_keys() {
 }
 
 #[test]
-fn what_would_be_wrong_to_go_on_without_is_refused() {
+fn unsupported_features_are_refused() {
     bad(
         "akka.http.server.ssl-encryption = on\naccess-control.provider = \
          org.example.Own\ndoyen.arbitration = gossip\n\
@@ -329,7 +329,7 @@ fn what_would_be_wrong_to_go_on_without_is_refused() {
 }
 
 #[test]
-fn unknown_keys_and_keys_without_effect_are_reported_not_fatal() {
+fn unknown_keys_are_not_fatal() {
     let (_, report) = good(
         "spark.jobserver.prot = 1\nmy.own.thing = 2\ncustom-downing.down-removal-margin = 1s\n\
          akka.actor.provider = x\nakka.cluster.auto-down-unreachable-after = 20s\n\
@@ -363,7 +363,7 @@ fn unknown_keys_and_keys_without_effect_are_reported_not_fatal() {
 }
 
 #[test]
-fn the_ha_document_is_taken_whole() {
+fn ha_document_is_accepted() {
     let text = include_str!("testdata/ha-snippets.conf");
     let (settings, report) = good(text);
     let zookeeper = ZooKeeperOptions::new("localhost:2181", "jobserver/db");
@@ -378,7 +378,7 @@ fn the_ha_document_is_taken_whole() {
 }
 
 #[test]
-fn the_ha_document_as_it_stands_has_its_placeholders_named() {
+fn ha_document_placeholders_are_named() {
     let (_, report) = inspected(include_str!("testdata/ha-snippets-placeholders.conf"));
     let messages: Vec<_> = report
         .errors
@@ -410,7 +410,7 @@ fn the_complete_example_is_understood() {
 }
 
 #[test]
-fn a_stray_brace_does_not_hide_the_rest_of_the_file() {
+fn stray_brace_hides_nothing() {
     bad(
         "spark { master = x } }\nspark.jobserver.ha.masters = [\"a:1\", \"b:1\"]",
         &["site.conf:1:22: this `}` closes nothing: remove it, or add its opening bracket"],
@@ -453,7 +453,7 @@ fn substitutions_see_defaults_and_system_properties() {
 }
 
 #[test]
-fn a_request_for_protection_is_refused_in_every_spelling() {
+fn protection_refused_in_every_spelling() {
     for text in [
         "shiro.authentication = on",
         "shiro { authentication = true, config.path = /etc/shiro.ini }",
@@ -495,7 +495,7 @@ fn a_request_for_protection_is_refused_in_every_spelling() {
 }
 
 #[test]
-fn keys_of_spray_count_where_their_successors_are_not_set() {
+fn spray_keys_are_fallbacks() {
     let (settings, report) = good(
         "spray.can.server { parsing.max-content-length = 90m, idle-timeout = 210 s, \
          request-timeout = 200 s }\nakka.http.server.request-timeout = 100 s",
@@ -509,7 +509,7 @@ fn keys_of_spray_count_where_their_successors_are_not_set() {
 }
 
 #[test]
-fn a_dotted_key_in_quotes_is_reported_as_unknown() {
+fn quoted_dotted_key_is_unknown() {
     let (settings, report) = good(r#"{"spark.jobserver.port": 9000}"#);
     assert_eq!(settings.http.port, 8090);
     assert_eq!(report.unknown[0].key, "\"spark.jobserver.port\"");

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_known_by_the_names_of_their_settings() {
+    fn secrets_are_recognised_by_name() {
         for (key, expected) in [
             ("spark.hadoop.fs.s3a.secret.key", true),
             ("spark.hadoop.fs.s3a.access.key", true),
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_masked_in_keys_lists_and_urls() {
+    fn masks_keys_lists_and_urls() {
         let settings = json!({
             "db": {"password": 1234, "url": "jdbc:pg://h/d?user=a&password=b", "host": "h"},
             "mirrors": ["https://anna:pw@h/x", "https://h/a@b"],
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn an_argument_that_mentions_a_secret_is_hidden() {
+    fn argument_with_secret_is_hidden() {
         for argument in [
             r#"{"password": "x"}"#,
             r#"{"value": "x", "name": "dbPwd"}"#,
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn the_argument_after_a_secrets_name_is_hidden() {
+    fn argument_after_secret_name_is_hidden() {
         for (arguments, expected) in [
             ("--password x --day 2", "--password * --day 2"),
             ("--dbPass -x y", "--dbPass * y"),
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_with_a_secret_is_masked() {
+    fn document_with_secret_is_masked() {
         for text in [r#"{"password": "x"}"#, "--token x", "Uid=a;Pwd=x"] {
             let settings = json!({"spark.etl.config": text, "job": {"code": text}});
             let expected = json!({"spark.etl.config": MASK, "job": {"code": MASK}});

@@ -6,7 +6,7 @@ use doyen_metadata::zookeeper::{Login, Scheme};
 use doyen_stores::binaries::hdfs::HdfsOptions;
 
 #[test]
-fn zookeeper_is_reached_as_the_keys_say_and_secrets_are_not_shown() {
+fn zookeeper_options_and_hidden_secrets() {
     let folder = tempfile::tempdir().unwrap();
     let login = folder.path().join("login");
     fs::write(&login, "doyen:hunter2").unwrap();
@@ -30,7 +30,7 @@ fn zookeeper_is_reached_as_the_keys_say_and_secrets_are_not_shown() {
 }
 
 #[test]
-fn what_cannot_reach_zookeeper_is_told_by_its_key() {
+fn bad_zookeeper_option_names_its_key() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("nonsense");
     fs::write(&file, "nonsense").unwrap();
@@ -92,7 +92,7 @@ fn what_cannot_reach_zookeeper_is_told_by_its_key() {
 }
 
 #[test]
-fn hdfs_is_reached_as_the_keys_say() {
+fn hdfs_options_follow_the_keys() {
     let class = "spark.jobserver.binarydao.class = spark.jobserver.io.HdfsBinaryObjectsDAO\n";
     let dir = "spark.jobserver.binarydao.dir = \"hdfs://nn:8020/a\"\ndoyen.hdfs";
     let keytab = tempfile::NamedTempFile::new().unwrap();
@@ -129,7 +129,7 @@ fn hdfs_is_reached_as_the_keys_say() {
 }
 
 #[test]
-fn the_embedded_store_said_aloud_overrides_the_classes() {
+fn explicit_embedded_overrides_classes() {
     let text =
         include_str!("testdata/ha-snippets.conf").replace("10.0.0.12:2552", "10.0.0.11:2553");
     let (settings, report) = good(&format!("{text}\ndoyen.store = embedded"));
@@ -158,8 +158,9 @@ fn unknown_store_name_is_refused() {
 const SQL_CLASSES: &str = "spark.jobserver { metadatadao.class = spark.jobserver.io.MetaDataSqlDAO
     binarydao.class = spark.jobserver.io.SqlBinaryObjectsDAO }\n";
 
+/// The password is not shown.
 #[test]
-fn the_sql_classes_select_postgres_and_the_password_is_not_shown() {
+fn sql_classes_select_postgres() {
     let (settings, report) = good(&format!(
         "{SQL_CLASSES}spark.jobserver.sqldao.jdbc {{ user = sjs, password = hunter1\n\
          url = \"jdbc:postgresql://db/jobs?password=hunter2\" }}"
@@ -175,7 +176,7 @@ fn the_sql_classes_select_postgres_and_the_password_is_not_shown() {
 }
 
 #[test]
-fn an_h2_file_selects_the_embedded_store_and_other_databases_are_refused() {
+fn h2_selects_embedded_others_are_refused() {
     let (settings, report) = good(SQL_CLASSES);
     assert_eq!(settings.store, StoreKind::Embedded);
     assert_eq!(settings.binaries, BinaryKind::Files);
@@ -188,7 +189,7 @@ fn an_h2_file_selects_the_embedded_store_and_other_databases_are_refused() {
 }
 
 #[test]
-fn a_file_that_release_0_1_accepted_keeps_its_stores() {
+fn release_0_1_keeps_its_stores() {
     let url = "spark.jobserver.sqldao.jdbc.url = \"jdbc:postgresql://db/jobs\"";
     let (settings, report) = good(url);
     assert_eq!(settings.store, StoreKind::Embedded);
@@ -199,7 +200,7 @@ fn a_file_that_release_0_1_accepted_keeps_its_stores() {
 
 /// Reading a configuration creates no client, so nothing here makes a request.
 #[test]
-fn what_cannot_reach_s3_is_told_by_its_key() {
+fn bad_s3_option_names_its_key() {
     let keys = tempfile::NamedTempFile::new().unwrap();
     fs::write(&keys, "aws_access_key_id = a\naws_secret_access_key = b").unwrap();
     let keys = keys.path().display();

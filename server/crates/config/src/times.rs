@@ -150,7 +150,7 @@ mod tests {
     use doyen_core::records::cluster::{Generation, Roster};
 
     #[test]
-    fn detection_follows_stable_after_unless_it_is_set() {
+    fn detection_defaults_from_stable_after() {
         for (set, seconds) in [
             (&["custom-downing.stable-after=60s"][..], 5),
             (&["custom-downing.stable-after=10s"], 4),
@@ -170,8 +170,9 @@ mod tests {
         }
     }
 
+    /// An operation is held as long as a context may take, if its client waits that long.
     #[test]
-    fn a_call_is_held_as_long_as_a_context_may_take_if_its_client_waits_so_long() {
+    fn operation_hold_follows_context_timeout() {
         for (creation, request, seconds) in [
             ("60s", "40s", 30),
             ("120s", "200s", 120),
@@ -189,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn down_if_alone_decides_which_side_of_an_isolated_oldest_is_preferred() {
+    fn down_if_alone_selects_preferred_side() {
         let server = |port| Identity::new(Address::new("h", port), Incarnation(1));
         let roster = Roster {
             generation: Generation(1),
@@ -208,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_driver_that_is_lost_soon_is_warned_of() {
+    fn short_driver_timeout_is_warned_about() {
         for (lost, warned) in [("300s", false), ("50s", false), ("49s", true)] {
             let set = format!("doyen.times.driver-lost-after={lost}");
             let stamp = "doyen.times.driver-store-heartbeat-interval=5s".to_owned();

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_the_specification_has_it() {
+    fn durations_follow_the_specification() {
         for (text, millis) in [
             ("20s", 20_000),
             ("20 s", 20_000),
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_read_as_the_specification_has_it() {
+    fn sizes_follow_the_specification() {
         for (text, bytes) in [
             ("30m", 31_457_280),
             ("10 MB", 10_000_000),
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_is_read_again() {
+    fn formatted_values_round_trip() {
         for text in ["20s", "72h", "250ms", "61s", "0"] {
             let value = duration(text).unwrap();
             assert_eq!(duration(&show_duration(value)), Some(value), "{text}");

@@ -548,13 +548,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_store_behind_a_line_keeps_every_promise() {
+    async fn passes_the_conformance_suite() {
         let far = Far::default();
         check_metadata(|| Arc::new(Line::open(far.clone()))).await;
     }
 
     #[tokio::test(start_paused = true)]
-    async fn calls_that_wait_for_their_turn_end_no_connection() {
+    async fn queued_operations_keep_the_connection() {
         let line = Line::open(Far::default());
         let answered = line.read(Query::default()).await;
         assert!(matches!(answered, ReadOutcome::Snapshot(_)));
@@ -577,7 +577,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_without_an_answer_ends_the_connection_and_the_next_is_answered_on_a_new_one() {
+    async fn unanswered_operation_causes_reconnect() {
         let far = Far::default();
         let line = Line::open(far.clone());
         assert!(matches!(
@@ -598,7 +598,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_late_operation_keeps_its_turn_and_the_connection() {
+    async fn late_operation_keeps_permit_and_connection() {
         let line = Line::open(Far {
             delay: Duration::from_secs(9),
             ..Far::default()
@@ -613,7 +613,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_hung_session_is_left_in_bounded_time() {
+    async fn hung_session_is_abandoned_in_time() {
         // All operations hang, or only one.
         for (hangs, seconds) in [(u32::MAX, 10), (1, 25)] {
             let far = Far::default();
@@ -637,7 +637,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_abandoned_operation_keeps_its_turn_and_finds_a_hang() {
+    async fn abandoned_operation_still_detects_hang() {
         let far = Far::default();
         far.hangs.store(1, Ordering::SeqCst);
         let line = Line::open(far);

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_reason_is_logged_again_only_after_a_connection_that_lasted() {
+    async fn reason_repeats_only_after_lasting_connection() {
         let mut log = OutageLog::default();
         let logged = ["a", "b", "a", "b"].map(|reason| log.failed(reason));
         assert_eq!(logged, [true, true, false, false]);

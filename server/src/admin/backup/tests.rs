@@ -230,8 +230,9 @@ fn plain(file: &[u8]) -> Vec<u8> {
     plain
 }
 
+/// Whenever a job ends and a file is deleted, the backup misses no job and no object.
 #[test]
-fn whenever_a_job_ends_and_a_file_is_deleted_no_job_is_missed_and_no_object_is_missing() {
+fn concurrent_changes_lose_nothing() {
     let mut outcomes = BTreeSet::new();
     for at in 0.. {
         let (site, operations) = World::new().disturbed(at, World::end_the_job_and_delete_the_file);
@@ -261,7 +262,7 @@ fn whenever_a_job_ends_and_a_file_is_deleted_no_job_is_missed_and_no_object_is_m
 }
 
 #[test]
-fn an_object_that_the_site_lacks_is_reported_by_the_backup_and_its_verification() {
+fn missing_object_is_reported() {
     let world = World::new();
     world
         .binaries
@@ -278,7 +279,7 @@ fn an_object_that_the_site_lacks_is_reported_by_the_backup_and_its_verification(
 }
 
 #[test]
-fn the_new_cluster_has_its_own_secret_and_its_records_keep_their_age() {
+fn restore_renews_secret_and_keeps_ages() {
     let old = World::new();
     let new = World::default();
     std::thread::sleep(Duration::from_millis(5));
@@ -300,7 +301,7 @@ fn the_new_cluster_has_its_own_secret_and_its_records_keep_their_age() {
 }
 
 #[test]
-fn a_restore_that_broke_off_anywhere_leaves_no_cluster_and_can_be_repeated() {
+fn interrupted_restore_can_be_repeated() {
     let file = plain(&backup_of(&World::new().site()).0);
     let whole = World::default();
     restore_from(&whole.site(), &file, &file).unwrap();
@@ -326,8 +327,9 @@ fn a_restore_that_broke_off_anywhere_leaves_no_cluster_and_can_be_repeated() {
     }
 }
 
+/// A lost response does not stop it.
 #[test]
-fn a_lost_answer_does_not_stop_a_restore_but_a_second_restore_does() {
+fn only_second_restore_stops_the_first() {
     let take_over = |world: &World| {
         let contents = world.store.contents();
         if let (Some(marker), None) = (contents.get(&cluster_key()), world.cluster()) {
@@ -352,7 +354,7 @@ fn a_lost_answer_does_not_stop_a_restore_but_a_second_restore_does() {
 }
 
 #[test]
-fn records_of_the_largest_size_and_more_than_a_transaction_holds_are_restored() {
+fn largest_records_are_restored() {
     let old = World::new();
     let new = World::default();
     for (number, bytes) in (0..300)
@@ -374,7 +376,7 @@ fn records_of_the_largest_size_and_more_than_a_transaction_holds_are_restored() 
 }
 
 #[test]
-fn a_file_that_is_cut_short_or_changed_at_any_byte_is_refused() {
+fn truncated_or_changed_file_is_refused() {
     let (compressed, summary) = backup_of(&World::new().site());
     for file in [plain(&compressed), compressed] {
         for at in 1..file.len() {
@@ -393,7 +395,7 @@ fn a_file_that_is_cut_short_or_changed_at_any_byte_is_refused() {
 }
 
 #[test]
-fn a_path_that_leads_elsewhere_is_refused_whatever_its_checksum() {
+fn escaping_path_is_refused() {
     let header =
         json!({"release": "", "created": 0, "cluster": "c", "cluster_fields": {}, "store": ""});
     let header: Header = serde_json::from_value(header).unwrap();
@@ -432,7 +434,7 @@ fn repaired(world: &World) -> anyhow::Result<Repaired> {
 }
 
 #[test]
-fn a_repair_that_another_takes_over_anywhere_leaves_one_whole_cluster() {
+fn competing_repairs_leave_one_cluster() {
     let whole = World::new();
     repaired(&whole).unwrap();
     for at in 0.. {
@@ -450,8 +452,9 @@ fn a_repair_that_another_takes_over_anywhere_leaves_one_whole_cluster() {
     }
 }
 
+/// It leaves an undamaged cluster alone.
 #[test]
-fn a_repair_lists_deleted_objects_and_leaves_a_whole_cluster_alone() {
+fn repair_lists_deleted_objects() {
     let world = World::new();
     RUNTIME.block_on(world.binaries.delete("file")).unwrap();
     let problems = repaired(&world).unwrap().problems;
@@ -470,7 +473,7 @@ fn a_repair_lists_deleted_objects_and_leaves_a_whole_cluster_alone() {
 }
 
 #[test]
-fn a_repair_keeps_a_record_that_it_cannot_read_and_names_the_old_cluster() {
+fn repair_keeps_unreadable_record() {
     let world = World::new();
     world.commit(|empty| empty.create(layout().contexts().child("odd"), "[]".into()));
     assert!(repaired(&world).unwrap().problems[0].starts_with("context/odd"));
@@ -479,7 +482,7 @@ fn a_repair_keeps_a_record_that_it_cannot_read_and_names_the_old_cluster() {
 }
 
 #[test]
-fn a_damaged_cluster_record_is_backed_up_and_repaired() {
+fn damaged_cluster_record_is_repaired() {
     let world = World::new();
     repaired(&world).unwrap();
     let cluster = world.cluster().unwrap();
@@ -508,7 +511,7 @@ fn a_damaged_cluster_record_is_backed_up_and_repaired() {
 }
 
 #[test]
-fn without_the_cluster_record_a_repair_does_not_guess_among_clusters() {
+fn repair_does_not_guess_the_cluster() {
     let world = World::new();
     let other = Layout::new(&ClusterId::new("other")).pulse();
     world.commit(|empty| {

@@ -288,7 +288,7 @@ mod tests {
     use doyen_core::records::job::Payload;
 
     #[test]
-    fn a_finished_job_that_an_earlier_release_imported_without_its_result_is_tried_again() {
+    fn job_without_result_is_imported_again() {
         let id = JobId::new("j");
         let context = ContextId::new("c");
         let mut job = JobRecord::new(id, context, "etl".to_owned(), "Main".to_owned(), Stamp(1));

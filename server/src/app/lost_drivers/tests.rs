@@ -93,8 +93,9 @@ impl Drop for Stopped {
     }
 }
 
+/// Their context must be in a terminal state.
 #[tokio::test]
-async fn only_a_driver_that_a_final_context_gave_up_is_killed() {
+async fn only_lost_drivers_are_killed() {
     let data = tempfile::tempdir().unwrap();
     let names = ["given-up", "owner", "ended", "number-used-again"];
     let [mut given_up, mut owner, mut ended, mut another] =

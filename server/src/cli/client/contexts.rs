@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_loopback_address_of_a_driver_is_never_shown() {
+    fn loopback_address_is_never_shown() {
         let local = "http://127.0.0.1:4040";
         let remote = "http://worker:4040";
         assert_eq!(spark_ui(Some("link"), Some(local)), "link");

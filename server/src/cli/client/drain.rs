@@ -361,8 +361,9 @@ mod tests {
     use super::*;
     use serde_json::json;
 
+    /// Every wait ends.
     #[test]
-    fn every_wait_ends_and_an_unconfirmed_drain_never_succeeds() {
+    fn unconfirmed_drain_never_succeeds() {
         for (cordon, confirmed, fate, seconds, expected) in [
             (true, false, "moved", 44, None),
             (true, false, "moved", 45, Some(1)),

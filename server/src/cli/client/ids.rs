@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_shortened_only_if_the_short_form_finds_it() {
+    fn shortened_only_if_unambiguous() {
         let ids = [
             "019b6f3a-1c2d-7e4f-8000-000000000001",
             "019b6f3a-1c2d-7e4f-8000-000000000002",

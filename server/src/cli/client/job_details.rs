@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn an_application_shows_its_name_and_a_command_line_without_secrets() {
+    fn application_hides_secrets() {
         let config = json!({"sparkSubmit": {
             "file": {"from": "upload:a.jar"}, "class": "Main", "jars": [],
             "files": [{"from": "upload:b", "alias": "c"}, {"from": "hdfs:///d"}],
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_shows_its_sql_and_the_number_of_its_rows() {
+    fn query_shows_sql_and_row_count() {
         let result = json!({"rowCount": 2, "storage": {"inline": "/////w=="}});
         let rows = "result: 2 rows; see `doyen sql --job J`";
         for (sql, words) in [
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_shows_its_code_and_its_output() {
+    fn statement_shows_code_and_output() {
         let config = json!({"session": "token", "action": "run", "kind": "pyspark", "code": "f()"});
         let table = json!({"application/json": {"schema": {}, "data": [[1]]}});
         let error = json!({"status": "error", "ename": "E", "evalue": "v", "traceback": ["at f"]});

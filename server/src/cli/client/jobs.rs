@@ -281,7 +281,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_job_has_a_title_also_from_a_server_that_sends_none() {
+    fn title_from_older_server() {
         for (job, expected) in [
             (json!({"classPath": "a", "name": "b", "title": "c"}), "c"),
             (json!({"classPath": "-n", "name": "echo -n"}), "echo -n"),
@@ -293,7 +293,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_statement_that_raised_is_not_shown_as_finished() {
+    fn failed_statement_is_not_finished() {
         let error = json!({"status": "error", "ename": "E", "evalue": "v"});
         for (field, value, expected) in [
             ("result", error, "RAISED"),
@@ -319,7 +319,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_context_that_was_made_for_a_job_is_not_shared() {
+    fn ad_hoc_context_is_not_shared() {
         let id = "5453779a-f004-45fc-a11d-a39dae0f9bf4";
         for (name, is_shared) in [
             ("etl".to_owned(), true),

@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_terminal_gets_neither_colour_codes_nor_commands() {
+    fn terminal_gets_no_control_codes() {
         let written = b"\x1b[1;31mred\x1b[m\r\x1b[K\x1b[2J\x07\n\x1b[3\n\xc3";
         let mut shown = Vec::new();
         write_without_commands(&mut shown, written).unwrap();

@@ -58,7 +58,7 @@ mod tests {
     use crate::cli::help;
 
     #[test]
-    fn an_option_is_reported_where_spark_submit_would_pass_it_on() {
+    fn ambiguous_option_is_reported() {
         for (line, expected) in [
             ("a.py --name A", None),
             ("a.py --name A in", None),

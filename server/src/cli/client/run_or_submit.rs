@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_job_class_that_its_script_never_calls_gets_a_hint() {
+    fn hint_only_for_unused_job_class() {
         let page = include_str!("../../../../docs/src/jobs/classes.md");
         let job = page
             .split("```")

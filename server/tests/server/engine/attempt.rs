@@ -113,7 +113,7 @@ fn sleeper(context: &ContextId, driver: u64, body: &str) -> Child {
 }
 
 #[tokio::test]
-async fn a_driver_is_launched_with_its_arguments_its_mark_and_no_secret() {
+async fn launch_passes_arguments_but_no_secret() {
     let mut host = Host::with("#!/bin/sh\necho \"$@\"; env; pwd; cat; touch done\n");
     let variables = BTreeMap::from([("SECRET".to_owned(), "hunter2".to_owned())]);
     host.launcher = host.launcher.with_overrides(Vec::new(), variables);
@@ -147,7 +147,7 @@ async fn a_driver_is_launched_with_its_arguments_its_mark_and_no_secret() {
 }
 
 #[tokio::test]
-async fn a_program_that_is_not_there_is_reported() {
+async fn missing_program_is_reported() {
     let host = Host::with("");
     std::fs::remove_file(host.data.path().join("program")).unwrap();
     let (_, surroundings) = watch::channel(Surroundings::default());
@@ -205,8 +205,9 @@ async fn death_is_only_reported_with_proof() {
     assert_eq!(host.verify(Some(elsewhere)).await.0, Verdict::Unknown);
 }
 
+/// It may be of another driver, namespace or machine.
 #[tokio::test]
-async fn a_free_lock_proves_nothing_of_another_driver_namespace_or_machine() {
+async fn foreign_free_lock_proves_nothing() {
     let host = Host::with("");
     host.folder.make().unwrap();
     let owner = host.owner(u32::MAX >> 1);
@@ -232,7 +233,7 @@ async fn a_free_lock_proves_nothing_of_another_driver_namespace_or_machine() {
 }
 
 #[tokio::test]
-async fn the_unsigned_lock_of_an_older_driver_counts_only_on_the_host_that_it_names() {
+async fn unsigned_lock_counts_on_its_host() {
     let host = Host::with("");
     host.folder.make().unwrap();
     drop(DriverLock::take(&host.folder.lock()).unwrap());
@@ -244,7 +245,7 @@ async fn the_unsigned_lock_of_an_older_driver_counts_only_on_the_host_that_it_na
 }
 
 #[tokio::test]
-async fn a_job_without_a_mark_is_seen_in_its_drivers_session() {
+async fn unmarked_job_is_found_by_session() {
     let host = Host::with("");
     host.folder.make().unwrap();
     let mut driver = Command::new("setsid")
@@ -262,7 +263,7 @@ async fn a_job_without_a_mark_is_seen_in_its_drivers_session() {
 }
 
 #[tokio::test]
-async fn what_outlives_driver_and_keeper_is_ended_and_its_death_told() {
+async fn orphans_are_killed_and_death_reported() {
     let host = Host::with("");
     host.folder.make().unwrap();
     let mut driver = Command::new("true").spawn().unwrap();
@@ -275,7 +276,7 @@ async fn what_outlives_driver_and_keeper_is_ended_and_its_death_told() {
 }
 
 #[tokio::test]
-async fn a_kill_hits_exactly_the_attempt_that_it_names() {
+async fn kill_hits_only_the_named_attempt() {
     let host = Host::with("");
     host.folder.make().unwrap();
     host.release_lock(Incarnation(8));
@@ -324,7 +325,7 @@ async fn a_kill_hits_exactly_the_attempt_that_it_names() {
 }
 
 #[tokio::test]
-async fn only_a_drivers_own_clean_end_replaces_the_search_for_its_mark() {
+async fn only_clean_exit_skips_the_search() {
     let host = Host::with("");
     host.folder.make().unwrap();
     let note_clean_end = |owner: &Owner, driver: Incarnation| {

@@ -28,7 +28,7 @@ fn kill(pid: u32) {
 }
 
 #[tokio::test]
-async fn nothing_outlives_a_killed_driver_by_five_seconds() {
+async fn nothing_outlives_a_killed_driver() {
     let data = tempfile::tempdir().unwrap();
     let driver = Command::new(std::env::current_exe().unwrap())
         .args(roles::arguments("driver_process"))
@@ -77,7 +77,7 @@ async fn nothing_outlives_a_killed_driver_by_five_seconds() {
 }
 
 #[tokio::test]
-async fn a_killed_keeper_is_the_end_of_the_engine_and_leaves_nothing() {
+async fn killed_keeper_ends_the_engine() {
     let trial = Trial::new(r#"{"doyen.engine":"process"}"#).await;
     trial.expect_ready().await;
     let hiding = script("setsid sleep 600 & touch up; exec sleep 600");

@@ -15,7 +15,7 @@ async fn ready(settings: &str) -> Trial {
 }
 
 #[tokio::test]
-async fn a_job_gets_its_class_and_configuration_and_answers_on_descriptor_three() {
+async fn job_protocol_on_descriptor_three() {
     let trial = ready(PROCESS).await;
     let echo = script("printf '{\"class\":\"%s\",\"config\":%s}' \"$1\" \"$(cat)\" >&3");
     trial.submit("a", echo, "main", r#"{"n":1}"#).await;
@@ -36,7 +36,7 @@ async fn a_job_gets_its_class_and_configuration_and_answers_on_descriptor_three(
 }
 
 #[tokio::test]
-async fn a_job_is_told_what_it_leaves_behind() {
+async fn job_learns_of_its_leftovers() {
     let trial = ready(PROCESS).await;
     let log_of = async |job: &str, body: &str| {
         trial.submit(job, script(body), "main", "{}").await;
@@ -65,7 +65,7 @@ async fn a_job_is_told_what_it_leaves_behind() {
 
 /// The pruning of logs takes this file as the sign that the job runs.
 #[tokio::test]
-async fn a_large_configuration_lies_beside_the_log_while_the_job_runs() {
+async fn large_configuration_is_beside_the_log() {
     let trial = ready(PROCESS).await;
     let config = format!(r#"{{"text":"{}"}}"#, "x".repeat(40_000));
     trial
@@ -98,7 +98,7 @@ async fn the_shipped_examples_work() {
 }
 
 #[tokio::test]
-async fn a_failed_job_shows_its_exit_code_and_last_output() {
+async fn failure_shows_exit_code_and_output() {
     let trial = ready(PROCESS).await;
     let failing = script("echo out; echo it broke >&2; exit 7");
     trial.submit("a", failing, "main", "{}").await;
@@ -119,7 +119,7 @@ async fn a_failed_job_shows_its_exit_code_and_last_output() {
 }
 
 #[tokio::test]
-async fn what_is_not_json_is_no_result() {
+async fn result_must_be_json() {
     let trial = ready(PROCESS).await;
     trial
         .submit("a", script("echo hello >&3"), "main", "{}")
@@ -141,7 +141,7 @@ async fn what_is_not_json_is_no_result() {
 }
 
 #[tokio::test]
-async fn what_is_no_program_is_refused() {
+async fn non_executable_is_refused() {
     let trial = ready(PROCESS).await;
     for (job, program, told) in [
         ("a", "#!/no/such/interpreter\n", "its first line names"),
@@ -169,7 +169,7 @@ async fn what_is_no_program_is_refused() {
 }
 
 #[tokio::test]
-async fn a_gigabyte_of_output_does_not_fill_the_disk() {
+async fn huge_output_does_not_fill_disk() {
     let trial = ready(PROCESS).await;
     let loud = script("echo first; head -c 1000000000 /dev/zero; echo; echo last; exit 1");
     trial.submit("a", loud, "main", "{}").await;
@@ -188,7 +188,7 @@ async fn a_gigabyte_of_output_does_not_fill_the_disk() {
 }
 
 #[tokio::test]
-async fn a_kill_says_which_rung_worked_and_leaves_nothing() {
+async fn kill_reports_its_step() {
     let trial = ready(PROCESS).await;
     let before = trial.processes().len();
     trial
@@ -228,7 +228,7 @@ async fn a_kill_says_which_rung_worked_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn validation_is_asked_first_when_the_context_wants_it() {
+async fn validation_runs_first_if_enabled() {
     let settings = r#"{"doyen":{"engine":"process","validate":true}}"#;
     let trial = ready(settings).await;
     let program = script(
@@ -250,7 +250,7 @@ async fn validation_is_asked_first_when_the_context_wants_it() {
 }
 
 #[tokio::test]
-async fn a_large_result_waits_for_the_store_and_holds_the_next_job_back() {
+async fn large_result_holds_next_job_back() {
     let trial = ready(PROCESS).await;
     trial.store.refusals.store(3, Ordering::SeqCst);
     let large = script("printf '\"'>&3; head -c 40000 /dev/zero | tr '\\0' x >&3; printf '\"'>&3");
@@ -272,7 +272,7 @@ async fn a_large_result_waits_for_the_store_and_holds_the_next_job_back() {
 
 /// A context lives for months.
 #[tokio::test]
-async fn old_versions_of_a_binary_go_once_no_job_runs_them() {
+async fn unused_binary_versions_are_removed() {
     let trial = ready(PROCESS).await;
     let upload = trial.folder.path().join("upload");
     let submit = async |version: &str, program: &str| {
@@ -303,7 +303,7 @@ async fn old_versions_of_a_binary_go_once_no_job_runs_them() {
 }
 
 #[tokio::test]
-async fn an_unknown_engine_is_refused_by_name() {
+async fn unknown_engine_is_refused() {
     let trial = Trial::new(r#"{"doyen.engine":"steam"}"#).await;
     let EffectReport::EngineEnded { orderly, error } = trial.next().await else {
         panic!("it started");
@@ -314,7 +314,7 @@ async fn an_unknown_engine_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn jobs_of_a_stopped_engine_are_killed() {
+async fn stopping_engine_kills_its_jobs() {
     let trial = ready(PROCESS).await;
     trial
         .submit("a", script("exec sleep 600"), "main", "{}")

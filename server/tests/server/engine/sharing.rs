@@ -17,7 +17,7 @@ fn batches(trial: &Trial, job: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Spark"]
-async fn streams_of_two_jobs_call_each_its_own_function() {
+async fn streams_call_their_own_functions() {
     let trial = ready().await;
     for job in ["a", "b"] {
         submit(&trial, job, "sharing.BatchesJob", &json!({})).await;
@@ -41,7 +41,7 @@ async fn streams_of_two_jobs_call_each_its_own_function() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Spark"]
-async fn spark_keeps_nothing_of_a_job_that_is_over() {
+async fn ended_job_leaves_no_state() {
     let trial = ready().await;
     let report = run(&trial, "untidy", "sharing.UntidyJob", json!({})).await;
     assert_eq!(report, finished("untidy", "10"));
@@ -53,7 +53,7 @@ async fn spark_keeps_nothing_of_a_job_that_is_over() {
 /// Spark's workers cache what they have read, so each task gets a new worker.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Spark"]
-async fn a_view_outlives_the_job_with_all_that_its_function_needs() {
+async fn view_outlives_its_job() {
     let trial = ready_with(false).await;
     let large_files = || {
         let sizes = lengths_below(&trial.folder.temporary());
@@ -75,9 +75,10 @@ async fn a_view_outlives_the_job_with_all_that_its_function_needs() {
 }
 
 /// A context lives for months.
+/// They can be used again afterwards.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Spark"]
-async fn old_versions_of_a_package_take_no_room_and_can_be_used_again() {
+async fn old_package_versions_are_evicted() {
     let trial = ready().await;
     let whole = std::fs::metadata(wheel()).unwrap().len();
     let copies = || {
@@ -101,7 +102,7 @@ async fn old_versions_of_a_package_take_no_room_and_can_be_used_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Spark"]
-async fn an_application_that_its_cluster_ends_is_the_end_of_the_engine() {
+async fn killed_application_ends_the_engine() {
     let trial = ready().await;
     submit(&trial, "a", "sharing.EndedApplicationJob", &json!({})).await;
     assert_eq!(trial.next().await, running("a"));

@@ -105,7 +105,7 @@ fn loading_error(report: EffectReport) -> String {
 
 #[test]
 #[ignore = "needs Spark"]
-fn the_python_package_passes_its_own_tests() {
+fn python_package_passes_its_tests() {
     let sources = concat!(env!("CARGO_MANIFEST_DIR"), "/drivers/python");
     let output = Command::new(python())
         .args(["-B", "-m", "unittest", "test_sparkjobserver"])
@@ -121,7 +121,7 @@ fn the_python_package_passes_its_own_tests() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Spark"]
-async fn jobs_count_words_fail_and_return_as_the_specification_has_it() {
+async fn jobs_follow_the_specification() {
     let trial = ready().await;
     results_are_mapped(&trial).await;
     failures_are_told(&trial).await;
@@ -271,7 +271,7 @@ async fn packages_are_checked(trial: &Trial) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Spark"]
-async fn kills_take_the_rung_that_they_need_and_a_dead_jvm_ends_the_engine() {
+async fn kill_steps_and_dead_jvm() {
     let trial = ready().await;
     let config = json!({"seconds": 600});
     submit(&trial, "a", "long_job.LongJob", &config).await;
@@ -329,7 +329,7 @@ async fn kills_take_the_rung_that_they_need_and_a_dead_jvm_ends_the_engine() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Spark"]
-async fn nothing_of_a_job_runs_on_in_spark_when_it_is_over() {
+async fn ended_job_leaves_nothing_running() {
     let trial = ready().await;
     submit(&trial, "a", "long_job.ThreadsJob", &json!({"seconds": 600})).await;
     assert_eq!(trial.next().await, running("a"));
@@ -380,7 +380,7 @@ fn worker_count(trial: &Trial) -> usize {
 
 #[tokio::test]
 #[ignore = "needs Spark"]
-async fn what_spark_needs_and_is_not_there_is_named() {
+async fn missing_prerequisites_are_named() {
     let empty = tempfile::tempdir().unwrap();
     let absent = empty.path().join("python3");
     let other_engine = "doyen.engine = process";
@@ -424,7 +424,7 @@ fn bare_python(folder: &Path) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Spark"]
-async fn a_uri_that_hadoop_cannot_read_is_told_as_a_malformed_one() {
+async fn unreadable_uri_is_reported_malformed() {
     let settings = json!({
         "python.executable": python(),
         "doyen.jvm-dir": JVM_DIR,

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 #[tokio::test]
-async fn the_embedded_store_passes_the_conformance_suite() {
+async fn passes_the_conformance_suite() {
     let data = Data::new();
     check_metadata(|| Arc::new(data.patient())).await;
 }
 
 #[tokio::test]
-async fn the_embedded_store_passes_the_check_of_faults() {
+async fn passes_the_check_of_faults() {
     let data = Data::new();
     // The check begins with a store that serves.
     commit_at_last(&data.patient(), "a").await;

@@ -116,17 +116,17 @@ async fn check(data: &Data, client: &EmbeddedStore, seen: &Seen) {
 }
 
 #[tokio::test]
-async fn a_killed_store_loses_nothing_acknowledged_and_is_soon_back() {
+async fn kill_loses_nothing_acknowledged() {
     hit(Signal::KILL, 10).await;
 }
 
 #[tokio::test]
-async fn a_stopped_store_is_killed_and_soon_back() {
+async fn paused_store_is_replaced() {
     hit(Signal::STOP, 3).await;
 }
 
 #[tokio::test]
-async fn an_idle_client_notices_a_stopped_store_and_one_that_dials_it_too() {
+async fn idle_and_new_clients_detect_pause() {
     let data = Data::new();
     let client = data.patient();
     commit_at_last(&client, "a").await;
@@ -142,8 +142,9 @@ async fn an_idle_client_notices_a_stopped_store_and_one_that_dials_it_too() {
     commit_at_last(&late, "c").await;
 }
 
+/// Reads survive a kill of the store.
 #[tokio::test]
-async fn calls_keep_their_time_while_the_store_is_stopped_and_reads_outlive_a_kill() {
+async fn timeouts_hold_while_paused() {
     let data = Data::new();
     let client = data.hasty_client();
     commit_at_last(&client, "a").await;
@@ -178,7 +179,7 @@ async fn calls_keep_their_time_while_the_store_is_stopped_and_reads_outlive_a_ki
 }
 
 #[tokio::test]
-async fn watchers_are_told_everything_after_the_store_was_killed() {
+async fn watchers_get_everything_after_kill() {
     let data = Data::new();
     let client = data.patient();
     let other = data.patient();
@@ -194,8 +195,9 @@ async fn watchers_are_told_everything_after_the_store_was_killed() {
     assert_eq!(told, Ok(Some(Change::Record(Key::new("b")))));
 }
 
+/// When it reads again, it gets `Everything`.
 #[tokio::test]
-async fn a_client_that_never_reads_holds_up_nobody_and_is_told_everything_at_last() {
+async fn stalled_client_blocks_no_other() {
     let data = Data::new();
     let client = data.patient();
     commit_at_last(&client, "a").await;
@@ -231,7 +233,7 @@ async fn a_client_that_never_reads_holds_up_nobody_and_is_told_everything_at_las
 }
 
 #[tokio::test]
-async fn an_event_comes_before_every_answer_that_was_made_after_it() {
+async fn event_precedes_later_responses() {
     let data = Data::new();
     let client = data.patient();
     let other = data.patient();

@@ -14,7 +14,7 @@ use std::time::Duration;
 const LONG: Duration = Duration::from_secs(10);
 
 #[tokio::test]
-async fn several_clients_at_once_start_one_store_and_see_each_other() {
+async fn concurrent_clients_start_one_store() {
     let data = Data::new();
     let clients: Vec<_> = (0..8).map(|_| data.patient()).collect();
     let ids = clients.iter().map(MetaDataDao::store_id);
@@ -29,7 +29,7 @@ async fn several_clients_at_once_start_one_store_and_see_each_other() {
 }
 
 #[tokio::test]
-async fn a_second_process_ends_with_0_and_says_that_another_one_serves() {
+async fn second_process_exits_with_0() {
     let data = Data::new();
     commit_at_last(&data.patient(), "a").await;
     let second = start(data.path(), &[]).wait_with_output().unwrap();
@@ -58,7 +58,7 @@ async fn the_files_are_private() {
 }
 
 #[tokio::test]
-async fn an_unused_store_ends_and_the_next_call_starts_it_with_everything_kept() {
+async fn idle_store_exits_and_restarts() {
     let data = Data::new();
     let mut process = start(data.path(), &["--idle-exit", "1s"]);
     until("the socket", LONG, || data.file("socket").exists()).await;
@@ -80,8 +80,9 @@ async fn an_unused_store_ends_and_the_next_call_starts_it_with_everything_kept()
     assert_eq!(found.records.len(), 1);
 }
 
+/// It does not exit by itself.
 #[tokio::test]
-async fn a_store_in_use_does_not_end_and_sigterm_ends_it_at_once_in_order() {
+async fn store_in_use_stops_on_sigterm() {
     let data = Data::new();
     let mut process = start(data.path(), &["--idle-exit", "3s"]);
     // Else the client starts one of its own.
@@ -104,7 +105,7 @@ async fn a_store_in_use_does_not_end_and_sigterm_ends_it_at_once_in_order() {
 }
 
 #[tokio::test]
-async fn the_store_outlives_the_process_that_started_it_in_a_session_of_its_own() {
+async fn store_outlives_its_starter() {
     let data = Data::new();
     commit_at_last(&data.patient(), "a").await;
     let pid = data.pid().unwrap();
@@ -113,7 +114,7 @@ async fn the_store_outlives_the_process_that_started_it_in_a_session_of_its_own(
 }
 
 #[tokio::test]
-async fn a_newer_format_is_refused_and_the_reason_reaches_the_caller() {
+async fn newer_format_error_reaches_caller() {
     let data = Data::new();
     commit_at_last(&data.patient(), "a").await;
     let pid = data.signal(Signal::TERM);
@@ -136,7 +137,7 @@ async fn a_newer_format_is_refused_and_the_reason_reaches_the_caller() {
 }
 
 #[tokio::test]
-async fn a_program_that_is_not_there_is_named_within_the_time_of_a_call() {
+async fn missing_program_is_named_in_time() {
     let data = Data::new();
     let client = EmbeddedStore::open(data.path(), "/no/such/doyen".into()).unwrap();
     let start = std::time::Instant::now();
@@ -161,7 +162,7 @@ async fn a_program_that_is_not_there_is_named_within_the_time_of_a_call() {
 }
 
 #[tokio::test]
-async fn a_client_too_many_is_told_why_and_a_query_over_the_bound_harms_no_other_call() {
+async fn client_and_query_limits() {
     let data = Data::new();
     let client = data.patient();
     commit_at_last(&client, "a").await;
@@ -197,7 +198,7 @@ async fn a_client_too_many_is_told_why_and_a_query_over_the_bound_harms_no_other
 }
 
 #[tokio::test]
-async fn a_long_data_directory_and_odd_names_work() {
+async fn long_directory_and_odd_names() {
     let data = Data::new();
     let deep = data
         .path()
@@ -214,8 +215,9 @@ async fn a_long_data_directory_and_odd_names_work() {
     until("the end", LONG, || !alive(pid)).await;
 }
 
+/// The socket is created again. Without its folder the store exits, and a new one starts.
 #[tokio::test]
-async fn a_removed_socket_is_made_anew_and_a_removed_folder_ends_the_store_for_a_new_one() {
+async fn removed_socket_and_removed_folder() {
     let data = Data::new();
     let client = data.patient();
     commit_at_last(&client, "a").await;
@@ -237,7 +239,7 @@ async fn a_removed_socket_is_made_anew_and_a_removed_folder_ends_the_store_for_a
 }
 
 #[tokio::test]
-async fn a_backup_that_is_restored_while_the_store_still_waits_for_clients_is_taken() {
+async fn backup_restored_under_idle_store() {
     let data = Data::new();
     let database = data.file("meta.sqlite");
     let keys = ["a", "b", "c"].map(Key::new);
@@ -286,7 +288,7 @@ impl Drop for Mount<'_> {
 
 #[tokio::test]
 #[ignore = "needs Mounts"]
-async fn a_read_only_data_directory_is_refused_with_its_path() {
+async fn read_only_directory_is_refused() {
     let data = Data::new();
     let _mount = Mount::new(data.path(), "ro,size=1m");
     let text = EmbeddedStore::open(data.path(), program())
@@ -303,7 +305,7 @@ async fn a_read_only_data_directory_is_refused_with_its_path() {
 
 #[tokio::test]
 #[ignore = "needs Mounts"]
-async fn on_a_full_disk_commits_are_not_sent_which_is_told_and_reads_go_on() {
+async fn full_disk_refuses_only_commits() {
     let data = Data::new();
     let mount = Mount::new(data.path(), "size=2m");
     let client = data.patient();

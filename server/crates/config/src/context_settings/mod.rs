@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_known_setting_has_a_row_for_the_manual() {
+    fn every_setting_is_in_the_manual() {
         let lines = include_str!("mod.rs").lines();
         let first_cells = lines.filter_map(|line| line.strip_prefix("// | ")?.split(" | ").next());
         let listed: String = first_cells.collect();

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_policy_that_cannot_be_read_is_reported() {
+    fn unreadable_policy_is_reported() {
         let record = |policy| serde_json::json!({ RestartPolicy::SETTING: policy }).to_string();
         let whole = serde_json::json!(RestartPolicy::new(RestartWhen::Always));
         assert_eq!((damage("{}"), damage(&record(whole))), (None, None));
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lease_that_two_minutes_without_the_store_can_end_is_warned_about() {
+    fn only_short_lease_is_warned_about() {
         let default = policy("", "spark.driver.supervise=true").unwrap();
         assert_eq!(short_lease(default.lease()), None);
         let warning = |name, text: &str| super::super::warning(name, &text.into());
@@ -181,8 +181,9 @@ mod tests {
         assert_eq!(warning(BACKOFF, "30s"), None);
     }
 
+    /// The request wins over the server, and the policy over `supervise`.
     #[test]
-    fn the_request_selects_before_the_server_and_the_policy_before_supervise() {
+    fn order_of_precedence() {
         let on_failure = Some(RestartWhen::OnFailure);
         let always = Some(RestartWhen::Always);
         for (asked, server, expected) in [

@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_is_allowed_by_its_host_and_port_only() {
+    fn url_matches_by_host_and_port() {
         for (pattern, url, is_allowed) in [
             ("*", "http://localhost/", true),
             ("*:443", "https://localhost/", true),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pattern_is_refused() {
+    fn invalid_pattern_is_refused() {
         for text in [
             "",
             "http://localhost",

@@ -220,7 +220,7 @@ mod tests {
     use crate::Settings;
 
     #[test]
-    fn a_keytab_that_impersonates_needs_users_confined_to_workers() {
+    fn impersonating_keytab_needs_confined_users() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let lines = [
             "doyen.driver-access = servers",
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn workers_name_only_files_that_drivers_read() {
+    fn worker_files_are_only_for_drivers() {
         let password = tempfile::NamedTempFile::new().unwrap();
         let errors = |entry: &str| {
             let file = tempfile::NamedTempFile::new().unwrap();

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn the_active_strategy_overrides_the_default_of_the_provider() {
+    fn active_strategy_overrides_provider_default() {
         for (keys, expected) in [
             (&[][..], &["keep-oldest"][..]),
             (&[OLD], &["keep-oldest"]),
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_an_error_only_with_akkas_provider() {
+    fn errors_only_with_akkas_provider() {
         for (keys, words) in [
             (
                 &[".active-strategy=down-all"][..],
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_that_does_not_fit_the_seed_list_is_warned_of() {
+    fn unsuitable_quorum_is_warned_about() {
         for (servers, size, warning) in [
             (1, 1, None),
             (1, 2, Some(("no side", "keep-majority"))),
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn akkas_time_and_switch_apply_with_akkas_provider() {
+    fn akkas_keys_apply_with_its_provider() {
         let keys = [".stable-after=7s", ".keep-oldest.down-if-alone=off"];
         let read = |provider| {
             let (settings, report) = load(3, &[&keys[..], &[provider]].concat());
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_the_strategy_does_not_read_are_reported() {
+    fn unused_strategy_keys_are_reported() {
         for (key, words) in [
             (
                 ".keep-majority.role=worker",

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_message_keeps_its_beginning_and_its_end() {
+    fn long_message_keeps_both_ends() {
         let short = "x".repeat(990);
         assert_eq!(cut(short.clone()), short);
         let long = cut(format!("found `{}`, expected less", "ü".repeat(50_000)));

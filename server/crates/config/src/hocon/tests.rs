@@ -71,7 +71,7 @@ fn json_and_hocon_are_read() {
 }
 
 #[test]
-fn nesting_past_the_limit_is_refused_before_the_stack_overflows() {
+fn deep_nesting_is_refused() {
     for (text, place) in [
         (format!("a = {}", "[".repeat(100_000)), "1:68"),
         ("a{".repeat(100_000), "1:128"),
@@ -146,7 +146,7 @@ fn work_is_bounded() {
 
 /// An object takes up to 2 KiB of memory and three bytes of text.
 #[test]
-fn objects_are_counted_before_any_is_made() {
+fn objects_are_counted_before_allocation() {
     let many = |one: &str, count: usize| format!("{{\"a\": [{}]}}", vec![one; count].join(","));
     let error = "the text has more than 50000 objects (each dot in a key makes one)";
     assert!(refused(&many("{}", OBJECTS_MAX + 1)).ends_with(error));
@@ -159,7 +159,7 @@ fn objects_are_counted_before_any_is_made() {
 }
 
 #[test]
-fn long_chains_that_are_allowed_fit_the_stack_of_a_thread() {
+fn allowed_chains_fit_the_stack() {
     let list = format!(
         "a = {}1{}",
         "[".repeat(DEPTH_MAX - 1),
@@ -185,7 +185,7 @@ fn long_chains_that_are_allowed_fit_the_stack_of_a_thread() {
 
 /// Quadratic work on these shapes would take many minutes.
 #[test]
-fn large_bodies_of_odd_shapes_are_read_or_refused() {
+fn large_odd_bodies_terminate() {
     let words = "x ".repeat(90_000);
     let dotted = vec!["a"; 60].join(".");
     let shapes = [
@@ -212,7 +212,7 @@ fn large_bodies_of_odd_shapes_are_read_or_refused() {
 }
 
 #[test]
-fn a_body_sees_neither_environment_nor_files() {
+fn body_sees_no_environment_or_files() {
     assert!(std::env::var("PATH").is_ok());
     assert_eq!(
         refused("a = ${PATH}"),
@@ -281,7 +281,7 @@ fn syntax_errors_carry_line_and_column() {
 }
 
 #[test]
-fn a_job_gets_every_number_as_it_was_posted() {
+fn numbers_stay_as_posted() {
     let numbers = "0.9452706955539223,1.10,1e3,-0.0,123456789012345678901234567890,1E+400";
     let expected = format!("{{\"a\":[{numbers}]}}");
     for text in [expected.clone(), format!("a = ${{?none}} [{numbers}]")] {
@@ -304,7 +304,7 @@ fn a_double_survives_being_stored() {
 }
 
 #[test]
-fn json_is_sorted_and_a_key_that_comes_twice_is_merged() {
+fn json_is_sorted_and_merged() {
     for (text, json) in [
         (
             r#"{"b": [{"y": 1, "x": "\u00fc"}], "a": {}}"#,
@@ -339,7 +339,7 @@ fn file(folder: &Path, bytes: impl AsRef<[u8]>) -> Result<Value, Fault> {
 }
 
 #[test]
-fn files_are_decoded_or_refused_with_the_place() {
+fn files_are_decoded_or_refused() {
     let folder = tempfile::tempdir().unwrap();
     let text = "# für das Labor\r\nto = \"Tromsø\"\r\n";
     let marked = format!("\u{feff}{text}");
@@ -366,7 +366,7 @@ fn files_are_decoded_or_refused_with_the_place() {
 }
 
 #[test]
-fn includes_are_limited_in_number_depth_and_bytes() {
+fn includes_are_limited() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     for n in 0..=INCLUDE_DEPTH_MAX {
@@ -399,7 +399,7 @@ fn includes_are_limited_in_number_depth_and_bytes() {
 }
 
 #[test]
-fn a_file_include_starts_at_the_working_directory() {
+fn file_include_uses_working_directory() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     std::fs::create_dir(folder.join("work")).unwrap();
@@ -411,7 +411,7 @@ fn a_file_include_starts_at_the_working_directory() {
 }
 
 #[test]
-fn an_override_of_one_word_needs_no_quotes() {
+fn single_word_override_needs_no_quotes() {
     let read = |value: &str| {
         let document = parse_file(None, &[format!("a={value}")], &BTreeMap::new()).ok()?;
         Some(document.root.to_json()["a"].clone())

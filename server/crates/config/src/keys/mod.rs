@@ -50,7 +50,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_key_is_there_once_and_says_what_it_is_for() {
+    fn keys_are_unique_and_described() {
         let keys: BTreeSet<_> = all().map(|row| row.key).collect();
         assert_eq!(keys.len(), all().count());
         for row in all() {

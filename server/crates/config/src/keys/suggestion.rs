@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_guessed_key_finds_its_subject_or_nothing() {
+    fn guessed_key_finds_its_subject() {
         for (wrong, right) in [
             ("doyen.port", Some("spark.jobserver.port")),
             ("doyen.server.http_port", Some("spark.jobserver.port")),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_is_found_below_a_wrong_root() {
+    fn keys_found_below_wrong_root() {
         for row in all().filter(|row| row.effect == Used) {
             let moved = match row.key.strip_prefix("doyen.") {
                 Some(rest) => format!("spark.jobserver.{rest}"),

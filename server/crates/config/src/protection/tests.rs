@@ -19,7 +19,7 @@ fn every_guard_is_a_key() {
 }
 
 #[test]
-fn a_misspelt_misplaced_or_mistyped_key_is_refused_with_its_line() {
+fn misspelt_or_misplaced_key_is_refused() {
     for (text, words) in [
         (
             "spark.context-settings { doyen.token-file = /t }",
@@ -90,7 +90,7 @@ fn a_misspelt_misplaced_or_mistyped_key_is_refused_with_its_line() {
 }
 
 #[test]
-fn a_key_that_ends_up_without_effect_is_a_warning_with_its_line() {
+fn ineffective_key_is_a_warning() {
     for (text, words) in [
         ("doyen.token-file = ${?NO_SUCH}", "${?NO_SUCH} is not set"),
         ("doyen.access = ${?no.such}", "${?no.such} is not set"),
@@ -177,7 +177,7 @@ fn sound_settings_get_no_remark() {
 }
 
 #[test]
-fn no_single_slip_in_a_request_is_silent() {
+fn no_single_slip_is_silent() {
     for (request, is_on) in REQUESTS {
         for at in 0..request.len() {
             let (head, tail) = request.split_at(at);
@@ -188,7 +188,7 @@ fn no_single_slip_in_a_request_is_silent() {
 }
 
 #[test]
-fn nothing_around_a_request_silences_it() {
+fn surrounding_text_hides_no_request() {
     let around = [
         ("", ""),
         ("spark.context-settings {", "}"),

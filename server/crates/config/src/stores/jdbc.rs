@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_url_wins_and_a_wish_for_tls_is_kept() {
+    fn url_wins_and_tls_is_kept() {
         let found = converted("jdbc:postgresql:jobs?user=u&password=p%26q&ssl=true");
         assert_eq!(
             found.url,

@@ -100,7 +100,7 @@ mod url_tests {
     use super::parse_url;
 
     #[test]
-    fn a_bad_url_gets_a_hint_that_does_not_quote_it() {
+    fn hint_does_not_quote_url() {
         for (url, hint) in [
             ("jdbc:postgresql://db/doyen", "jdbc:"),
             (

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_hears_of_its_records_and_its_folder_alone() {
+    fn partial_watch_gets_only_its_keys() {
         let events = Events::new();
         let mut all = events.watch_all();
         let (first, mut a) = events.watch_part(keys(&["cluster", "job/a"]));

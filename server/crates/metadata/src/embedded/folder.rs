@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn network_file_systems_are_known_and_local_ones_are_not_refused() {
+    fn only_network_file_systems_are_refused() {
         let table = [
             (0x6969, Some("NFS")),
             (0xFF53_4D42, Some("CIFS")),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_refusal_names_the_key_and_the_remedy() {
+    fn refusal_names_key_and_remedy() {
         let error = StoreError::NetworkFileSystem {
             path: "/mnt/shared".into(),
             kind: "NFS",
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_the_place_of_the_folder_is_named() {
+    fn file_instead_of_folder_is_named() {
         let temporary = tempfile::tempdir().unwrap();
         let taken = temporary.path().join("data");
         fs::write(&taken, "no folder").unwrap();

@@ -163,7 +163,7 @@ mod tests {
     };
 
     #[test]
-    fn frames_are_taken_one_by_one_however_they_arrive() {
+    fn frames_survive_any_split() {
         let frame = encode(&Request::Ping, 100).unwrap();
         let mut received = BytesMut::new();
         for byte in frame.iter().chain(&frame) {
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_over_the_bound_is_refused_before_it_is_received() {
+    fn oversized_frame_is_refused_early() {
         let mut received = BytesMut::from(&101_u32.to_be_bytes()[..]);
         let taken = take::<Request>(&mut received, 100);
         assert!(matches!(
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_transaction_fits_into_a_request() {
+    fn largest_transaction_fits_a_request() {
         let mut transaction = Transaction::new(TransactionId("1".to_owned()));
         for number in 1..TRANSACTION_OPERATIONS_MAX {
             transaction = transaction.check_absent(Key::new(number.to_string()));

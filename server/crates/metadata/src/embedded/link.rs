@@ -393,8 +393,9 @@ mod tests {
         total
     }
 
+    /// It also starts a missing store later.
     #[tokio::test(start_paused = true)]
-    async fn a_driver_looks_for_a_missing_store_less_often_than_a_server_and_starts_one_later() {
+    async fn driver_polls_less_than_server() {
         let folder = tempfile::tempdir().unwrap();
         assert!(pauses(dialler(folder.path(), false), 100).await < Duration::from_secs(1));
         assert!(pauses(dialler(folder.path(), true), 100).await > Duration::from_secs(50));
@@ -408,7 +409,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_store_that_is_runnable_is_killed_only_after_a_long_time() {
+    async fn starved_store_is_killed_late() {
         let folder = tempfile::tempdir().unwrap();
         let mut dialler = dialler(folder.path(), false);
         let mut spins = std::process::Command::new("sh");

@@ -108,12 +108,12 @@ mod tests {
     use std::process::Command;
 
     #[test]
-    fn the_boot_id_has_the_form_that_released_stores_wrote() {
+    fn boot_id_has_released_form() {
         assert_eq!(boot().unwrap().len(), 36);
     }
 
     #[test]
-    fn a_process_of_another_start_time_or_boot_is_not_killed() {
+    fn reused_pid_is_not_killed() {
         let mut child = Command::new("sleep").arg("60").spawn().unwrap();
         let (_, start_time) = state_and_start(child.id()).unwrap();
         let mark = ProcessMark {
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mark_in_the_lock_file_is_read_back_and_replaces_a_longer_one() {
+    fn mark_round_trips_through_lock_file() {
         let temporary = tempfile::tempdir().unwrap();
         let path = temporary.path().join("lock");
         fs::write(&path, "x".repeat(1000)).unwrap();

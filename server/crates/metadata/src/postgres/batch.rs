@@ -244,7 +244,7 @@ mod tests {
     use doyen_core::time::Stamp;
 
     #[test]
-    fn only_a_read_that_shows_a_write_waits() {
+    fn only_dependent_read_waits() {
         let new = |id: &str| Transaction::new(TransactionId(id.to_owned()));
         let [folder, old, fresh] = ["f", "f/old", "f/fresh"].map(Key::new);
         let queries = [

@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn each_host_keeps_the_parameters_of_the_url() {
+    fn each_host_keeps_url_parameters() {
         let rest = "db?options=-c%20search_path%3Djobs&connect_timeout=7&tcp_user_timeout=9\
                     &application_name=jobs&keepalives_retries=2";
         let found = hosts(&format!("postgres://me@a:1,b/{rest}")).unwrap();

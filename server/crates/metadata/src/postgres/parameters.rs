@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn each_parameter_of_libpq_is_accepted_or_refused_by_name() {
+    fn every_libpq_parameter_is_handled() {
         let config = parse(ACCEPTED).unwrap();
         assert_eq!(config.get_keepalives_retries(), Some(1));
         assert_eq!(
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_parameter_is_named_unless_it_may_be_part_of_a_password() {
+    fn unknown_parameter_never_leaks_password() {
         for (text, is_named) in [
             ("postgres://me@a/passwords?typo=1", true),
             ("host=a typo = 1", true),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_and_escapes_mean_what_they_mean_to_the_library() {
+    fn quoting_matches_the_library() {
         for text in [
             r"host = a options='-c sslmode=x \' y=ü' user=b\ c dbname=''",
             "postgres://a/a?options=-c%20x%3Dy&",

@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_standby_that_refuses_us_hides_no_problem_of_the_primary() {
+    fn standby_refusal_hides_no_primary_problem() {
         for cause in [Cause::StandbyMissing, Cause::CommitsBlocked] {
             let causes = [Cause::LoginRefused, Cause::NoConnectionLeft, cause];
             let problems = causes.map(|cause| Problem::new(cause, ""));

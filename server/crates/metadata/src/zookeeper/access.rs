@@ -223,7 +223,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn a_login_is_a_user_and_a_password_and_never_shown() {
+    fn login_is_parsed_and_never_shown() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("login");
         let missing = users(&file).unwrap_err().to_string();
@@ -250,13 +250,13 @@ mod tests {
 
     #[cfg(not(feature = "kerberos"))]
     #[test]
-    fn a_build_without_kerberos_says_how_to_get_one_with_it() {
+    fn missing_kerberos_names_the_remedy() {
         let said = Login::Kerberos.check().unwrap_err().to_string();
         assert!(said.contains("--features kerberos"), "{said}");
     }
 
     #[test]
-    fn certificates_that_are_none_are_named() {
+    fn invalid_certificates_are_named() {
         let folder = tempfile::tempdir().unwrap();
         let ca = folder.path().join("ca.pem");
         fs::write(&ca, "no certificate").unwrap();

@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_that_cannot_be_meant_are_refused_with_an_example() {
+    fn invalid_connection_string_gets_example() {
         for good in ["z:1", "z1:2181,z2:2181", "10.0.0.1:2181/a/b", "[::1]:2181"] {
             check_servers(good).unwrap();
         }

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_store_time_counts_on_from_the_last_stamp_and_follows_it_back() {
+    fn follows_the_last_timestamp() {
         let clock = StoreClock::default();
         let start = Instant::now();
         assert_eq!(clock.at(start), Stamp(0));

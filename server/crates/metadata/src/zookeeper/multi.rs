@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_zookeeper_certainly_did_not_take_is_not_sent() {
+    fn not_sent_only_when_certain() {
         for (error, sent) in [
             (Error::NoAuth, false),
             (Error::QuotaExceeded, false),
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_that_would_mean_any_is_refused() {
+    fn negative_version_is_refused() {
         assert_eq!(number(Version(7)).unwrap(), 7);
         assert!(number(Version(u32::MAX)).is_err());
     }

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_key_has_its_node_and_every_record_node_its_key() {
+    fn keys_and_nodes_round_trip() {
         for (dir, root) in [("jobserver/db", "/jobserver/db"), ("/", ""), ("/a/", "/a")] {
             let at = Root::new(dir).unwrap();
             for (key, node) in [
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_zookeeper_would_refuse_is_refused_at_once() {
+    fn invalid_folder_is_refused() {
         for bad in ["a//b", "a/../b", "a/.", "zookeeper/x", "a\nb", "=a"] {
             let error = Root::new(bad).unwrap_err().to_string();
             assert!(error.contains("jobserver/db"), "{error}");
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn data_tells_its_writer_and_keeps_every_character() {
+    fn data_round_trips_with_writer() {
         let id = TransactionId("s1#7".to_owned());
         for value in ["{}", "", "{\"ü\":\"日本\n🦀\"}", "doyen1 x\ny"] {
             let data = encode(&id, value).unwrap();
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_program_wrote_is_written_by_nobody() {
+    fn foreign_data_has_no_writer() {
         for (data, text) in [
             (&b"{\"x\":1}"[..], "{\"x\":1}"),
             (b"doyen1 no line", "doyen1 no line"),

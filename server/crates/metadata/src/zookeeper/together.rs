@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn guards_are_shared_and_what_is_written_is_not() {
+    fn only_guards_are_shared() {
         let [a, b, c] = ["a", "b", "c"].map(Key::new);
         let check = || transaction().check(a.clone(), Version(1));
         let job = |key: &Key| check().create(key.clone(), "1".into());
@@ -196,8 +196,9 @@ mod tests {
         assert_eq!(together(vec![job(&b), absent()]), 1);
     }
 
+    /// The first transaction is always admitted.
     #[test]
-    fn a_group_stays_within_the_bounds_of_one_transaction_and_the_first_goes_at_any_rate() {
+    fn batch_stays_within_transaction_limits() {
         let large = |name: &str| {
             let value = "x".repeat(TRANSACTION_BYTES_MAX - 100);
             transaction().create(Key::new(name), value.into())
@@ -212,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_waits_for_is_left_out() {
+    fn abandoned_transaction_is_dropped() {
         let permits = Arc::new(Semaphore::new(1));
         let (answer, told) = oneshot::channel();
         drop(told);

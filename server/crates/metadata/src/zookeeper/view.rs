@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_did_not_change_is_known_and_absent_records_too() {
+    async fn caches_unchanged_and_absent_records() {
         let view = view();
         let both = keys(&["a", "b"]);
         assert!(!view.knows(&both));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_not_watched_is_never_known() {
+    async fn unwatched_record_is_never_cached() {
         let view = view_of(Watched::Part {
             records: vec![Key::new("a")],
             folder: Key::new("f"),
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_changes_while_it_is_read_is_not_kept() {
+    async fn concurrent_change_is_not_cached() {
         let view = view();
         let a = keys(&["a"]);
         let first = view.ask(&a);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_known_after_the_connection_and_too_much_is_forgotten() {
+    async fn cleared_on_disconnect_and_overflow() {
         let view = view();
         let a = keys(&["a"]);
         let large = "x".repeat(BYTES_MAX + 1);

@@ -54,7 +54,7 @@ mod tests {
     use doyen_core::store::key::Key;
 
     #[test]
-    fn a_part_is_some_records_and_a_folder() {
+    fn part_watches_records_and_folder() {
         let keys = |names: &[&str]| names.iter().map(|name| Key::new(*name)).collect();
         let part = Watched::Part {
             records: keys(&["cluster", "c/1/context/a"]),

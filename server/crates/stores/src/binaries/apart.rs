@@ -143,7 +143,7 @@ mod tests {
     use doyen_runtime::store::conformance::check_binaries;
 
     #[tokio::test]
-    async fn it_promises_what_the_store_promises() {
+    async fn passes_the_conformance_suite() {
         let folder = tempfile::tempdir().unwrap();
         check_binaries(|| {
             let open = || FileBinaries::open(folder.path());
@@ -176,14 +176,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_panic_is_no_end_of_content() {
+    async fn panic_does_not_end_content() {
         let store = Apart::open(|| Ok(Blocking), |error: io::Error| error).unwrap();
         let first = store.get("a").await.unwrap().next().await;
         assert!(matches!(first, Some(Err(_))), "{first:?}");
     }
 
     #[tokio::test]
-    async fn whoever_waits_for_it_stops_nobody_else() {
+    async fn blocking_store_blocks_no_other_task() {
         let store = Apart::open(|| Ok(Blocking), |error: io::Error| error).unwrap();
         let mut ticks = 0;
         let put = store.put("a", stream::empty().boxed());

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn damaged_objects_are_told_and_names_without_a_hash_are_not_checked() {
+    async fn only_hashed_names_are_verified() {
         let folder = tempfile::tempdir().unwrap();
         let store = Checked(FileBinaries::open(folder.path()).unwrap());
         let good = name_of("result-1", b"[1]");

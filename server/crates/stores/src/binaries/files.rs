@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_object_that_is_put_again_is_young_again() {
+    async fn second_put_resets_age() {
         let temporary = tempfile::tempdir().unwrap();
         let store = FileBinaries::open(temporary.path()).unwrap();
         let day = Duration::from_secs(86_400);
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_object_that_was_damaged_is_replaced_by_the_next_put() {
+    async fn put_replaces_damaged_object() {
         let temporary = tempfile::tempdir().unwrap();
         let store = FileBinaries::open(temporary.path()).unwrap();
         let binary = hex(&Sha256::digest(b"content"));
@@ -340,7 +340,7 @@ mod tests {
 
     /// After a successful put the object exists, whatever is deleted concurrently.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn an_object_that_is_put_while_it_is_deleted_for_its_age_is_there() {
+    async fn put_survives_concurrent_sweep() {
         let temporary = tempfile::tempdir().unwrap();
         let store = FileBinaries::open(temporary.path()).unwrap();
         let path = store.path("a").unwrap();
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_name_leaves_the_folder_and_a_long_one_is_refused() {
+    async fn names_cannot_escape_or_overflow() {
         let temporary = tempfile::tempdir().unwrap();
         let store = FileBinaries::open(temporary.path()).unwrap();
         for name in ["../../up", "/etc/passwd", "..", "a/../../b"] {
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_error_names_the_path_and_the_key() {
+    async fn error_names_path_and_key() {
         let temporary = tempfile::tempdir().unwrap();
         let store = FileBinaries::open(temporary.path()).unwrap();
         fs::remove_dir_all(temporary.path().join("binaries")).unwrap();

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_put_between_the_first_check_of_a_removal_and_its_lock_keeps_the_object() {
+    fn put_before_lock_keeps_object() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let open = || ObjectFile::open(file.path().into()).unwrap().unwrap();
         open().file.set_modified(SystemTime::UNIX_EPOCH).unwrap();

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_that_is_taken_is_left_and_the_temporary_goes() {
+    async fn existing_name_is_kept() {
         let folder = tempfile::tempdir().unwrap();
         let name = folder.path().join("name");
         for wanted in [true, false] {

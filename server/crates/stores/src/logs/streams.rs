@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_of_a_stream_stay_whichever_part_of_the_log_is_kept() {
+    fn offsets_survive_trimming() {
         let log = [Stderr, Stdout, Stdout, Stderr, Stderr, Stdout, Stderr];
         let mut whole = StreamIndex::default();
         for stream in log {
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_released_driver_wrote_is_mixed_standard_output() {
+    fn released_log_is_mixed_output() {
         let mut index = StreamIndex::default();
         index.push(Stderr, 5);
         let index = index.fitted(7..20);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_runs_drop_the_beginning_of_both_streams() {
+    fn too_many_runs_trim_both_streams() {
         let mut index = StreamIndex::default();
         for number in 0..RUNS_MAX + 2 {
             index.push(Stream::of_run(number), 3);

@@ -85,7 +85,7 @@ impl BinaryDao for SlowBinaries {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_log_has_a_record_early() {
+async fn slow_log_gets_record_early() {
     let (mut stores, _) = stores();
     stores.binaries = Arc::new(SlowBinaries(MemoryBinaries::new()));
     let output: Vec<u8> = (0..=250).cycle().take(3 * SEGMENT_BYTES + 5_000).collect();
@@ -107,8 +107,9 @@ async fn an_empty_log_needs_no_store() {
     assert!(ship(&mut writer(&stores, 1), b"", true).await.unwrap());
 }
 
+/// It is kept in few objects.
 #[tokio::test]
-async fn a_log_keeps_its_end_in_few_objects_also_when_answers_are_lost() {
+async fn tail_survives_lost_responses() {
     let (stores, metadata) = stores();
     let mut writer = writer(&stores, 1);
     let mut all = Vec::new();
@@ -141,7 +142,7 @@ async fn a_log_keeps_its_end_in_few_objects_also_when_answers_are_lost() {
 
 /// A bucket with versioning keeps every object that was ever written.
 #[tokio::test]
-async fn a_slow_log_is_written_only_a_few_times() {
+async fn slow_log_is_rarely_rewritten() {
     let (stores, _) = stores();
     let mut writer = writer(&stores, 1);
     let mut all = String::new();
@@ -167,7 +168,7 @@ async fn a_slow_log_is_written_only_a_few_times() {
 }
 
 #[tokio::test]
-async fn a_later_attempt_continues_the_log_and_shuts_the_earlier_one_out() {
+async fn later_attempt_supersedes_earlier() {
     let (stores, _) = stores();
     let mut first = writer(&stores, 1);
     let mut second = writer(&stores, 2);
@@ -184,7 +185,7 @@ async fn a_later_attempt_continues_the_log_and_shuts_the_earlier_one_out() {
 }
 
 #[tokio::test]
-async fn a_log_is_deleted_after_its_job_and_not_before() {
+async fn log_is_deleted_after_its_job() {
     let (stores, _) = stores();
     ship(&mut writer(&stores, 1), &[0; 300_000], true)
         .await
@@ -208,8 +209,9 @@ async fn a_log_is_deleted_after_its_job_and_not_before() {
     assert_eq!(stores.read::<LogRecord>(&key).await.unwrap(), None);
 }
 
+/// An attempt that did not close its log counts as a loss.
 #[tokio::test]
-async fn attempts_continue_streams_and_warnings_and_an_unclosed_one_is_a_loss() {
+async fn attempts_continue_streams_and_warnings() {
     let (stores, _) = stores();
     for (attempt, is_last, loss) in [
         (1, true, None),

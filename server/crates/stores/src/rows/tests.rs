@@ -44,7 +44,7 @@ fn nulls_in_one_row(count: usize) -> RecordBatch {
 }
 
 #[test]
-fn the_first_and_last_days_and_moments_are_written() {
+fn extreme_dates_and_times() {
     let days = column(Date32Array::from(vec![
         i32::MIN,
         -719_528,
@@ -64,7 +64,7 @@ fn the_first_and_last_days_and_moments_are_written() {
 }
 
 #[test]
-fn no_text_of_a_spreadsheet_begins_a_formula() {
+fn spreadsheet_text_is_never_a_formula() {
     for (given, written) in [
         ("=1+1", "'=1+1"),
         (" \t@a", " \t'@a"),
@@ -82,7 +82,7 @@ fn no_text_of_a_spreadsheet_begins_a_formula() {
 }
 
 #[test]
-fn text_comes_in_chunks_that_join_to_one_document() {
+fn chunks_join_to_one_document() {
     let chunks = chunks(
         Format::Json,
         &column(Int64Array::from_iter_values(0..100_000)),
@@ -95,7 +95,7 @@ fn text_comes_in_chunks_that_join_to_one_document() {
 }
 
 #[test]
-fn a_small_piece_cannot_stand_for_unlimited_memory() {
+fn small_piece_cannot_exhaust_memory() {
     let error = decode(piece(&nulls_in_one_row(1 << 30)), 1)
         .unwrap_err()
         .to_string();
@@ -111,7 +111,7 @@ fn a_small_piece_cannot_stand_for_unlimited_memory() {
 
 /// A failed allocation would abort this test, as it would a server.
 #[test]
-fn a_damaged_piece_is_refused_or_has_as_many_rows_as_it_should() {
+fn damaged_piece_never_changes_row_count() {
     let whole = piece(&column(StringArray::from(vec![Some("ab"), None])));
     assert!(
         decode(whole.clone(), 3)

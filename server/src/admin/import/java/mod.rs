@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn results_become_the_json_that_spark_jobserver_shows() {
+    fn results_match_spark_jobservers_json() {
         let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap();
         for (expected, stored) in samples() {
             match (expected.strip_prefix('!'), to_json(&stored)) {
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_chain_of_references_does_not_overflow_the_stack() {
+    fn long_reference_chain_fits_stack() {
         const LINKS: u32 = 200_000;
         let reference = |handle: u32| [&[0x71][..], &(0x7E_0000 + handle).to_be_bytes()].concat();
         // An array of arrays, each of which holds the one before it.
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_half_written_result_is_refused_and_a_damaged_one_does_not_panic() {
+    fn truncated_and_damaged_results() {
         for (_, stored) in samples() {
             for at in 0..stored.len() {
                 assert_eq!(to_json(&stored[..at]), Err(DecodeError::Truncated));

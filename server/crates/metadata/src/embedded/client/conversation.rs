@@ -313,14 +313,14 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_store_is_pinged_and_hung_2_s_later() {
+    fn silent_store_is_pinged_then_hung() {
         let start = Instant::now();
         let said = looks(&mut Silence::new(start), start, 2_200);
         assert_eq!(said, [(200, Say::Ping), (2_200, Say::Hung)]);
     }
 
     #[test]
-    fn a_client_that_was_stopped_itself_counts_anew() {
+    fn paused_client_restarts_the_count() {
         let start = Instant::now();
         let mut silence = Silence::new(start);
         assert_eq!(looks(&mut silence, start, 200), [(200, Say::Ping)]);
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_looked_at_while_no_answer_is_due() {
+    async fn idle_client_sets_no_timer() {
         let mut silence = None;
         let look = Silence::look(&mut silence);
         assert!(tokio::time::timeout(LOOK * 2, look).await.is_err());

@@ -18,7 +18,7 @@ async fn next_record(changes: &mut Changes) -> String {
 }
 
 #[tokio::test]
-async fn the_store_tells_a_driver_of_its_own_records_alone() {
+async fn driver_gets_only_its_changes() {
     let folder = tempfile::tempdir().unwrap();
     let data_dir = folder.path().to_owned();
     let served = tokio::spawn(async move { serve(&data_dir, PATIENCE).await });

@@ -15,8 +15,9 @@ fn commit(database: &mut Database, transaction: &Transaction) -> CommitOutcome {
     database.commit(&[transaction]).outcomes.remove(0)
 }
 
+/// Each sees the writes of those before it.
 #[test]
-fn the_transactions_of_a_group_see_each_other_and_fail_alone() {
+fn grouped_transactions_fail_independently() {
     let temporary = tempfile::tempdir().unwrap();
     let mut database = open(temporary.path());
     let a = Key::new("f/a");
@@ -43,8 +44,9 @@ fn the_transactions_of_a_group_see_each_other_and_fail_alone() {
     assert_eq!(found.records, model.read(&query, Stamp(0)).records);
 }
 
+/// The clock goes back only after a jump.
 #[test]
-fn id_and_records_stay_and_the_clock_goes_back_only_after_a_jump() {
+fn reopening_keeps_id_records_and_clock() {
     for (ahead_ms, stays) in [(8_000, true), (365 * 86_400_000, false)] {
         let temporary = tempfile::tempdir().unwrap();
         let mut database = open(temporary.path());
@@ -71,7 +73,7 @@ fn id_and_records_stay_and_the_clock_goes_back_only_after_a_jump() {
 }
 
 #[test]
-fn a_newer_format_is_refused_with_both_numbers_and_left_alone() {
+fn newer_format_is_refused_untouched() {
     let temporary = tempfile::tempdir().unwrap();
     let path = temporary.path().join("meta.sqlite");
     drop(open(temporary.path()));
@@ -89,7 +91,7 @@ fn a_newer_format_is_refused_with_both_numbers_and_left_alone() {
 }
 
 #[test]
-fn a_file_that_is_no_database_is_refused_with_its_path() {
+fn invalid_file_is_refused() {
     let temporary = tempfile::tempdir().unwrap();
     let path = temporary.path().join("meta.sqlite");
     std::fs::write(&path, "no database ".repeat(100)).unwrap();
@@ -98,7 +100,7 @@ fn a_file_that_is_no_database_is_refused_with_its_path() {
 }
 
 #[test]
-fn a_writer_outside_delays_a_commit_within_its_bound_and_it_is_not_sent() {
+fn external_writer_causes_not_sent() {
     let temporary = tempfile::tempdir().unwrap();
     let mut database = open(temporary.path());
     let outside = Connection::open(temporary.path().join("meta.sqlite")).unwrap();
@@ -121,7 +123,7 @@ fn a_writer_outside_delays_a_commit_within_its_bound_and_it_is_not_sent() {
 }
 
 #[test]
-fn a_full_database_refuses_to_send_and_goes_on_reading_and_later_writing() {
+fn full_database_reads_and_recovers() {
     let temporary = tempfile::tempdir().unwrap();
     let mut database = open(temporary.path());
     let small = transaction("1").create(Key::new("a"), "1".into());
@@ -158,7 +160,7 @@ fn a_full_database_refuses_to_send_and_goes_on_reading_and_later_writing() {
 }
 
 #[test]
-fn a_folder_too_large_for_one_answer_is_refused_whole_and_read_in_pages() {
+fn oversized_folder_needs_pages() {
     const CHILDREN: usize = 170;
     let temporary = tempfile::tempdir().unwrap();
     let mut database = open(temporary.path());

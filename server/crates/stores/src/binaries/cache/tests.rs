@@ -73,7 +73,7 @@ fn files(folder: &TempDir) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn concurrent_callers_download_once_and_get_one_path() {
+async fn concurrent_callers_download_once() {
     let folder = tempfile::tempdir().unwrap();
     let dao = Counting::default();
     let hash = stored(&dao, "a jar").await;
@@ -95,7 +95,7 @@ async fn concurrent_callers_download_once_and_get_one_path() {
 }
 
 #[tokio::test]
-async fn files_that_can_be_fetched_again_give_way_on_a_full_disk() {
+async fn full_disk_evicts_cached_files() {
     let folder = tempfile::tempdir().unwrap();
     let mut dao = Counting::default();
     let old = stored(&dao, "old").await;
@@ -107,7 +107,7 @@ async fn files_that_can_be_fetched_again_give_way_on_a_full_disk() {
 }
 
 #[test]
-fn a_folder_is_taken_by_what_it_is_also_behind_a_link() {
+fn folder_is_judged_behind_links() {
     use std::os::unix::fs::{PermissionsExt, symlink};
     let folder = tempfile::tempdir().unwrap();
     let real = folder.path().join("private");
@@ -122,14 +122,14 @@ fn a_folder_is_taken_by_what_it_is_also_behind_a_link() {
 }
 
 #[test]
-fn a_link_of_another_user_is_not_followed() {
+fn foreign_link_is_not_followed() {
     let ours = rustix::process::getuid().as_raw();
     assert!(may_lead_us(0) && may_lead_us(ours) && !may_lead_us(ours + 1));
 }
 
 #[test]
 #[ignore = "needs Root"]
-fn a_cache_behind_a_link_of_another_user_is_refused() {
+fn cache_behind_foreign_link_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let real = folder.path().join("private");
     let link = folder.path().join("cache");
@@ -142,7 +142,7 @@ fn a_cache_behind_a_link_of_another_user_is_refused() {
 }
 
 #[tokio::test]
-async fn what_another_process_fetched_is_not_downloaded() {
+async fn file_from_another_process_is_reused() {
     let folder = tempfile::tempdir().unwrap();
     let dao = Counting::default();
     let hash = stored(&dao, "an egg").await;
@@ -156,7 +156,7 @@ async fn what_another_process_fetched_is_not_downloaded() {
 }
 
 #[tokio::test]
-async fn a_damaged_object_is_refused_and_leaves_nothing() {
+async fn damaged_object_leaves_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let dao = Counting::default();
     let hash = "0".repeat(63) + "1";
@@ -177,7 +177,7 @@ async fn a_damaged_object_is_refused_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn the_predecessors_hash_without_leading_zeros_is_understood() {
+async fn hash_without_leading_zeros() {
     let folder = tempfile::tempdir().unwrap();
     let dao = MemoryBinaries::new();
     let text = (0..).map(|n| n.to_string()).find(|text| {
@@ -196,8 +196,9 @@ async fn the_predecessors_hash_without_leading_zeros_is_understood() {
     assert_eq!(fs::read_to_string(path).unwrap(), text);
 }
 
+/// Files that are not ours stay.
 #[tokio::test]
-async fn the_least_recently_used_go_first_and_files_of_others_stay() {
+async fn evicts_least_recently_used() {
     let folder = tempfile::tempdir().unwrap();
     let dao = MemoryBinaries::new();
     let foreign = folder.path().join("wordcount-20240305_101011_120.jar");
@@ -229,7 +230,7 @@ async fn the_least_recently_used_go_first_and_files_of_others_stay() {
 }
 
 #[tokio::test]
-async fn no_hash_or_extension_leaves_the_folder() {
+async fn names_cannot_escape_the_folder() {
     let folder = tempfile::tempdir().unwrap();
     let dao = MemoryBinaries::new();
     let cache = cache(&folder, 1_000);

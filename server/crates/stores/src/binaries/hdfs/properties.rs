@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn includes_entities_and_final_properties_apply_in_order() {
+    fn includes_entities_and_final_properties() {
         let core = file(&format!(
             "<xi:include href='sub/a.xml'><xi:fallback>{}</xi:fallback></xi:include>\
              <xi:include href='none.xml'><xi:fallback>{}</xi:fallback></xi:include>&more;",
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_come_from_properties_and_the_environment() {
+    fn variables_from_properties_and_environment() {
         let others = [
             ("port", "80"),
             ("which", "port"),
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_include_is_refused_with_its_place() {
+    fn bad_include_is_refused() {
         for (href, reason) in [
             (
                 "none.xml",

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_found_as_hadoop_finds_it() {
+    fn location_resolves_as_in_hadoop() {
         let properties = [
             ("fs.defaultFS", "hdfs://nn:9000/"),
             ("dfs.ha.namenodes.ns", "x"),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn name_nodes_of_a_service_are_known_with_blanks_between_them() {
+    fn name_node_list_allows_blanks() {
         let found = site(
             "hdfs://ns/a",
             &[
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_place_is_refused_with_the_reason() {
+    fn invalid_location_is_refused() {
         let services = [
             ("dfs.ha.namenodes.ns", "x"),
             ("dfs.ha.namenodes.other", "${none}"),

@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_exception_is_one_line_with_place_and_remedy() {
+    fn exception_becomes_one_line() {
         let stack = "Permission denied: user=eve, access=WRITE\n\tat org.apache.hadoop.X(X.java:1)";
         let class = "org.apache.hadoop.security.AccessControlException";
         let trouble = Trouble::from(HdfsError::RPCError(class.into(), stack.into()));
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn data_that_stall_are_looked_for_at_the_data_nodes() {
+    fn stalled_transfer_points_to_data_nodes() {
         let text = Trouble::stalled(Duration::from_secs(30)).at("hdfs://nn:9000", "/jobs/a");
         let text = text.to_string();
         assert!(text.contains("within 30s") && text.contains("DataNodes"));
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_reads_what_the_crate_prints_of_each_data_node() {
+    fn data_node_details_are_dropped() {
         let text = "All DataNodes failed: [DatanodeInfoProto { id: 1 }]";
         let trouble = Trouble::from(HdfsError::DataTransferError(text.into()));
         assert!(
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn exceptions_are_told_apart() {
+    fn exceptions_are_classified() {
         let quota = "org.apache.hadoop.hdfs.protocol.DSQuotaExceededException";
         let full = "File /a could only be written to 0 of the 1 minReplication nodes.";
         let down = format!("{full} There are 0 datanode(s) running and 0 node(s) are excluded");

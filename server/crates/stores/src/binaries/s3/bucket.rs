@@ -314,7 +314,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_service_is_no_outage_and_a_timeout_is_one() {
+    fn timeout_is_outage_full_is_not() {
         for (response, kind) in [
             ("507 Insufficient Storage", ErrorKind::StorageFull),
             ("501 Not Implemented", ErrorKind::Unsupported),

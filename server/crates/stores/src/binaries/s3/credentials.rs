@@ -222,7 +222,7 @@ mod tests {
 
     /// No client is built.
     #[test]
-    fn sts_is_where_the_variable_or_the_region_says() {
+    fn sts_follows_variable_or_region() {
         let own = Some("https://sts.test");
         let in_china = Some("https://sts.cn-north-1.amazonaws.com.cn");
         for (region, set, expected) in [
@@ -240,8 +240,9 @@ mod tests {
         }
     }
 
+    /// It must not fall back to the role of the host.
     #[test]
-    fn half_of_a_containers_role_does_not_select_the_role_of_its_host() {
+    fn partial_container_role_is_refused() {
         let check = |set: &[&str]| check_role(|name| set.contains(&name).then(String::new));
         check(&[]).unwrap();
         check(&[IDENTITY_FILE, ROLE_ARN]).unwrap();
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_profile_is_read_as_people_save_it_and_errors_quote_no_secret() {
+    fn profile_is_read_without_leaking_secrets() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let text = "\u{feff}[default]\r\naws_access_key_id=A\r\naws_secret_access_key = s=1\r\n\
                     # aws_session_token = old\r\n[other]\r\naws_secret_access_key = hunter2\r\n";

@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_workers_own_proxy_variables_replace_all_of_the_servers() {
+    fn worker_proxy_replaces_the_servers() {
         let sent = BTreeMap::from([("HTTPS_PROXY".to_owned(), "proxy:3128".to_owned())]);
         assert_eq!(variables_on_worker(sent.clone(), |_| None), sent);
         let own = |name: &str| (name == "no_proxy").then(|| "*".to_owned());
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_location_is_a_bucket_and_a_prefix() {
+    fn location_is_bucket_and_prefix() {
         for (url, shown) in [
             ("s3://jobs", "s3://jobs/"),
             ("s3a://jobs/a b/c/", "s3://jobs/a b/c"),

@@ -67,8 +67,9 @@ impl Proxy {
 mod tests {
     use super::*;
 
+    /// No message has the proxy's password.
     #[test]
-    fn the_endpoints_scheme_selects_the_proxy_and_no_message_has_its_password() {
+    fn endpoint_scheme_selects_proxy() {
         let variable = |name: &str| match name {
             "https_proxy" => Some("anna:hunter2@secure:3128".to_owned()),
             "ALL_PROXY" => Some("http://anna:hunter2@other:port".to_owned()),
